@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import math
 import os
+import shutil
 import time
 from contextlib import suppress
 from dataclasses import replace
@@ -20,6 +21,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, Literal
 
 from decube.kit.errors import Internal, system_reason
+from decube.kit.process.subprocesses import run_program
 
 if TYPE_CHECKING:
     from decube.containers.types import Resources
@@ -33,6 +35,8 @@ _CPU_QUOTA_US_MIN: Final = 1_000
 _CPU_WEIGHT_MAX: Final = 10_000
 _ROOT: Final = Path("/sys/fs/cgroup")
 _UNITS: Final = Path("/run/systemd/system")
+_UNIT_PROPERTIES: Final = Path("/run/systemd/system.control")
+"""Where `systemctl set-property --runtime` writes its drop-in files."""
 
 
 class PodCgroup:
@@ -55,9 +59,7 @@ class PodCgroup:
         """
         try:
             if driver == "systemd":
-                # runc rounds the quota of a container up to whole percents for systemd, and
-                # cgroup v1 rejects one that exceeds its parent's.
-                resources = replace(resources, cpus=math.ceil(round(resources.cpus * 100, 1)) / 100)
+                resources = _with_quota_in_whole_percents(resources)
                 self._write_unit(render_slice_unit(resources))
             for name, value in cgroup_files(resources, is_v2=is_cgroup_v2()).items():
                 hierarchy = _ROOT if is_cgroup_v2() else _ROOT / name.partition(".")[0]
@@ -67,8 +69,16 @@ class PodCgroup:
             message = f"cannot limit the cgroup {self.name(driver)}: {system_reason(error)}"
             raise Internal(message) from error
 
+    async def resize(self, driver: CgroupDriver, resources: Resources) -> None:
+        """Change the limits of a running pod. Raises `DecubeError`."""
+        self.ensure_limits(driver, resources)
+        if driver == "systemd":  # It would go back to the unit as it has loaded it.
+            properties = _slice_properties(_with_quota_in_whole_percents(resources))
+            await run_program("systemctl", "set-property", "--runtime", self._slice, *properties)
+
     def remove(self) -> None:
         """Remove the cgroup of either driver, after the pod's last sandbox has stopped."""
+        shutil.rmtree(_UNIT_PROPERTIES / f"{self._slice}.d", ignore_errors=True)
         with suppress(OSError):
             (_UNITS / self._slice).unlink()
         for hierarchy in _hierarchies():
@@ -102,13 +112,12 @@ def cgroup_files(resources: Resources, *, is_v2: bool) -> dict[str, str]:
     if is_v2:
         limit = "max"
         files = {"cpu.weight": str(_cpu_weight(resources.cpu_shares))}
-        files |= {"cpu.max": f"{quota_us} {CPU_PERIOD_US}"} if quota_us else {}
+        files["cpu.max"] = f"{quota_us or 'max'} {CPU_PERIOD_US}"
     else:
         limit = "limit_in_bytes"
         files = {"cpu.shares": str(resources.cpu_shares)}
-        files |= {"cpu.cfs_quota_us": str(quota_us)} if quota_us else {}
-    if resources.memory_bytes:
-        files[f"memory.{limit}"] = str(resources.memory_bytes)
+        files["cpu.cfs_quota_us"] = str(quota_us or -1)
+    files[f"memory.{limit}"] = str(resources.memory_bytes or ("max" if is_v2 else -1))
     for size, limit_bytes in huge_pages.items():
         # With a limit on reservations, `mmap` fails instead of a later access, by SIGBUS.
         for counter in (limit, f"rsvd.{limit}"):
@@ -118,13 +127,22 @@ def cgroup_files(resources: Resources, *, is_v2: bool) -> dict[str, str]:
 
 def render_slice_unit(resources: Resources) -> str:
     """Return the unit file of a pod's slice. systemd does not manage huge pages."""
+    lines = ("[Unit]", "StopWhenUnneeded=yes", "[Slice]", *_slice_properties(resources))
+    return "".join(f"{line}\n" for line in lines)
+
+
+def _slice_properties(resources: Resources) -> tuple[str, ...]:
     quota = f"{round(resources.cpus * 100)}%" if resources.cpus else ""
     return (
-        "[Unit]\nStopWhenUnneeded=yes\n[Slice]\n"
-        f"CPUWeight={_cpu_weight(resources.cpu_shares)}\n"
-        f"CPUQuota={quota}\n"
-        f"MemoryMax={resources.memory_bytes or 'infinity'}\n"
+        f"CPUWeight={_cpu_weight(resources.cpu_shares)}",
+        f"CPUQuota={quota}",
+        f"MemoryMax={resources.memory_bytes or 'infinity'}",
     )
+
+
+def _with_quota_in_whole_percents(resources: Resources) -> Resources:
+    """Round up as runc does for systemd: cgroup v1 rejects a quota above that of its parent."""
+    return replace(resources, cpus=math.ceil(round(resources.cpus * 100, 1)) / 100)
 
 
 @cache

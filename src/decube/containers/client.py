@@ -14,7 +14,12 @@ import structlog
 
 from decube.containers.cgroups import SLICE
 from decube.containers.features import RuntimeFeatures, parse_features
-from decube.containers.messages import container_message, sandbox_message, signal_name
+from decube.containers.messages import (
+    container_message,
+    resize_message,
+    sandbox_message,
+    signal_name,
+)
 from decube.containers.pause_image import import_pause_image, missing_sandbox_image
 from decube.containers.rpc import (
     CALL_S_MAX,
@@ -38,7 +43,7 @@ from decube.pb.cri.runtime_pb2_grpc import ImageServiceStub, RuntimeServiceStub
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
 
-    from decube.containers.types import ContainerConfig, RegistryAuth, SandboxConfig
+    from decube.containers.types import ContainerConfig, RegistryAuth, Resources, SandboxConfig
 
 _STATES: Final[Mapping[int, Literal["created", "running", "exited", "unknown"]]] = {
     pb.CONTAINER_CREATED: "created",
@@ -231,6 +236,15 @@ class ContainerRuntime:
         container_id = await self.create_container(sandbox_id, sandbox, container)
         await self.start_container(container_id)
         return container_id
+
+    async def resize_container(self, container_id: str, old: Resources, new: Resources) -> None:
+        """Change the CPU and memory of a running container. Idempotent."""
+        request = pb.UpdateContainerResourcesRequest(
+            container_id=container_id, linux=resize_message(old, new)
+        )
+        await await_rpc_response(
+            self._runtime.UpdateContainerResources(request, timeout=CALL_S_MAX)
+        )
 
     async def stop_container(self, container_id: str, grace_s: float) -> None:
         """Send the stop signal, then SIGKILL after the grace period. Return once it has exited."""

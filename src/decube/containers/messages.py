@@ -23,6 +23,7 @@ if TYPE_CHECKING:
         DnsConfig,
         IdRange,
         Mount,
+        Resources,
         SandboxConfig,
         SecurityOptions,
     )
@@ -49,6 +50,7 @@ _READ_ONLY_PATHS: Final = (
     "/proc/sys",
     "/proc/sysrq-trigger",
 )
+_UNLIMITED: Final = -1
 _PROPAGATIONS: Final = {
     "None": pb.PROPAGATION_PRIVATE,
     "HostToContainer": pb.PROPAGATION_HOST_TO_CONTAINER,
@@ -120,6 +122,16 @@ def container_message(sandbox: SandboxConfig, container: ContainerConfig) -> pb.
             resources=_to_cri_resources(container),
             security_context=_to_cri_security_context(sandbox, container),
         ),
+    )
+
+
+def resize_message(old: Resources, new: Resources) -> pb.LinuxContainerResources:
+    """Return the protobuf message that changes the CPU and memory of a running container."""
+    return pb.LinuxContainerResources(
+        cpu_period=CPU_PERIOD_US,
+        cpu_quota=cpu_quota_us(new.cpus) or (_UNLIMITED if old.cpus else 0),
+        cpu_shares=new.cpu_shares,
+        memory_limit_in_bytes=new.memory_bytes or (_UNLIMITED if old.memory_bytes else 0),
     )
 
 

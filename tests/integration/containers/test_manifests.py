@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 import yaml
 from tests.support.nodes.agent import Agent, Cluster
-from tests.support.nodes.containerd import IMAGE, Containerd, pod_cgroups
+from tests.support.nodes.containerd import IMAGE, Containerd, memory_limits_mib, pod_cgroups
 from tests.support.nodes.images import Image
 from tests.support.tools import require
 from tests.support.waiting import wait_until
@@ -131,6 +131,21 @@ def test_secrets_are_in_memory_and_follow_their_objects(cluster: Cluster) -> Non
     assert cluster.logs("web") == f"tmpfs\ntmpfs\nold{ca}"
     data = cluster.agents[0].directory / "data"
     wait_until(lambda: not mount_points_below(data), "a finished pod has no mounts")
+
+
+def test_a_container_is_resized_in_place(cluster: Cluster) -> None:
+    def with_memory(memory: str) -> list[Object]:
+        return [container(WAIT, resources={"limits": {"memory": memory}})]
+
+    cluster.run_pod("web", containers=with_memory("32Mi"))
+    cluster.wait_for_ready_pods("web")
+    patch = json.dumps({"spec": {"containers": with_memory("48Mi")}})
+    cluster.kubectl("patch", "pod", "web", "--subresource=resize", "-p", patch)
+    wait_for_main(
+        cluster, lambda main: main["resources"]["limits"] == {"memory": "48Mi"}, "it grew"
+    )
+    assert memory_limits_mib(cluster.pod("web")) == (48, 48)
+    assert main_of(cluster)["restartCount"] == 0
 
 
 def test_changes_of_a_running_pod_reach_it(cluster: Cluster, containerd: Containerd) -> None:

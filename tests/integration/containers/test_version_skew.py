@@ -7,7 +7,7 @@ engine would need a Rust build.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.cli import Cli
@@ -22,9 +22,15 @@ from tests.support.waiting import wait_until
 from decube.parts.orchestrator.model.kinds import SERVICES
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
     from pathlib import Path
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+RESIZED = {"requests": {"cpu": "20m", "memory": "32Mi"}, "limits": {"memory": "64Mi"}}
+RESIZE = (
+    *("patch", "pod", "sized", "--subresource=resize", "-p"),
+    json.dumps({"spec": {"containers": [{"name": "main", "resources": RESIZED}]}}),
+)
 
 # On a busy machine, a restart can take longer than the usual TTL.
 SETTINGS = {"DECUBE_STORE_BACKEND": "etcd", "DECUBE_JOBS_EXECUTOR_TTL": "5m"}
@@ -75,21 +81,44 @@ def test_a_cluster_works_in_each_step_of_an_upgrade(tmp_path: Path, old: Path, f
             container = server.pod("web")["status"]["containerStatuses"][0]["containerID"]
             run_id = start_long_job(cli, tmp_path)
             start_pod_with_secret(server)
+            requests = {"requests": {"cpu": "10m"}}
+            server.run_pod(
+                "sized", containers=[{"name": "main", "image": IMAGE, "resources": requests}]
+            )
+            server.wait_for_ready_pods("sized")
             steps[0]()
             if first == "clients":
                 move_secret_to_memory(server)
             use_pods_and_jobs(server, cli, has_services=agent.program != old)
             if first == "server":  # A newer agent needs a newer server for new local volumes.
                 keep_data_of_two_pods(server)
+                assert "without support for resize" in server.kubectl(*RESIZE, is_ok=False)
             steps[1]()
             (tmp_path / "end").touch()
             assert cli("jobs", "logs", run_id, "--follow").stdout == "began\nended\n"
             assert (tmp_path / "starts").read_text() == "once\n"
+            resize_pod_of_old_agent(server)
             assert server.pod("web")["status"]["containerStatuses"][0]["containerID"] == container
             assert server.kubectl("exec", "web", "--", "echo", "inside") == "inside\n"
         finally:
             executor.close()
             agent.stop()
+
+
+def resize_pod_of_old_agent(server: Cluster) -> None:
+    """Resize a container that the old agent has started, without a restart."""
+
+    def wait_for_resources(holds: Callable[[object], bool]) -> dict[str, Any]:
+        return server.wait_for_status(
+            "sized",
+            lambda status: holds(status["containerStatuses"][0].get("resources")),
+            "its size",
+        )
+
+    wait_for_resources(bool)
+    server.kubectl(*RESIZE)
+    status = wait_for_resources(lambda resources: resources == RESIZED)
+    assert status["containerStatuses"][0]["restartCount"] == 0
 
 
 def start_pod_with_secret(server: Cluster) -> None:

@@ -97,10 +97,10 @@ def test_an_api_service_says_that_it_gets_no_requests(server: Orchestrator) -> N
     server.kubectl("wait", "--for=condition=Available", "apiservice/v1.apps", "apiservice/v1.")
 
 
-def test_a_pod_is_not_resized(server: Orchestrator) -> None:
+def test_a_resize_keeps_the_qos_class(server: Orchestrator) -> None:
     patch = {"spec": {"containers": [{"name": "old", "resources": {"requests": {"cpu": "1"}}}]}}
     resize = ("patch", "pod", "old", "--subresource=resize", "-p", json.dumps(patch))
-    assert "cannot resize a pod in place" in server.kubectl(*resize, is_ok=False)
+    assert "QOS Class may not change" in server.kubectl(*resize, is_ok=False)
 
 
 def test_a_scale_is_shown_with_its_numbers(server: Orchestrator) -> None:

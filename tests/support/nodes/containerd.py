@@ -174,6 +174,14 @@ def pod_cgroups(pod: dict[str, Any], controller: str) -> list[Path]:
     return list(Path("/sys/fs/cgroup").glob(f"{hierarchy}decube/pod{pod['metadata']['uid']}"))
 
 
+def memory_limits_mib(pod: dict[str, Any]) -> tuple[int, ...]:
+    """Return the memory limits of a pod's cgroup and of its containers' cgroups."""
+    (parent,) = pod_cgroups(pod, "memory")
+    ids = [item["containerID"].rpartition("/")[2] for item in pod["status"]["containerStatuses"]]
+    name = "memory.max" if is_cgroup_v2() else "memory.limit_in_bytes"
+    return tuple(int((parent / child / name).read_text()) >> 20 for child in ("", *ids))
+
+
 def release_program_directories() -> tuple[Path, ...]:
     """Return the directories with a release's containerd and runc, built on first use."""
     require("go")

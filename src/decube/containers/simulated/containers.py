@@ -168,6 +168,13 @@ class SimulatedContainer:
         self.process.send(signal.SIGKILL)
         await self.exited.wait()
 
+    def resize(self, resources: pb.LinuxContainerResources) -> None:
+        """Change the resources. Only a memory limit that the container has started with applies."""
+        self.config.linux.resources.MergeFrom(resources)
+        if self._cgroup is not None and resources.memory_limit_in_bytes > 0:
+            with suppress(OSError):
+                self._cgroup.set_limit(resources.memory_limit_in_bytes)
+
     def reopen_log(self) -> None:
         """Write to a new log file."""
         if self._log is not None:
@@ -240,14 +247,18 @@ class MemoryCgroup:
     def __init__(self, name: str, bytes_max: int) -> None:
         is_v1 = _CGROUP_V1_MEMORY.is_dir()
         self._group = (_CGROUP_V1_MEMORY if is_v1 else _CGROUP_ROOT) / f"{_CGROUP_PREFIX}-{name}"
+        self._limit = "memory.limit_in_bytes" if is_v1 else "memory.max"
         self._events = "memory.oom_control" if is_v1 else "memory.events"
         self.procs_file = ""
         """The `cgroup.procs` file, to which a process writes 0 to join the cgroup."""
         with suppress(OSError):
             self._group.mkdir()
-            limit = "memory.limit_in_bytes" if is_v1 else "memory.max"
-            (self._group / limit).write_text(str(bytes_max))
+            self.set_limit(bytes_max)
             self.procs_file = str(self._group / "cgroup.procs")
+
+    def set_limit(self, bytes_max: int) -> None:
+        """Change the limit. Raises `OSError`."""
+        (self._group / self._limit).write_text(str(bytes_max))
 
     def remove(self) -> bool:
         """Remove the empty cgroup, and return whether a process in it was OOM-killed."""

@@ -132,6 +132,13 @@ class RuntimeService(RuntimeServiceServicer):
             await self._runtime.remove(container)
         return pb.RemoveContainerResponse()
 
+    async def UpdateContainerResources(
+        self, request: pb.UpdateContainerResourcesRequest, _: _Context
+    ) -> pb.UpdateContainerResourcesResponse:
+        """Change the resources of a container."""
+        self._get_container(request.container_id).resize(request.linux)
+        return pb.UpdateContainerResourcesResponse()
+
     async def ListContainers(
         self, request: pb.ListContainersRequest, _: _Context
     ) -> pb.ListContainersResponse:

@@ -90,6 +90,11 @@ class RuntimeServiceStub:
                 request_serializer=cri_dot_runtime__pb2.RemoveContainerRequest.SerializeToString,
                 response_deserializer=cri_dot_runtime__pb2.RemoveContainerResponse.FromString,
                 _registered_method=True)
+        self.UpdateContainerResources = channel.unary_unary(
+                '/runtime.v1.RuntimeService/UpdateContainerResources',
+                request_serializer=cri_dot_runtime__pb2.UpdateContainerResourcesRequest.SerializeToString,
+                response_deserializer=cri_dot_runtime__pb2.UpdateContainerResourcesResponse.FromString,
+                _registered_method=True)
         self.ListContainers = channel.unary_unary(
                 '/runtime.v1.RuntimeService/ListContainers',
                 request_serializer=cri_dot_runtime__pb2.ListContainersRequest.SerializeToString,
@@ -220,6 +225,12 @@ class RuntimeServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def UpdateContainerResources(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
     def ListContainers(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
@@ -346,6 +357,11 @@ def add_RuntimeServiceServicer_to_server(servicer, server):
                     servicer.RemoveContainer,
                     request_deserializer=cri_dot_runtime__pb2.RemoveContainerRequest.FromString,
                     response_serializer=cri_dot_runtime__pb2.RemoveContainerResponse.SerializeToString,
+            ),
+            'UpdateContainerResources': grpc.unary_unary_rpc_method_handler(
+                    servicer.UpdateContainerResources,
+                    request_deserializer=cri_dot_runtime__pb2.UpdateContainerResourcesRequest.FromString,
+                    response_serializer=cri_dot_runtime__pb2.UpdateContainerResourcesResponse.SerializeToString,
             ),
             'ListContainers': grpc.unary_unary_rpc_method_handler(
                     servicer.ListContainers,
@@ -700,6 +716,33 @@ class RuntimeService:
             '/runtime.v1.RuntimeService/RemoveContainer',
             cri_dot_runtime__pb2.RemoveContainerRequest.SerializeToString,
             cri_dot_runtime__pb2.RemoveContainerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UpdateContainerResources(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/runtime.v1.RuntimeService/UpdateContainerResources',
+            cri_dot_runtime__pb2.UpdateContainerResourcesRequest.SerializeToString,
+            cri_dot_runtime__pb2.UpdateContainerResourcesResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -51,6 +51,7 @@ class RuntimeServiceStub:
     """Sends the stop signal, and kills after the timeout. Can be repeated."""
     RemoveContainer: _grpc.UnaryUnaryMultiCallable[_runtime_pb2.RemoveContainerRequest, _runtime_pb2.RemoveContainerResponse]
     """Removes a container that has ended, with its files. Can be repeated."""
+    UpdateContainerResources: _grpc.UnaryUnaryMultiCallable[_runtime_pb2.UpdateContainerResourcesRequest, _runtime_pb2.UpdateContainerResourcesResponse]
     ListContainers: _grpc.UnaryUnaryMultiCallable[_runtime_pb2.ListContainersRequest, _runtime_pb2.ListContainersResponse]
     ContainerStatus: _grpc.UnaryUnaryMultiCallable[_runtime_pb2.ContainerStatusRequest, _runtime_pb2.ContainerStatusResponse]
     PodSandboxStatus: _grpc.UnaryUnaryMultiCallable[_runtime_pb2.PodSandboxStatusRequest, _runtime_pb2.PodSandboxStatusResponse]
@@ -84,6 +85,7 @@ class RuntimeServiceAsyncStub(RuntimeServiceStub):
     """Sends the stop signal, and kills after the timeout. Can be repeated."""
     RemoveContainer: _aio.UnaryUnaryMultiCallable[_runtime_pb2.RemoveContainerRequest, _runtime_pb2.RemoveContainerResponse]  # type: ignore[assignment]
     """Removes a container that has ended, with its files. Can be repeated."""
+    UpdateContainerResources: _aio.UnaryUnaryMultiCallable[_runtime_pb2.UpdateContainerResourcesRequest, _runtime_pb2.UpdateContainerResourcesResponse]  # type: ignore[assignment]
     ListContainers: _aio.UnaryUnaryMultiCallable[_runtime_pb2.ListContainersRequest, _runtime_pb2.ListContainersResponse]  # type: ignore[assignment]
     ContainerStatus: _aio.UnaryUnaryMultiCallable[_runtime_pb2.ContainerStatusRequest, _runtime_pb2.ContainerStatusResponse]  # type: ignore[assignment]
     PodSandboxStatus: _aio.UnaryUnaryMultiCallable[_runtime_pb2.PodSandboxStatusRequest, _runtime_pb2.PodSandboxStatusResponse]  # type: ignore[assignment]
@@ -180,6 +182,13 @@ class RuntimeServiceServicer(metaclass=_abc_1.ABCMeta):
         context: _ServicerContext,
     ) -> _typing.Union[_runtime_pb2.RemoveContainerResponse, _abc.Awaitable[_runtime_pb2.RemoveContainerResponse]]:
         """Removes a container that has ended, with its files. Can be repeated."""
+
+    @_abc_1.abstractmethod
+    def UpdateContainerResources(
+        self,
+        request: _runtime_pb2.UpdateContainerResourcesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_runtime_pb2.UpdateContainerResourcesResponse, _abc.Awaitable[_runtime_pb2.UpdateContainerResourcesResponse]]: ...
 
     @_abc_1.abstractmethod
     def ListContainers(

@@ -12,6 +12,7 @@ from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
 from decube.parts.orchestrator.apiserver.auth.escalation import RbacEscalationChecker
 from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
+from decube.parts.orchestrator.apiserver.auth.signers import CERTIFICATES_GROUP
 from decube.parts.orchestrator.apiserver.handlers.deletes import DeleteHandler, EvictionHandler
 from decube.parts.orchestrator.apiserver.handlers.discovery import DiscoveryHandler
 from decube.parts.orchestrator.apiserver.handlers.node_join import JOIN_PATH, NodeJoinHandler
@@ -200,6 +201,8 @@ class Router:
         )
         if target.kind.group == RBAC_GROUP and ADMINISTRATORS not in user.groups:
             options.authorize_grant = partial(self._escalation.authorize, user)
+        elif target.kind.group == CERTIFICATES_GROUP:
+            options.authorize_grant = partial(self.access.signers.authorize_write, user, target)
         elif target.kind.group_resource == "secrets":
             options.authorize_grant = partial(self.access.authorize_join_token_secret_write, user)
         return options
@@ -218,9 +221,6 @@ class Router:
     ) -> Response | ChunkedResponse:
         content_type = request.header(b"content-type")
         options = self._build_write_options(target, request, user)
-        if target.subresource == "approval":
-            stored = await self._registry.get(target.kind, *target.key)
-            self.access.authorize_csr_approval(user, stored)
         if target.subresource == "scale":
             return await self._scale.update(target, content, content_type, options)
         if target.subresource == "eviction":

@@ -34,6 +34,9 @@ from decube.parts.orchestrator.controllers.namespace import NamespaceController
 from decube.parts.orchestrator.controllers.node_ipam import NodeIpamController
 from decube.parts.orchestrator.controllers.node_lifecycle.controller import NodeLifecycleController
 from decube.parts.orchestrator.controllers.node_lifecycle.monitor import NodeMonitorController
+from decube.parts.orchestrator.controllers.pod_certificate_request_cleaner import (
+    PodCertificateRequestCleanerController,
+)
 from decube.parts.orchestrator.controllers.replica_set import (
     ReplicaSetController,
     ReplicationControllerController,
@@ -96,6 +99,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         NodeIpamController(config.networks),
         NodeLifecycleController(),
         NodeMonitorController(config.node_grace_s),
+        PodCertificateRequestCleanerController(),
         ReplicaSetController(),
         ReplicationControllerController(),
         ResourceQuotaController(caches),

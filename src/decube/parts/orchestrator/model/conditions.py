@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import PodCondition
 
 ConditionT = TypeVar("ConditionT", bound=Mapping[str, Any])
-_COMPARED_FIELDS: Final = ("status", "reason", "message")
+_COMPARED_FIELDS: Final = ("status", "reason", "message", "observedGeneration")
 
 
 def find_condition(conditions: Iterable[ConditionT] | None, condition_type: str) -> ConditionT:
@@ -34,7 +34,7 @@ def with_condition(conditions: list[ConditionT] | None, new: ConditionT) -> list
     """Return a list of conditions with `new` added or updated, like `meta.SetStatusCondition`.
 
     Keeps `lastTransitionTime` unless the condition's status changes. Returns the same list if the
-    condition's status, reason and message are unchanged.
+    condition's status, reason, message and `observedGeneration` are unchanged.
     """
     current = find_condition(conditions, new["type"])
     if not current:

@@ -211,6 +211,9 @@ PERSISTENT_VOLUME_CLAIMS: Final[ResourceKind[api.PersistentVolumeClaim]] = built
     "v1", "PersistentVolumeClaim"
 )
 PODS: Final[ResourceKind[api.Pod]] = built_in_kind("v1", "Pod")
+POD_CERTIFICATE_REQUESTS: Final[ResourceKind[api.PodCertificateRequest]] = built_in_kind(
+    "certificates.k8s.io/v1", "PodCertificateRequest"
+)
 POD_DISRUPTION_BUDGETS: Final[ResourceKind[api.PodDisruptionBudget]] = built_in_kind(
     "policy/v1", "PodDisruptionBudget"
 )

@@ -74,13 +74,14 @@ def is_sidecar(init_container: Container) -> bool:
     return init_container.get("restartPolicy") == "Always"
 
 
+def init_and_regular_containers(spec: PodSpec) -> list[Container]:
+    """Return the init and regular containers of a pod, in this order."""
+    return [*spec.get("initContainers", ()), *(spec.get("containers") or ())]
+
+
 def all_containers(spec: PodSpec) -> list[Container | EphemeralContainer]:
     """Return the init, regular and ephemeral containers of a pod, in this order."""
-    return [
-        *spec.get("initContainers", ()),
-        *(spec.get("containers") or ()),
-        *spec.get("ephemeralContainers", ()),
-    ]
+    return [*init_and_regular_containers(spec), *spec.get("ephemeralContainers", ())]
 
 
 def host_ports_of(spec: PodSpec) -> list[ContainerPort]:

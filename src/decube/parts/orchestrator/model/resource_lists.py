@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.pods import is_sidecar
+from decube.parts.orchestrator.model.pods import init_and_regular_containers, is_sidecar
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 
 if TYPE_CHECKING:
@@ -70,7 +70,8 @@ def positive_resource_differences(left: ResourceList, right: ResourceList) -> Re
     return differences
 
 
-def _max_per_resource(left: ResourceList, right: ResourceList) -> ResourceList:
+def max_per_resource(left: ResourceList, right: ResourceList) -> ResourceList:
+    """Return the larger quantity of each resource in two lists."""
     maxima = dict(left)
     for name, quantity in right.items():
         if name not in maxima or maxima[name].nano < quantity.nano:
@@ -99,15 +100,25 @@ def pod_requests(
 def pod_level_requests(spec: PodSpec) -> ResourceList:
     """Return `spec.resources.requests` with the defaults of upstream's `defaultPodRequests`.
 
-    If a pod has pod-level limits, a missing CPU or memory request defaults to the containers'
+    If a pod has pod-level resources, a missing CPU or memory request defaults to the containers'
     total. Any other missing request defaults to its pod-level limit.
     """
     limits = _parse_limits(spec)
-    if not limits:
-        return _parse_requests(spec)
-    totals = _aggregate_container_resources(spec, _container_requests_defaulted_from_limits)
+    if not limits and not _parse_requests(spec):
+        return {}
+    totals = total_container_requests(spec)
     of_containers = {name: totals[name] for name in (CPU, MEMORY) if name in totals}
     return limits | of_containers | _parse_requests(spec)
+
+
+def total_container_requests(spec: PodSpec) -> ResourceList:
+    """Return the peak of the containers' requests, like `AggregateContainerRequests`."""
+    return _aggregate_container_resources(spec, _container_requests_defaulted_from_limits)
+
+
+def total_container_limits(spec: PodSpec) -> ResourceList:
+    """Return the peak of the containers' limits, like `AggregateContainerLimits`."""
+    return _aggregate_container_resources(spec, _parse_limits)
 
 
 def pod_limits(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList:
@@ -115,17 +126,30 @@ def pod_limits(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList
 
     The overhead is added only to resources that have a limit.
     """
-    limits = _aggregate_container_resources(spec, _parse_limits) | _parse_limits(spec)
+    limits = total_container_limits(spec) | _parse_limits(spec)
     if exclude_overhead:
         return limits
     overhead = parse_resources(spec.get("overhead"))
     return add_resources(limits, {name: overhead[name] for name in overhead if name in limits})
 
 
+def enforced_pod_limits(spec: PodSpec) -> ResourceList:
+    """Return a pod's limits, but of CPU and memory only if it or all its containers have one."""
+    limits, of_containers = (
+        pod_limits(spec),
+        list(map(_parse_limits, init_and_regular_containers(spec))),
+    )
+    for name in (CPU, MEMORY):
+        are_all_limited = all(own.get(name, _ZERO).nano for own in of_containers)
+        if not are_all_limited and not _parse_limits(spec).get(name, _ZERO).nano:
+            limits.pop(name, None)
+    return limits
+
+
 def _aggregate_container_resources(
     spec: PodSpec, resources_of: Callable[[Container], ResourceList]
 ) -> ResourceList:
-    """Return a pod's peak container requests or limits, like `AggregateContainerRequests`.
+    """Return a pod's peak container requests or limits.
 
     Takes the maximum of each init container plus the sidecars started before it, and of all
     sidecars plus all regular containers.
@@ -136,10 +160,10 @@ def _aggregate_container_resources(
         with_container = add_resources(running, resources_of(container))
         if is_sidecar(container):
             running = with_container
-        init_peak = _max_per_resource(init_peak, with_container)
+        init_peak = max_per_resource(init_peak, with_container)
     for container in spec.get("containers") or ():
         running = add_resources(running, resources_of(container))
-    return _max_per_resource(running, init_peak)
+    return max_per_resource(running, init_peak)
 
 
 def _container_requests_defaulted_from_limits(container: Container) -> ResourceList:
@@ -158,7 +182,7 @@ def qos_class(spec: PodSpec) -> str:
     """Return "Guaranteed", "Burstable" or "BestEffort", like `qos.ComputePodQOS`."""
     if pod_level := spec.get("resources"):
         return _qos_class_of_resources(pod_level)
-    containers = [*spec.get("initContainers", ()), *(spec["containers"] or ())]
+    containers = init_and_regular_containers(spec)
     classes = {_qos_class_of_resources(container.get("resources", {})) for container in containers}
     if not classes:
         return "BestEffort"

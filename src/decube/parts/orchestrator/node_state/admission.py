@@ -71,6 +71,11 @@ class ResourceShortage(NamedTuple):
         """The amount that other pods would have to free."""
         return self.requested + self.used - self.capacity
 
+    @property
+    def message(self) -> str:
+        """The kubelet's description of the shortage."""
+        return _INSUFFICIENT_RESOURCE.format(*self)
+
 
 def admit_pod(
     pod: Pod,
@@ -147,7 +152,7 @@ def _check_node(pod: Pod, active_pods: Iterable[Pod], node: Node) -> PodRejectio
         allocatable = node.get("status", {}).get("allocatable", {})
         if shortages := find_resource_shortages(pod, active_pods, allocatable):
             first = shortages[0]
-            return PodRejection(f"OutOf{first.resource}", _INSUFFICIENT_RESOURCE.format(*first))
+            return PodRejection(f"OutOf{first.resource}", first.message)
     if not RequiredNodeAffinityMatcher(spec).matches(name_of(node), labels_of(node)):
         return _failed_predicate("NodeAffinity", "didn't match Pod's node affinity/selector")
     taints = untolerated_blocking_taints(taints_of(node), spec.get("tolerations", ()))

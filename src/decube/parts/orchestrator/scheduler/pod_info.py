@@ -11,7 +11,7 @@ computed once for all replicas. A `PodInfo` is freed with its last pod.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import filterfalse
 from typing import TYPE_CHECKING, Final, NamedTuple
 from weakref import WeakValueDictionary
@@ -21,6 +21,7 @@ import msgspec
 from decube.model.selector import Operator, Requirement, Selector
 from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME, LABEL_ZONE
 from decube.parts.orchestrator.model.pods import is_sidecar
+from decube.parts.orchestrator.model.resize import may_have_been_resized
 from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     MEMORY,
@@ -42,6 +43,7 @@ if TYPE_CHECKING:
         Pod,
         PodAffinityTerm,
         PodSpec,
+        PodStatus,
     )
 
 GROUP_LABEL: Final = "pod-group.scheduling.sigs.k8s.io/name"
@@ -163,7 +165,23 @@ class PodInfoCache:
         info = self._infos.get(signature)
         if info is None:
             info = self._infos[signature] = _new_pod_info(pod, spec)
-        return info
+        if not may_have_been_resized(metadata.generation):
+            return info
+        # A pod that shrinks frees nothing until its node has resized it.
+        requests = _requests_including_status(info.requests, pod.status)
+        if requests == info.requests:
+            return info
+        signature += self._encoder.encode(requests)
+        return self._infos.setdefault(signature, replace(info, requests=requests))
+
+
+def _requests_including_status(desired: Mapping[str, int], status: PodStatus) -> dict[str, int]:
+    """Return the maximum of a pod's desired, allocated and actuated requests."""
+    requests = dict(desired)
+    for reported in (status.allocated_resources, status.resources.requests):
+        for name, amount in resource_quantities_as_integers(parse_resources(reported)).items():
+            requests[name] = max(amount, requests.get(name, 0))
+    return requests
 
 
 def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:

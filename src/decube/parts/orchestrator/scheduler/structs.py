@@ -34,6 +34,7 @@ class ObjectMeta(_PartialObjectStruct, frozen=True):
     name: str = ""
     namespace: str = ""
     uid: str = ""
+    generation: int = 0
     labels: dict[str, str] = {}
     creation_timestamp: str = ""
     deletion_timestamp: str = ""
@@ -168,6 +169,8 @@ class PodStatus(_PartialObjectStruct, frozen=True):
     phase: str = ""
     start_time: str = ""
     nominated_node_name: str = ""
+    allocated_resources: dict[str, str] = {}
+    resources: ResourceRequirements = ResourceRequirements()
 
 
 class Pod(_PartialObjectStruct, frozen=True):

@@ -29,9 +29,14 @@ from decube.parts.orchestrator.node_state.pod_status import (
     force_delete_terminated_pod,
     patch_pod_status,
 )
+from decube.parts.orchestrator.node_state.resize import find_resize_deferral
 from decube.parts.orchestrator.simulation.nodes import host_ip
 from decube.parts.orchestrator.simulation.pod_lifecycle import next_pod_transition
 from decube.parts.orchestrator.simulation.pod_network import PodIPAllocator
+from decube.parts.orchestrator.simulation.pod_resize import (
+    has_growing_requests,
+    reported_allocation,
+)
 from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
 if TYPE_CHECKING:
@@ -147,7 +152,7 @@ class SimulatedKubelet:
             if rejection := await self._admit_pod_if_new(node, pod):
                 status = pod.get("status", {}) | rejection.status()
                 await self._patch_status_or_delete_pod(pod, {**pod, "status": status})
-            elif self._informer.objects.get(key) is pod:
+            else:
                 await self._advance_pod(node, pod)
         except (Conflict, NotFound):
             return  # The watch will deliver the newer version.
@@ -176,13 +181,25 @@ class SimulatedKubelet:
 
     async def _advance_pod(self, node: int, pod: Pod) -> None:
         """Write the next state of a pod, and set its timer. Raises `DecubeError`."""
-        key = key_of(pod)
+        key, deferral = key_of(pod), await self._find_resize_deferral(node, pod)
+        if self._informer.objects.get(key) is not pod:
+            return  # It has changed meanwhile, and is synced again.
         addresses = PodAddresses(host_ip(node), self._pod_ips.allocate(node, key), self._families)
-        transition = next_pod_transition(pod, addresses, self._clock.now())
-        if transition.requeue_after_s is not None:
+        transition = next_pod_transition(pod, addresses, self._clock.now(), deferral)
+        if deferral:
+            self._requeue_pod(key, _RETRY_S)
+        elif transition.requeue_after_s is not None:
             self._requeue_pod(key, transition.requeue_after_s)
         if transition.pod is not None:
             await self._patch_status_or_delete_pod(pod, transition.pod)
+
+    async def _find_resize_deferral(self, node: int, pod: Pod) -> str:
+        """Return why a pod's resize does not fit on its node, or "". Raises `DecubeError`."""
+        if not has_growing_requests(pod) or not is_active(pod):
+            return ""
+        status = (await self._api.get(NODES, "", pod["spec"]["nodeName"])).get("status", {})
+        allocations = list(map(reported_allocation, self._admitted[node].values()))
+        return find_resize_deferral(pod, allocations, status.get("allocatable", {}))
 
     async def _patch_status_or_delete_pod(self, old: Pod, new: Pod) -> None:
         """Patch a pod's status, or delete the pod once it has terminated."""

@@ -23,6 +23,7 @@ from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal, phase_of
 from decube.parts.orchestrator.simulation.exit_prediction import SHORT_RUN_S, predict_pod_exit
+from decube.parts.orchestrator.simulation.pod_resize import resized_pod_status
 from decube.parts.orchestrator.simulation.pod_status import (
     SimulatedPodState,
     pod_status,
@@ -53,17 +54,25 @@ class PodTransition(NamedTuple):
     requeue_after_s: float | None = None
 
 
-def next_pod_transition(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
-    """Return the next state of a pod on a simulated node."""
+def next_pod_transition(
+    pod: Pod, addresses: PodAddresses, now: datetime, resize_deferral: str = ""
+) -> PodTransition:
+    """Return the next state of a pod on a simulated node, which may defer its resize."""
     if has_no_containers(pod):
         return PodTransition()
     if is_terminating(pod):
         return _transition_for_terminating_pod(pod, now)
     if is_terminal(pod):
         return PodTransition()
-    if not pod.get("status", {}).get("containerStatuses"):
-        return _transition_for_new_pod(pod, addresses, now)
-    return _transition_for_running_pod(pod, addresses, now)
+    if pod.get("status", {}).get("containerStatuses"):
+        changed, requeue_after_s = _transition_for_running_pod(pod, addresses, now)
+    else:
+        changed, requeue_after_s = _transition_for_new_pod(pod, addresses, now)
+        if changed is None:
+            return PodTransition(None, requeue_after_s)
+    status = resized_pod_status(pod, (changed or pod)["status"], resize_deferral, rfc3339(now))
+    is_unchanged = status == pod.get("status")
+    return PodTransition(None if is_unchanged else {**pod, "status": status}, requeue_after_s)
 
 
 def _transition_for_terminating_pod(pod: Pod, now: datetime) -> PodTransition:

@@ -11,7 +11,7 @@ from cryptography.x509.oid import NameOID
 from decube.access.users import ADMINISTRATORS
 from decube.kit.crypto.certificates import read_csr
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.signers import validate_signer_name
 from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
 
 if TYPE_CHECKING:
@@ -67,26 +67,6 @@ def _request_error(pem: bytes) -> str:
     except (ValueError, InvalidVersion):
         return "PEM block type must be CERTIFICATE REQUEST"
     return ""
-
-
-def validate_signer_name(name: str, path: str, errors: FieldErrorList) -> None:
-    """Validate a name such as `example.com/signer`, like `ValidateSignerName`."""
-    if not name:
-        errors.required(path)
-        return
-    if name.count("/") != 1:
-        detail = "must be a fully qualified domain and path of the form 'example.com/signer-name'"
-        errors.invalid(path, name, detail)
-        return
-    domain, signer = name.split("/")
-    for segment, check in ((domain, formats.dns_label_error), (signer, formats.subdomain)):
-        label = next(filter(check, segment.split(".")), None)
-        if label is not None:
-            errors.invalid(path, segment, f'validating label "{label}": {check(label)}')
-    if "." not in domain:
-        errors.invalid(
-            path, domain, "should be a domain with at least two segments separated by dots"
-        )
 
 
 def parse_and_validate_client_csr(encoded: str) -> CertificateSigningRequest:

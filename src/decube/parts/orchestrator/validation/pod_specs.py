@@ -13,6 +13,7 @@ from decube.parts.orchestrator.validation.containers import (
 )
 from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.pod_annotations import validate_pod_annotations
+from decube.parts.orchestrator.validation.pod_level_resources import validate_pod_level_resources
 from decube.parts.orchestrator.validation.resources import (
     round_up_quantities_in_place,
     round_up_requests_and_limits_in_place,
@@ -85,6 +86,7 @@ def validate_pod_template(template: PodTemplateSpec, path: str, errors: FieldErr
             errors.invalid(f"{path}.annotations", key, problem)
     validate_pod_annotations(template, f"{path}.annotations", errors)
     validate_pod_spec(template["spec"], f"{path}.spec", errors)
+    validate_pod_level_resources(template["spec"], f"{path}.spec", errors)
     if template["spec"].get("ephemeralContainers"):
         detail = "ephemeral containers not allowed in pod template"
         errors.forbidden(f"{path}.spec.ephemeralContainers", detail)

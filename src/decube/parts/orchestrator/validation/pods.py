@@ -8,9 +8,8 @@ from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrorList
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import Object, labels_of
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.resource_lists import (
-    format_resources,
-    pod_level_requests,
     qos_class,
 )
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
@@ -37,10 +36,9 @@ from decube.parts.orchestrator.validation.scheduling import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Mapping
 
     from decube.parts.orchestrator.model.api import (
-        Container,
         Pod,
         PodCondition,
         PodSpec,
@@ -83,7 +81,7 @@ def set_pod_defaults(pod: Pod) -> None:
     spec = pod["spec"]
     if spec.get("terminationGracePeriodSeconds", 0) < 0:
         spec["terminationGracePeriodSeconds"] = 1
-    for container in _regular_and_init_containers(spec):
+    for container in init_and_regular_containers(spec):
         resources = container.get("resources", {})
         if limits := resources.get("limits"):
             resources["requests"] = {**limits, **resources.get("requests", {})}
@@ -93,12 +91,6 @@ def set_pod_defaults(pod: Pod) -> None:
     spec.setdefault("enableServiceLinks", True)
     set_pod_spec_defaults(spec)
     _set_default_pod_ips(pod.get("status", {}))
-
-
-def set_default_pod_level_requests(spec: PodSpec) -> None:
-    """Default the pod-level requests if there are pod-level limits, like `defaultPodRequests`."""
-    if spec.get("resources", {}).get("limits"):
-        spec["resources"]["requests"] = format_resources(pod_level_requests(spec))
 
 
 def prepare_pod_for_create(pod: Pod) -> None:
@@ -161,11 +153,6 @@ def add_default_tolerations(spec: PodSpec) -> None:
     ]
     if missing:
         spec["tolerations"] = [*tolerations, *missing]
-
-
-def _regular_and_init_containers(spec: PodSpec) -> Iterator[Container]:
-    yield from spec["containers"] or ()
-    yield from spec.get("initContainers", ())
 
 
 def _set_default_pod_ips(status: PodStatus) -> None:

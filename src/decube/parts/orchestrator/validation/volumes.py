@@ -7,6 +7,9 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.certificate_projections import (
+    validate_certificate_projection,
+)
 from decube.parts.orchestrator.validation.claims import set_claim_spec_defaults, validate_claim_spec
 from decube.parts.orchestrator.validation.environment import (
     VOLUME_FIELD_PATHS,
@@ -184,12 +187,16 @@ def _validate_projected_volume(
             _validate_token_projection(
                 projection["serviceAccountToken"], path, projection_path, errors
             )
-        for content in cast(Object, projection).values():
-            for file in content.get("items", ()):
-                if file["path"] in paths:
-                    source_name = content.get("name", file["path"])
-                    errors.invalid(path, source_name, "conflicting duplicate paths")
-                paths.add(file["path"])
+        files = [
+            (file["path"], content.get("name", file["path"]))
+            for content in cast(Object, projection).values()
+            for file in content.get("items", ())
+        ]
+        certificates = validate_certificate_projection(projection, projection_path, errors)
+        for file_path, source_name in (*files, *zip(certificates, certificates, strict=True)):
+            if file_path in paths:
+                errors.invalid(path, source_name, "conflicting duplicate paths")
+            paths.add(file_path)
 
 
 def _validate_token_projection(

@@ -27,9 +27,11 @@ from decube.parts.orchestrator.model.pods import (
 )
 from decube.parts.orchestrator.node_state.admission import (
     PodRejection,
+    admission_requests,
     admit_pod,
     find_resource_shortages,
 )
+from decube.parts.orchestrator.node_state.resize import PodAllocation, find_resize_deferral
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -89,6 +91,9 @@ class PodManager:
                         self._handle_pod_update(pod)
                 self._handle_removed_pods()
                 self._has_synced = True
+                for worker in self._workers.values():
+                    if worker.has_deferred_resize:
+                        worker.wake()
 
     def pods_bound_to_node(self) -> list[Pod]:
         """Return the pods that are bound to this node, without mirror pods."""
@@ -117,9 +122,9 @@ class PodManager:
                 node = await self._api.get(NODES, "", self._node.name)
         if self.is_shutting_down:
             return PodAdmission(_NODE_SHUTDOWN)
-        pod = worker.pod
+        pod = worker.allocated_pod
         others = [other for other in self.workers() if other.is_active and other is not worker]
-        active_pods = [other.pod for other in others]
+        active_pods = [other.allocated_pod for other in others]
         if rejection := admit_pod(pod, active_pods, node, self._allowed_unsafe_sysctls):
             return PodAdmission(rejection)
         if worker.is_static or (node is not None and has_critical_priority(pod)):
@@ -130,11 +135,20 @@ class PodManager:
         """Return the workers whose pods make room for a critical pod, if that is possible."""
         staying = [other for other in others if not other.is_stopping]
         shortages = find_resource_shortages(
-            pod, (other.pod for other in staying), self._allocatable()
+            pod, (other.allocated_pod for other in staying), self._allocatable()
         )
-        candidates = (other.pod for other in staying if not other.is_static)
+        candidates = (other.allocated_pod for other in staying if not other.is_static)
         victims = select_pods_to_preempt(pod, shortages, candidates)
         return [self._workers[uid_of(victim)] for victim in victims]
+
+    def _find_resize_deferral(self, pod: Pod) -> str:
+        """Return why a pod's desired resources do not fit next to the other pods, or ""."""
+        allocations = [
+            PodAllocation(worker.pod, admission_requests(worker.allocated_pod))
+            for worker in self._workers.values()
+            if worker.is_active
+        ]
+        return find_resize_deferral(pod, allocations, self._allocatable())
 
     def _wake_pod_worker(self, uid: str) -> None:
         if uid in self._workers:
@@ -158,7 +172,8 @@ class PodManager:
                 worker.update(None)
 
     def _start_pod_worker(self, pod: Pod, *, is_gone: bool = False) -> None:
-        uid, worker = uid_of(pod), PodWorker(self._node, pod, self._admit_pod, is_gone=is_gone)
+        uid, node = uid_of(pod), self._node
+        worker = PodWorker(node, pod, self._admit_pod, self._find_resize_deferral, is_gone=is_gone)
 
         async def run_worker() -> None:
             try:

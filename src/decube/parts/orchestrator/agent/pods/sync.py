@@ -37,6 +37,7 @@ from decube.parts.orchestrator.agent.runtime.security_context import (
     verify_run_as_non_root,
 )
 from decube.parts.orchestrator.agent.runtime.state import (
+    FAILURES_ANNOTATION,
     ContainerStartError,
     PodRuntimeState,
     WaitingReason,
@@ -48,6 +49,7 @@ from decube.parts.orchestrator.model.metadata import uid_of
 if TYPE_CHECKING:
     from decube.containers.types import Sandbox, SandboxConfig
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
+    from decube.parts.orchestrator.agent.pods.resize import PodResizer
     from decube.parts.orchestrator.model.api import Container, Pod
 
 _RETRY_AFTER_S: Final = 2.0
@@ -57,8 +59,12 @@ class PodSyncer:
     """Starts and stops the sandbox and containers of one pod, as its sync plan says."""
 
     def __init__(
-        self, node: PodWorkerDependencies, waiting_reasons: dict[str, WaitingReason]
+        self,
+        node: PodWorkerDependencies,
+        waiting_reasons: dict[str, WaitingReason],
+        resizer: PodResizer,
     ) -> None:
+        self._resizer = resizer
         self._node = node
         self._waiting_reasons = waiting_reasons
         self._runtime_handler: str | None = None
@@ -113,7 +119,7 @@ class PodSyncer:
             self._runtime_handler = await self._node.references.get_runtime_class_handler(pod)
         config = sandbox_config(pod, attempt, self._node.config, self._runtime_handler)
         try:
-            return await self._node.isolation.isolate(pod, config)
+            return await self._node.isolation.isolate(pod, config, self._resizer.pod_limits(pod))
         except PodConfigError as error:
             name = pod["spec"]["containers"][0]["name"]
             raise self._record_event_and_build_start_error(
@@ -149,9 +155,12 @@ class PodSyncer:
                 pod, name, "CreateContainerConfigError", error
             ) from error
         config = container_config(pod, container, action.previous, inputs, node.config.memory_bytes)
+        annotations = dict(config.annotations)
         if action.restart_round:
-            annotations = {**config.annotations, ROUND_ANNOTATION: str(action.restart_round)}
-            config = replace(config, annotations=annotations)
+            annotations[ROUND_ANNOTATION] = str(action.restart_round)
+        if action.previous is not None and state.reason_to_replace(container, action.previous):
+            annotations[FAILURES_ANNOTATION] = "0"  # The change may have ended a crash loop.
+        config = replace(config, annotations=annotations)
         (parent.log_directory / name).mkdir(parents=True, exist_ok=True)
         container_id = ""
         try:

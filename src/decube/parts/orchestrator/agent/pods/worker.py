@@ -19,6 +19,7 @@ from decube.kit.errors import DecubeError
 from decube.kit.net.ip_families import IP_FAMILIES, first_of_family
 from decube.kit.tasks import cancel_and_wait, is_being_cancelled, run_all, wait_at_most
 from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.agent.pods.resize import PodResizer
 from decube.parts.orchestrator.agent.pods.sync import PodSyncer
 from decube.parts.orchestrator.agent.pods.termination import (
     PodKillRequest,
@@ -87,6 +88,7 @@ class PodWorker:
         node: PodWorkerDependencies,
         pod: Pod,
         admit: Callable[[PodWorker], Awaitable[PodAdmission]],
+        find_resize_deferral: Callable[[Pod], str],
         *,
         is_gone: bool = False,
     ) -> None:
@@ -99,7 +101,8 @@ class PodWorker:
         self._needs_sync = asyncio.Event()
         self._sync_task: asyncio.Task[float | None] | None = None
         self._waiting_reasons = node.waiting_reasons.setdefault(uid_of(pod), {})
-        self._syncer = PodSyncer(node, self._waiting_reasons)
+        self._resizer = PodResizer(node, pod, lambda: find_resize_deferral(self.pod))
+        self._syncer = PodSyncer(node, self._waiting_reasons, self._resizer)
         self._ips_by_sandbox: dict[str, list[str]] = {}
         self._backoff = Backoff(_ERROR_BACKOFF)
         self._admit = admit
@@ -117,6 +120,16 @@ class PodWorker:
         if self.is_gone or self._rejection is not None or is_terminal(self.pod):
             return False
         return self._is_admitted or is_scheduled(self.pod)
+
+    @property
+    def allocated_pod(self) -> Pod:
+        """The pod with the resources that the node has granted, which a resize may not have yet."""
+        return self._resizer.allocated_pod(self.pod)
+
+    @property
+    def has_deferred_resize(self) -> bool:
+        """Whether the pod waits for other pods to free resources."""
+        return bool(self._resizer.deferral) and not self.is_stopping
 
     @property
     def is_deleted(self) -> bool:
@@ -215,6 +228,7 @@ class PodWorker:
     async def _read_state(self) -> PodRuntimeState:
         """Return the pod's runtime state. A static pod has no other record than the runtime."""
         state = await self._node.read_pod_runtime_state(uid_of(self.pod))
+        state = self._resizer.mark_restarting_containers(state)
         await self._track_host_ports(state)
         if self.is_static:
             return state
@@ -238,15 +252,19 @@ class PodWorker:
         if not self.is_static and has_pod_lost_its_sandbox(self.pod, state):
             self.kill(_LOST)
             return 0.0
+        resize_after_s = (
+            None if is_terminal(self.pod) else await self._resizer.sync(self.pod, state)
+        )
         await self._adopt_running_pod(state)
-        return await self._sync_admitted_pod(state)
+        after_s = await self._sync_admitted_pod(self._resizer.mark_restarting_containers(state))
+        return min((s for s in (after_s, resize_after_s) if s is not None), default=None)
 
     async def _sync_admitted_pod(self, state: PodRuntimeState) -> float | None:
         """Start and stop the pod's containers, like the kubelet's `SyncPod`."""
         node = self._node
         self._sync_probes(state)  # The plan waits for the startup probe of a new sidecar.
         plan = plan_pod_sync(
-            self.pod,
+            self.allocated_pod,
             state,
             node.prober.startup_and_liveness_result,
             node.now_ns(),
@@ -383,7 +401,7 @@ class PodWorker:
             return
         if ips := await self._get_cached_or_fetch_pod_ips(state):
             self._node.register_pod_ips_for_network_policies(self.pod, tuple(ips))
-        await self._node.volumes.adopt_running_pod(self.pod)
+        await self._node.volumes.adopt_running_pod(self.allocated_pod)
 
     async def _execute_sync_plan(
         self, actions: Sequence[PodAction], state: PodRuntimeState
@@ -393,7 +411,7 @@ class PodWorker:
         ips = await self._get_cached_or_fetch_pod_ips(state)
         for action in actions:
             try:
-                await self._syncer.execute_action(self.pod, action, state, ips)
+                await self._syncer.execute_action(self.allocated_pod, action, state, ips)
             except ContainerStartError as error:
                 self._waiting_reasons[error.container] = error.waiting
                 retry_after_s = min(error.retry_after_s, retry_after_s or error.retry_after_s)
@@ -444,7 +462,8 @@ class PodWorker:
             is_final,
             node.config.runtime_name,
         )
-        return generate_pod_status(pod, state, inputs, node.clock.now())
+        status = generate_pod_status(pod, state, inputs, node.clock.now())
+        return self._resizer.complete_status(pod, status)
 
     async def _write_status(self, status: PodStatus, *, is_forced: bool) -> None:
         if not self.is_gone and status != (pod := self.pod).get("status"):

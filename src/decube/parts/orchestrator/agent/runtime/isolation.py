@@ -15,7 +15,6 @@ from decube.containers.types import IdRange
 from decube.kit.errors import Internal, system_reason
 from decube.kit.files import replace_file
 from decube.parts.orchestrator.agent.references import PodConfigError
-from decube.parts.orchestrator.agent.runtime.resources import pod_resources
 from decube.parts.orchestrator.agent.runtime.security_context import has_strict_groups
 
 if TYPE_CHECKING:
@@ -23,7 +22,7 @@ if TYPE_CHECKING:
 
     from decube.containers.client import ContainerRuntime
     from decube.containers.features import RuntimeFeatures
-    from decube.containers.types import SandboxConfig
+    from decube.containers.types import Resources, SandboxConfig
     from decube.parts.orchestrator.model.api import Pod
 
 _IDS_PER_POD: Final = 65_536
@@ -39,7 +38,7 @@ class SandboxIsolationManager:
         self._runtime = runtime
         self._pods_directory = pods_directory
 
-    async def isolate(self, pod: Pod, sandbox: SandboxConfig) -> SandboxConfig:
+    async def isolate(self, pod: Pod, sandbox: SandboxConfig, limits: Resources) -> SandboxConfig:
         """Limit the pod's cgroup, and return `sandbox` with that and with its user namespace.
 
         Idempotent. Raises `PodConfigError` if the runtime lacks a feature, or `DecubeError`.
@@ -51,7 +50,7 @@ class SandboxIsolationManager:
             sandbox = replace(sandbox, user_namespace=ids)
         if driver := features.cgroup_driver:
             cgroup = PodCgroup(sandbox.uid)
-            cgroup.ensure_limits(driver, pod_resources(pod))
+            cgroup.ensure_limits(driver, limits)
             sandbox = replace(sandbox, cgroup_parent=cgroup.name(driver))
         return sandbox
 

@@ -16,7 +16,6 @@ from decube.parts.orchestrator.agent.runtime.restart_rules import (
 from decube.parts.orchestrator.agent.runtime.state import (
     PodRuntimeState,
     containers_and_sidecars_to_stop,
-    has_image_changed,
     restart_backoff_s,
 )
 from decube.parts.orchestrator.model.pods import is_sidecar, is_terminal
@@ -199,8 +198,8 @@ class _ContainerActionPlanner:
             result = self._probe_result(instance.id)
             if result.failure:
                 self.actions.append(StopContainerAction(instance, result.failure, result.grace_s))
-            elif has_image_changed(container, instance):
-                self.actions.append(StopContainerAction(instance, "has a new image"))
+            elif reason := self._state.reason_to_replace(container, instance):
+                self.actions.append(StopContainerAction(instance, reason))
             return result.has_started
         if instance is not None and instance.state == "unknown":
             # It may still run. Once it is stopped, the runtime reports an exit.
@@ -208,7 +207,7 @@ class _ContainerActionPlanner:
         elif (
             instance is None
             or instance.state == "created"
-            or has_image_changed(container, instance)
+            or self._state.reason_to_replace(container, instance)
             or (
                 should_restart_container(container, policy, instance.exit_code)
                 and not self._back_off(instance)
@@ -243,7 +242,7 @@ def _has_exited_permanently(container: Container, policy: str, state: PodRuntime
         return False
     return not (
         should_restart_container(container, policy, instance.exit_code)
-        or has_image_changed(container, instance)
+        or state.reason_to_replace(container, instance)
     )
 
 

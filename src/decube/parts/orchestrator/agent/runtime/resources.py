@@ -7,14 +7,14 @@ from typing import TYPE_CHECKING, Final
 from decube.containers.types import Resources
 from decube.parts.orchestrator.agent.host_stats import huge_page_sizes
 from decube.parts.orchestrator.agent.runtime.environment import effective_container_limits
-from decube.parts.orchestrator.model.pods import is_sidecar
+from decube.parts.orchestrator.model.pods import init_and_regular_containers, is_sidecar
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     MEMORY,
+    enforced_pod_limits,
     huge_page_quantities,
     parse_resources,
-    pod_limits,
     pod_requests,
     qos_class,
 )
@@ -34,12 +34,7 @@ def pod_resources(pod: Pod) -> Resources:
 
     It has a limit if the pod has one, or all of its containers do.
     """
-    spec = pod["spec"]
-    limits, containers = pod_limits(spec), _all_containers(spec)
-    for name in (CPU, MEMORY):
-        if not _limit(spec, name).nano and not all(_limit(item, name).nano for item in containers):
-            limits.pop(name, None)
-    return _to_cgroup_resources(pod_requests(spec), limits)
+    return _to_cgroup_resources(pod_requests(pod["spec"]), enforced_pod_limits(pod["spec"]))
 
 
 def container_resources(pod: Pod, container: Container) -> Resources:
@@ -59,7 +54,7 @@ def oom_score_adj(pod: Pod, container: Container, node_memory_bytes: int) -> int
     request_bytes = _memory_request_bytes(container)
     if is_sidecar(container):  # It is not killed before the containers that it serves.
         request_bytes = max(request_bytes, min(map(_memory_request_bytes, spec["containers"])))
-    containers = _all_containers(spec)
+    containers = init_and_regular_containers(spec)
     unassigned_bytes = _memory_request_bytes(spec) - sum(map(_memory_request_bytes, containers))
     request_bytes += max(0, unassigned_bytes) // len(containers)
     score = 1000 - 1000 * request_bytes // max(1, node_memory_bytes)
@@ -76,14 +71,6 @@ def _to_cgroup_resources(requests: ResourceList, limits: ResourceList) -> Resour
         # Huge pages cannot be overcommitted, so a container gets none that it has not asked for.
         huge_page_bytes={size: huge_page_limits.get(size, 0) for size in huge_page_sizes()},
     )
-
-
-def _all_containers(spec: PodSpec) -> list[Container]:
-    return [*spec.get("initContainers", ()), *spec["containers"]]
-
-
-def _limit(owner: Container | PodSpec, name: str) -> Quantity:
-    return parse_resources(owner.get("resources", {}).get("limits")).get(name, _ZERO)
 
 
 def _requests(owner: Container | PodSpec) -> ResourceList:

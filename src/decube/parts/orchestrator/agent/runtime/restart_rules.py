@@ -9,6 +9,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
+
 if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance
     from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
@@ -39,7 +41,7 @@ class RestartRound(NamedTuple):
 def current_restart_round(pod: Pod, state: PodRuntimeState) -> RestartRound:
     """Return the round of a pod, like the kubelet's `ShouldAllContainersRestart`."""
     latest = RestartRound(max(map(_round_number_of, state.containers), default=0))
-    for container in _init_and_regular_containers(pod):
+    for container in init_and_regular_containers(pod["spec"]):
         instance = state.latest_container_instance(container["name"])
         if (
             instance is not None
@@ -55,7 +57,7 @@ def may_restart_all_containers(pod: Pod) -> bool:
     """Return whether a pod has a rule with the action `RestartAllContainers`."""
     return any(
         rule.get("action") == RESTART_ALL_CONTAINERS
-        for container in _init_and_regular_containers(pod)
+        for container in init_and_regular_containers(pod["spec"])
         for rule in container.get("restartPolicyRules", ())
     )
 
@@ -79,7 +81,3 @@ def _matching_action(container: Container, exit_code: int) -> str:
 
 def _round_number_of(instance: ContainerInstance) -> int:
     return int(instance.annotations.get(ROUND_ANNOTATION, "0"))
-
-
-def _init_and_regular_containers(pod: Pod) -> tuple[Container, ...]:
-    return (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"])

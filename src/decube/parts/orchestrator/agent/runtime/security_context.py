@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.containers.types import SecurityOptions
 from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
@@ -75,6 +76,13 @@ def container_security_options(pod: Pod, container: Container, image_user: str) 
 def has_strict_groups(pod: Pod) -> bool:
     """Return whether a pod has `supplementalGroupsPolicy: Strict`."""
     return pod["spec"].get("securityContext", {}).get("supplementalGroupsPolicy") == "Strict"
+
+
+def common_run_as_user(pod: Pod) -> int:
+    """Return the `runAsUser` that all containers of a pod have, or -1. Like `FsUserFrom`."""
+    containers = init_and_regular_containers(pod["spec"])
+    users = {_merged_security_context(pod, item).get("runAsUser", -1) for item in containers}
+    return users.pop() if len(users) == 1 else -1
 
 
 def needs_user_from_image(pod: Pod, container: Container) -> bool:

@@ -30,6 +30,8 @@ class PodRuntimeState(NamedTuple):
 
     sandboxes: list[Sandbox]
     containers: list[ContainerInstance]
+    resized_ids: frozenset[str] = frozenset()
+    """The instances that have to restart for a resize. Only the agent knows that."""
 
     @property
     def ready_sandbox(self) -> Sandbox | None:
@@ -47,6 +49,13 @@ class PodRuntimeState(NamedTuple):
             if instance.name == name and sandbox_id in ("", instance.sandbox_id)
         )
         return max(instances, key=lambda instance: instance.attempt, default=None)
+
+    def reason_to_replace(self, container: Container, instance: ContainerInstance) -> str:
+        """Return why a changed spec restarts an instance, whatever its restart policy, or ""."""
+        image = instance.annotations.get(IMAGE_ANNOTATION)
+        if image is not None and image != container["image"]:
+            return "has a new image"
+        return "needs a restart for its resize" if instance.id in self.resized_ids else ""
 
     def previous_container_instance(self, current: ContainerInstance) -> ContainerInstance | None:
         """Return the previous instance of a container, for `lastState` and `logs --previous`."""
@@ -87,12 +96,6 @@ def restart_backoff_s(instance: ContainerInstance) -> int:
     """Return the `CrashLoopBackOff` delay after an instance has exited: 0, 10, 20 ... 300 s."""
     failures = count_consecutive_container_exits(instance)
     return 0 if failures <= 1 else min(_BACKOFF_INITIAL_S * 2 ** (failures - 2), _BACKOFF_MAX_S)
-
-
-def has_image_changed(container: Container, instance: ContainerInstance) -> bool:
-    """Return whether the container's `image` was changed after the instance started."""
-    image = instance.annotations.get(IMAGE_ANNOTATION)
-    return image is not None and image != container["image"]
 
 
 def containers_and_sidecars_to_stop(

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     )
 
 _NS_PER_S: Final = 10**9
-_PRESERVED_FIELDS: Final = ("startTime", "qosClass", "conditions", "nominatedNodeName", "resize")
+_PRESERVED_FIELDS: Final = ("startTime", "qosClass", "conditions", "nominatedNodeName")
 """The fields that are copied from the old status, because they are set once or by others."""
 _PRESERVED_TERMINAL_FIELDS: Final = (*_PRESERVED_FIELDS, "reason", "message")
 _RESTARTING_ALL: Final = WaitingReason("RestartingAllContainers", "")
@@ -114,7 +114,7 @@ def generate_pod_status(
     updates = _pod_condition_updates(pod, status, state, incomplete)
     if may_restart_all_containers(pod):
         updates.append(_all_containers_restarting_update(state, restarting))
-    status["conditions"] = _apply_condition_updates(old.get("conditions") or [], updates, now)
+    status["conditions"] = _apply_condition_updates(pod, updates, now)
     return status
 
 
@@ -293,7 +293,7 @@ def _nanoseconds_to_rfc3339(nanoseconds: int) -> str:
 def _pod_condition_updates(
     pod: Pod, status: PodStatus, state: PodRuntimeState, incomplete_init_containers: list[str]
 ) -> list[_ConditionUpdate]:
-    """Return the four conditions that the kubelet sets on every pod."""
+    """Return the conditions that the kubelet sets on every pod."""
     has_sandbox = state.ready_sandbox is not None and status["phase"] not in TERMINAL_PHASES
     uninitialized: PodCondition = {}
     if incomplete_init_containers:
@@ -306,6 +306,7 @@ def _pod_condition_updates(
         ("Initialized", not uninitialized, uninitialized),
         ("Ready", not unready, unready),
         ("ContainersReady", not containers_unready, containers_unready),
+        ("PodScheduled", True, {}),
     ]
 
 
@@ -324,14 +325,17 @@ def _all_containers_restarting_update(
 
 
 def _apply_condition_updates(
-    conditions: list[PodCondition], updates: list[_ConditionUpdate], now: datetime
+    pod: Pod, updates: list[_ConditionUpdate], now: datetime
 ) -> list[PodCondition]:
+    conditions = pod.get("status", {}).get("conditions") or []
     for condition_type, is_true, details in updates:
         condition: PodCondition = {
             "type": condition_type,
             "status": str(is_true),
             "lastTransitionTime": rfc3339(now),
         }
+        if generation := pod["metadata"].get("generation"):
+            condition["observedGeneration"] = generation
         conditions = with_condition(conditions, condition | details)
     return conditions
 

@@ -360,6 +360,10 @@ class VolumeManager:
             f"volume {name}: this node supports only the kinds csi, nfs, local and hostPath"
         )
 
+    def pod_directory(self, pod: Pod) -> Path:
+        """Return the directory of a pod, which `tear_down` removes."""
+        return self._directories.pod_path(uid_of(pod))
+
     def pod_volume_directory(self, pod: Pod, name: str) -> Path:
         """Return the host path of a pod's `emptyDir`, projected or NFS volume."""
         return self._directories.volume_path(uid_of(pod), name)

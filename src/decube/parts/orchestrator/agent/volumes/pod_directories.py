@@ -2,6 +2,7 @@
 
     pods/UID/volumes/NAME                        an emptyDir, projected or NFS volume
     pods/UID/hosts, pods/UID/messages/CONTAINER  /etc/hosts and the termination messages
+    pods/UID/allocation.json                     the resources that the pod has been allocated
     volume-subpaths/UID/CONTAINER/INDEX          the bind mount of a `subPath`
 
 The mount table is the only record of what is mounted, so any agent can clean up after any other.

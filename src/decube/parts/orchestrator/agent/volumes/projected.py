@@ -17,11 +17,13 @@ import shutil
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.model.selector import read_selector
+from decube.parts.orchestrator.agent.fs_group import pod_fs_group
 from decube.parts.orchestrator.agent.references import PodConfigError, PodReferencedObjectReader
 from decube.parts.orchestrator.agent.runtime.environment import (
     resolve_pod_field_ref,
     resolve_resource_field_ref,
 )
+from decube.parts.orchestrator.agent.runtime.security_context import common_run_as_user
 from decube.parts.orchestrator.model.kinds import CLUSTER_TRUST_BUNDLES, CONFIG_MAPS, SECRETS
 from decube.parts.orchestrator.model.metadata import namespace_of
 
@@ -45,6 +47,7 @@ if TYPE_CHECKING:
 
 _PROJECTED_SOURCES: Final = ("configMap", "secret", "downwardAPI", "projected")
 _DEFAULT_MODE: Final = 0o644
+_PRIVATE_MODE: Final = 0o600
 _DATA_LINK: Final = "..data"
 _GROUP_READABLE, _DIRECTORY_MODE = 0o440, 0o755
 _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CERTIFICATE-----")
@@ -89,11 +92,17 @@ def _token_request(source: ServiceAccountTokenProjection) -> tuple[str, int]:
 
 
 async def build_projected_volume_files(
-    pod: Pod, volume: Volume, references: PodReferencedObjectReader
+    pod: Pod,
+    volume: Volume,
+    references: PodReferencedObjectReader,
+    certificates: Mapping[str, bytes],
 ) -> dict[str, ProjectedFile]:
-    """Return the files of a volume made from API objects, by path. Raises `PodConfigError`."""
+    """Return the files of a volume made from API objects, by path. Raises `PodConfigError`.
+
+    `certificates` are the files of its `podCertificate` sources.
+    """
     sources, mode = _projection_sources_and_mode(volume)
-    files: dict[str, ProjectedFile] = {}
+    files = {path: _credential_file(pod, data, mode) for path, data in certificates.items()}
     for source in sources:
         files |= await _files_of_projection_source(pod, source, mode, references)
     return files
@@ -124,7 +133,7 @@ async def _files_of_projection_source(
     if "serviceAccountToken" in source:
         request = source["serviceAccountToken"]
         token = await references.get_service_account_token(pod, *_token_request(request))
-        return {request["path"]: ProjectedFile(token.token.encode(), mode)}
+        return {request["path"]: _credential_file(pod, token.token.encode(), mode)}
     if "downwardAPI" in source:
         return {
             item["path"]: ProjectedFile(
@@ -146,12 +155,19 @@ async def _files_of_projection_source(
         )
     if bundle := source.get("clusterTrustBundle"):
         found = await references.list_cluster_trust_bundles(_bundle_selector(bundle))
-        return {bundle["path"]: ProjectedFile(trust_anchors(bundle, found), mode)}
-    if source:
+        return {bundle["path"]: _credential_file(pod, trust_anchors(bundle, found), mode)}
+    if source and "podCertificate" not in source:
         raise PodConfigError(
             f"this node does not support {next(iter(source))} in a projected volume"
         )
     return {}
+
+
+def _credential_file(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
+    """Return a file that only the pod's user and `fsGroup` can read, if it has one of them."""
+    user = common_run_as_user(pod)
+    is_private = user >= 0 or pod_fs_group(pod) >= 0
+    return ProjectedFile(data, _PRIVATE_MODE if is_private else mode, user)
 
 
 def _bundle_selector(source: ClusterTrustBundleProjection) -> str:
@@ -172,21 +188,18 @@ def trust_anchors(
         bundles = (item for item in bundles if selector.matches(item["metadata"].get("labels", {})))
     elif not source.get("name"):
         bundles = ()  # A signer without a selector matches nothing.
-    encoded = {
-        "".join(text.split())
-        for bundle in bundles
-        for text in _CERTIFICATE.findall(bundle["spec"].get("trustBundle", ""))
-    }
-    if not encoded and not source.get("optional"):
+    texts = (bundle["spec"].get("trustBundle", "") for bundle in bundles)
+    anchors = {pem for text in texts for pem in canonical_certificates(text)}
+    if not anchors and not source.get("optional"):
         raise PodConfigError(f"no ClusterTrustBundle matches {_bundle_selector(source)}")
-    lines = []
-    for text in sorted(encoded):
-        lines += [
-            "-----BEGIN CERTIFICATE-----",
-            *_PEM_LINE.findall(text),
-            "-----END CERTIFICATE-----",
-        ]
-    return "".join(f"{line}\n" for line in lines).encode()
+    return b"".join(sorted(anchors))
+
+
+def canonical_certificates(text: str) -> Iterator[bytes]:
+    """Yield the certificates of a PEM text in lines of 64 characters, without any other data."""
+    for encoded in _CERTIFICATE.findall(text):
+        lines = "\n".join(_PEM_LINE.findall("".join(encoded.split())))
+        yield f"-----BEGIN CERTIFICATE-----\n{lines}\n-----END CERTIFICATE-----\n".encode()
 
 
 def _files_for_config_map_or_secret_keys(
@@ -225,10 +238,11 @@ def _downward_api_value(
 
 
 class ProjectedFile(NamedTuple):
-    """The content and mode of a projected file."""
+    """The content, mode and owner of a projected file. The owner -1 is the agent."""
 
     data: bytes
     mode: int
+    owner: int = -1
 
 
 def write_volume_files_atomically(
@@ -246,7 +260,7 @@ def write_volume_files_atomically(
         path = new_directory / name
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_bytes(content.data)
-        os.chown(path, -1, group)
+        os.chown(path, content.owner, group)
         path.chmod(content.mode | (_GROUP_READABLE if group >= 0 else 0))
     new_directory.mkdir(exist_ok=True)
     for subdirectory in (directory, *new_directory.glob("**/")):
@@ -274,6 +288,11 @@ def write_volume_files_atomically(
 def has_volume_files(directory: Path) -> bool:
     """Return whether the files of a volume have been written to a directory."""
     return (directory / _DATA_LINK).exists()
+
+
+def read_volume_file(directory: Path, name: str) -> bytes:
+    """Return the current content of one file of a volume. Raises `OSError`."""
+    return (directory / _DATA_LINK / name).read_bytes()
 
 
 def _read_volume_files(directory: Path) -> dict[str, bytes] | None:

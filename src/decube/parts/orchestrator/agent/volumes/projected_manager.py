@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from collections import ChainMap
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -20,10 +21,11 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.client.kubernetes.informer import Informer
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Denied, Exhausted
-from decube.kit.tasks import wait_at_most
+from decube.kit.tasks import run_all, wait_at_most
 from decube.parts.orchestrator.agent.fs_group import pod_fs_group
 from decube.parts.orchestrator.agent.mounts import mount_tmpfs
 from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.volumes.pod_certificates import PodCertificateIssuer
 from decube.parts.orchestrator.agent.volumes.projected import (
     ProjectedFile,
     SourceSelector,
@@ -35,9 +37,10 @@ from decube.parts.orchestrator.agent.volumes.projected import (
     write_volume_files_atomically,
 )
 from decube.parts.orchestrator.model.metadata import uid_of
+from decube.parts.orchestrator.model.resize import resources_of
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Iterator, Mapping
+    from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Iterator, Mapping
     from datetime import datetime
     from pathlib import Path
 
@@ -56,6 +59,8 @@ _REJECTIONS_MAX: Final = 3
 """A watch can also be rejected briefly while its pod is created or deleted."""
 _RETRY_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
 _CONCURRENT_WRITES: Final = 4
+_SIGNER_WAIT_S_MAX: Final = 10.0
+"""A new pod waits this long for its certificates before it gets the event `FailedMount`."""
 
 
 @dataclass(eq=False)
@@ -65,6 +70,7 @@ class _ProjectedVolume:
     pod: Pod
     spec: Volume
     sources: frozenset[SourceSelector]
+    certificates: list[PodCertificateIssuer]
     is_stale: bool = True
     last_error: str = ""
     unwatched_sources: set[SourceSelector] = field(default_factory=set)
@@ -96,7 +102,7 @@ class ProjectedVolumeManager:
         """Keep a pod's volumes up to date from now on, with this version of the pod."""
         if (volumes := self._volumes.get(uid_of(pod))) is None:
             self._volumes[uid_of(pod)] = {
-                spec["name"]: _ProjectedVolume(pod, spec, watched_sources_of_volume(pod, spec))
+                spec["name"]: self._new_volume(pod, spec)
                 for spec in pod["spec"].get("volumes", ())
                 if is_projected_from_api_objects(spec)
             }
@@ -104,9 +110,19 @@ class ProjectedVolumeManager:
             return
         for volume in volumes.values():
             shows_pod = "downwardAPI" in volume.spec or "projected" in volume.spec
-            if shows_pod and _labels_and_annotations(volume.pod) != _labels_and_annotations(pod):
+            if shows_pod and _downward_api_inputs(volume.pod) != _downward_api_inputs(pod):
                 self._mark_stale(volume)
             volume.pod = pod
+
+    def _new_volume(self, pod: Pod, spec: Volume) -> _ProjectedVolume:
+        certificates = [
+            PodCertificateIssuer(
+                pod, source["podCertificate"], self._api, self._events, self._clock
+            )
+            for source in spec.get("projected", {}).get("sources") or ()
+            if "podCertificate" in source
+        ]
+        return _ProjectedVolume(pod, spec, watched_sources_of_volume(pod, spec), certificates)
 
     def untrack_pod(self, uid: str) -> None:
         """Stop updating a pod's volumes. No write of them starts afterwards."""
@@ -120,6 +136,9 @@ class ProjectedVolumeManager:
         volumes = self._volumes[uid_of(pod)].values()
         for volume in volumes:
             volume.is_stale = False  # `run` need not write it too.
+        if issuers := [issuer for volume in volumes for issuer in volume.certificates]:
+            outcomes = run_all(*(issuer.has_outcome.wait() for issuer in issuers))
+            await wait_at_most(outcomes, _SIGNER_WAIT_S_MAX)
         for volume in volumes:
             await self._write_volume(volume, is_in_use=False)
 
@@ -142,17 +161,17 @@ class ProjectedVolumeManager:
 
     async def run(self) -> None:
         """Watch the sources and rewrite stale volumes until cancelled. Raises `Unauthenticated`."""
-        watches: dict[SourceSelector, asyncio.Task[None]] = {}
+        running: dict[Hashable, asyncio.Task[None]] = {}
         backoff = Backoff(_RETRY_BACKOFF)
         resync_at_s = self._clock.monotonic_s() + _RESYNC_INTERVAL_S
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._needs_sync.clear()
-                sources = {source for volume in self._all_volumes() for source in volume.sources}
-                for source in watches.keys() - sources:
-                    watches.pop(source).cancel()
-                for source in sources - watches.keys():
-                    watches[source] = tasks.create_task(self._watch(source), name="volume-source")
+                needed = self._source_tasks()
+                for source in running.keys() - needed.keys():
+                    running.pop(source).cancel()
+                for source in needed.keys() - running.keys():
+                    running[source] = tasks.create_task(needed[source](), name="volume-source")
                 if is_resync := self._clock.monotonic_s() >= resync_at_s:
                     resync_at_s = self._clock.monotonic_s() + _RESYNC_INTERVAL_S
                 for volume in self._all_volumes():
@@ -162,6 +181,16 @@ class ProjectedVolumeManager:
                     await wait_at_most(self._needs_sync.wait(), _TOKEN_CHECK_INTERVAL_S)
                 else:
                     await wait_at_most(self._needs_sync.wait(), backoff.next_delay_s())
+
+    def _source_tasks(self) -> dict[Hashable, Callable[[], Coroutine[None, None, None]]]:
+        """Return what follows each source of all volumes: a watch, or a certificate's issuer."""
+        tasks: dict[Hashable, Callable[[], Coroutine[None, None, None]]] = {}
+        for volume in self._all_volumes():
+            for source in volume.sources:
+                tasks[source] = partial(self._watch, source)
+            for issuer in volume.certificates:
+                tasks[issuer] = partial(issuer.run, partial(self._mark_stale, volume))
+        return tasks
 
     def _all_volumes(self) -> Iterator[_ProjectedVolume]:
         return (volume for by_name in self._volumes.values() for volume in by_name.values())
@@ -228,7 +257,9 @@ class ProjectedVolumeManager:
             if volume.is_stale:
                 await self._write_volume(volume, is_in_use=True)
         except DecubeError as error:
-            if error.message != previous_error:
+            # The worker reports why a volume cannot be set up in the first place.
+            path = self._directories.volume_path(uid_of(volume.pod), volume.spec["name"])
+            if error.message != previous_error and has_volume_files(path):
                 message = f'volume "{volume.spec["name"]}" cannot be updated: {error.message}'
                 self._events.record_pod_event(volume.pod, "FailedMount", message, is_warning=True)
             return not volume.is_stale
@@ -240,7 +271,10 @@ class ProjectedVolumeManager:
             pod, uid, volume.is_stale = volume.pod, uid_of(volume.pod), False
             path = self._directories.volume_path(uid, volume.spec["name"])
             try:
-                files = await build_projected_volume_files(pod, volume.spec, self._references)
+                certificates = ChainMap(*(issuer.files(path) for issuer in volume.certificates))
+                files = await build_projected_volume_files(
+                    pod, volume.spec, self._references, certificates
+                )
                 if uid in self._volumes:
                     write = partial(_write_files, volume, path, files, self._clock.now())
                     await self._directories.modify(uid, partial(write, is_in_use=is_in_use))
@@ -280,5 +314,6 @@ def _drop_content(item: Mapping[str, Any]) -> dict[str, Any]:
     return {"metadata": identity, "immutable": item.get("immutable")}
 
 
-def _labels_and_annotations(pod: Pod) -> tuple[object, object]:
-    return pod["metadata"].get("labels"), pod["metadata"].get("annotations")
+def _downward_api_inputs(pod: Pod) -> tuple[object, ...]:
+    """Return the mutable fields of a pod that its `downwardAPI` files can show."""
+    return pod["metadata"].get("labels"), pod["metadata"].get("annotations"), resources_of(pod)

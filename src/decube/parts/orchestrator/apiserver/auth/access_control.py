@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.access.authorization.rules import ALL
@@ -15,10 +14,9 @@ from decube.parts.orchestrator.apiserver.auth.impersonation import (
     IMPERSONATION_HEADERS,
     authorize_and_build_impersonated_user,
 )
+from decube.parts.orchestrator.apiserver.auth.signers import SignerAuthorizer
 from decube.parts.orchestrator.identity.join_tokens import is_join_token_secret
 from decube.parts.orchestrator.model.errors import StatusError, forbidden
-from decube.parts.orchestrator.model.kinds import built_in_kind
-from decube.parts.orchestrator.model.metadata import Object, name_of
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.serving.open_streams import Permit
 from decube.serving.rest.sessions import check_session, session_of
@@ -34,6 +32,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
     from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
+    from decube.parts.orchestrator.model.metadata import Object
 
 _PATH_VERBS: Final[Mapping[str, Verb]] = {
     "GET": "get",
@@ -57,6 +56,7 @@ class AccessControl:
         accounts: ServiceAccountAuthenticator,
         node_authorizer: NodeAuthorizer,
     ) -> None:
+        self.signers = SignerAuthorizer(guard)
         self._guard = guard
         self._node_authorizer = node_authorizer
         self._accounts = accounts
@@ -139,19 +139,6 @@ class AccessControl:
             self._guard.check(user, action)
         except (Denied, Unauthenticated) as error:
             raise forbidden(kind, name, denial_message(user.name, action)) from error
-
-    def authorize_csr_approval(self, user: User, csr: Object) -> None:
-        """Authorize the verb `approve` on the signer of a CSR. Raises `StatusError`."""
-        signer = csr["spec"]["signerName"]
-        domain, _, _ = signer.partition("/")
-        for name in (signer, f"{domain}/*"):
-            permission = Permission(cast("Verb", "approve"), "signers", "certificates.k8s.io")
-            with suppress(Denied, Unauthenticated):
-                self._guard.check(user, Attributes(permission, name=name))
-                return
-        message = f'user not permitted to approve requests with signerName "{signer}"'
-        kind = built_in_kind(csr["apiVersion"], csr["kind"])
-        raise forbidden(kind, name_of(csr), message)
 
     def authorize_issuing_node_credentials(self, user: User) -> None:
         """Require cluster-admin for issuing the credentials of nodes. Raises `StatusError`."""

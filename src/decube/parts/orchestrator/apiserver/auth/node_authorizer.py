@@ -14,6 +14,7 @@ from decube.parts.orchestrator.model.kinds import (
     NODES,
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
+    POD_CERTIFICATE_REQUESTS,
     PODS,
     VOLUME_ATTACHMENTS,
 )
@@ -83,6 +84,7 @@ _CREATABLE: Final = frozenset(
         "events.events.k8s.io",
         NODE_REPORTS.group_resource,
         "nodes",
+        POD_CERTIFICATE_REQUESTS.group_resource,
         "pods",
     }
 )
@@ -101,7 +103,10 @@ class NodeAuthorizer:
         if target.kind is PODS and (target.subresource or target.verb != "create"):
             return self._allows_pod_request(node, target, query)
         if target.kind is VOLUME_ATTACHMENTS:
-            return target.verb == "get" and self._is_volume_attachment_of_node(node, target)
+            return target.verb == "get" and self._is_object_of_node(node, target)
+        if target.kind is POD_CERTIFICATE_REQUESTS and target.verb != "create":
+            is_own = target.verb == "get" and self._is_object_of_node(node, target)
+            return is_own or _is_list_or_watch_of_own_objects(node, target, query)
         if target.kind is PERSISTENT_VOLUMES:
             return _allows_persistent_volume_request(node, target, query)
         return (
@@ -125,10 +130,9 @@ class NodeAuthorizer:
             (self.node_creation_resource_version(user), *[pod.row.create_revision for pod in pods])
         )
 
-    def _is_volume_attachment_of_node(self, node: str, target: ResourceRequest) -> bool:
-        entry = self._watch_caches.for_kind(VOLUME_ATTACHMENTS).cache.get(
-            VOLUME_ATTACHMENTS.key(*target.key)
-        )
+    def _is_object_of_node(self, node: str, target: ResourceRequest) -> bool:
+        """Return whether a request is for an object with the node in its `spec.nodeName`."""
+        entry = self._watch_caches.for_kind(target.kind).cache.get(target.kind.key(*target.key))
         if entry is None or target.subresource:
             return False
         return bool(msgspec.json.decode(entry.row.value)["spec"]["nodeName"] == node)
@@ -137,10 +141,7 @@ class NodeAuthorizer:
         self, node: str, target: ResourceRequest, query: Mapping[str, str]
     ) -> bool:
         if not target.name:
-            selector = query.get("fieldSelector", "")
-            # An escaped comma does not end a term.
-            selects_own = "\\" not in selector and f"spec.nodeName={node}" in selector.split(",")
-            return target.verb in ("list", "watch") and selects_own
+            return _is_list_or_watch_of_own_objects(node, target, query)
         if (target.verb, target.subresource) not in _OWN_POD_ACTIONS:
             return False
         entry = self._watch_caches.for_kind(PODS).cache.get(PODS.key(*target.key))
@@ -209,6 +210,15 @@ class NodeAuthorizer:
         for entry in self._watch_caches.for_kind(PODS).cache.select("node", node):
             if any(word in entry.row.value for word in words):
                 yield msgspec.json.decode(entry.row.value)
+
+
+def _is_list_or_watch_of_own_objects(
+    node: str, target: ResourceRequest, query: Mapping[str, str]
+) -> bool:
+    selector = query.get("fieldSelector", "")
+    # An escaped comma does not end a term.
+    selects_own = "\\" not in selector and f"spec.nodeName={node}" in selector.split(",")
+    return target.verb in ("list", "watch") and selects_own
 
 
 def _is_allowed_for_all_nodes(target: ResourceRequest) -> bool:

@@ -11,7 +11,7 @@ they can always be deleted.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
 import msgspec
 
@@ -19,9 +19,11 @@ from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.kinds import (
     MUTATING_ADMISSION_POLICY_BINDINGS,
     MUTATING_WEBHOOK_CONFIGURATIONS,
+    POD_CERTIFICATE_REQUESTS,
     VALIDATING_ADMISSION_POLICY_BINDINGS,
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 )
+from decube.parts.orchestrator.model.resize import RESIZE_SUBRESOURCE
 from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
     normalize_json_as_go_struct,
@@ -39,6 +41,10 @@ from decube.parts.orchestrator.registry.admission.plugins.limit_ranger import (
 )
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
     admit_node_restriction,
+    validate_pod_certificate_request,
+)
+from decube.parts.orchestrator.registry.admission.plugins.pod_resize import (
+    validate_resize_fits_node,
 )
 from decube.parts.orchestrator.registry.admission.plugins.pod_security import (
     POD_SECURITY_KINDS,
@@ -72,6 +78,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from decube.access.users import User
+    from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
@@ -219,6 +226,8 @@ class AdmissionChain:
         kind, user = attributes.kind, attributes.options.user
         if attributes.operation == "CREATE":
             await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
+        elif "LimitRanger" not in self._disabled and (pod := _resized_pod(attributes)):
+            await set_default_container_resources(pod, self._listers)
         if self._dynamic is not None and await self._dynamic.may_match_write(kind, user):
             await self._dynamic.mutate(attributes)
         return attributes.new or {}
@@ -230,8 +239,15 @@ class AdmissionChain:
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run validating admission on a valid object. Raises `StatusError` to deny the request."""
         admit_node_restriction(attributes)
+        if attributes.kind is POD_CERTIFICATE_REQUESTS and self._listers is not None:
+            await validate_pod_certificate_request(attributes, self._listers)
         if attributes.options.authorize_grant is not None and attributes.new is not None:
             await attributes.options.authorize_grant(attributes.new, attributes.old)
+        if pod := _resized_pod(attributes):
+            if "LimitRanger" not in self._disabled:
+                await validate_pod_limits(pod, self._listers)
+            if "PodResizeValidator" not in self._disabled:
+                await validate_resize_fits_node(pod, self._listers)
         if "PersistentVolumeClaimResize" not in self._disabled:
             await validate_claim_resize(attributes, self._listers)
         if (
@@ -243,6 +259,14 @@ class AdmissionChain:
         kind, user = attributes.kind, attributes.options.user
         if self._dynamic is not None and await self._dynamic.may_match_write(kind, user):
             await self._dynamic.validate(attributes)
+
+
+def _resized_pod(attributes: AdmissionAttributes) -> Pod | None:
+    """Return the new pod of a request to `pods/resize`, unless its spec is unchanged."""
+    new, old = attributes.new, attributes.old
+    if attributes.options.subresource != RESIZE_SUBRESOURCE or new is None or old is None:
+        return None
+    return cast("Pod", new) if new["spec"] != old["spec"] else None
 
 
 def _decode_and_default_mutated_object(attributes: AdmissionAttributes, patched: Object) -> Object:

@@ -11,6 +11,7 @@ AdmissionPluginName: TypeAlias = Literal[
     "MutatingAdmissionPolicy",
     "MutatingAdmissionWebhook",
     "PersistentVolumeClaimResize",
+    "PodResizeValidator",
     "PodSecurity",
     "Priority",
     "ResourceQuota",

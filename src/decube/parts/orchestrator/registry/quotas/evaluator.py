@@ -12,11 +12,10 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS, SERVICES
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
+from decube.parts.orchestrator.model.resize import reserved_requests_and_limits
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     parse_resources,
-    pod_limits,
-    pod_requests,
     qos_class,
 )
 from decube.parts.orchestrator.validation.scheduling import PREFERRED, REQUIRED
@@ -110,7 +109,7 @@ def _service_quota_usage(spec: ServiceSpec) -> ResourceList:
 
 
 def _pod_quota_usage(pod: Pod, now: datetime) -> ResourceList:
-    metadata, spec = pod["metadata"], pod["spec"]
+    metadata = pod["metadata"]
     if is_terminal(pod):
         return {}
     if deadline := metadata.get("deletionTimestamp"):
@@ -118,11 +117,12 @@ def _pod_quota_usage(pod: Pod, now: datetime) -> ResourceList:
         if now > datetime.fromisoformat(deadline) + grace:
             return {}
     usage: ResourceList = {"pods": _ONE}
-    for name, amount in pod_requests(spec).items():
+    requests, limits = reserved_requests_and_limits(pod)
+    for name, amount in requests.items():
         usage[f"requests.{name}"] = amount
         if name in _COMPUTE_RESOURCES or name.startswith("hugepages-"):
             usage[name] = amount
-    for name, amount in pod_limits(spec).items():
+    for name, amount in limits.items():
         if name in _COMPUTE_RESOURCES:
             usage[f"limits.{name}"] = amount
     return usage

@@ -58,6 +58,11 @@ _SELECTABLE_FIELDS: Final = {
     "replicasets.apps": ("status.replicas",),
     "jobs.batch": ("status.successful",),
     "clustertrustbundles.certificates.k8s.io": ("spec.signerName",),
+    "podcertificaterequests.certificates.k8s.io": (
+        "spec.nodeName",
+        "spec.podName",
+        "spec.signerName",
+    ),
     "resourceslices.resource.k8s.io": ("spec.driver", "spec.nodeName"),
     "certificatesigningrequests.certificates.k8s.io": ("spec.signerName",),
 }

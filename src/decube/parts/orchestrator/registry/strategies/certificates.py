@@ -21,9 +21,12 @@ from decube.parts.orchestrator.registry.strategies.base import (
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.certificate_requests import (
     validate_csr_spec,
-    validate_signer_name,
 )
 from decube.parts.orchestrator.validation.metadata import CONDITION_STATUSES
+from decube.parts.orchestrator.validation.signers import (
+    trust_bundle_name_error,
+    validate_signer_name,
+)
 from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag, validate_enum
 
 if TYPE_CHECKING:
@@ -162,20 +165,11 @@ class ClusterTrustBundleStrategy(StatuslessStrategy[ClusterTrustBundle]):
     def validate(self, bundle: ClusterTrustBundle, errors: FieldErrorList) -> None:
         """Validate that a bundle's name starts with `spec.signerName`, with colons for slashes."""
         name, signer = bundle["metadata"].get("name", ""), bundle["spec"].get("signerName", "")
-        prefix = f"{signer.replace('/', ':')}:" if signer else ""
-        if not signer and ":" in name:
-            problem = 'ClusterTrustBundle without signer name must not have ":" in its name'
-        elif not name.startswith(prefix):
-            problem = (
-                f"ClusterTrustBundle for signerName {signer} must be named with prefix {prefix}"
-            )
-        else:
-            problem = formats.subdomain(name.removeprefix(prefix))
-        if name and problem:
+        if name and (problem := trust_bundle_name_error(name, signer)):
             errors.invalid("metadata.name", name, problem)
 
     def validate_create(self, bundle: ClusterTrustBundle, errors: FieldErrorList) -> None:
-        """Validate the name and the certificates of a new ClusterTrustBundle."""
+        """Validate the name, the signer and the certificates of a new ClusterTrustBundle."""
         super().validate_create(bundle, errors)
         if signer := bundle["spec"].get("signerName"):
             validate_signer_name(signer, "spec.signerName", errors)

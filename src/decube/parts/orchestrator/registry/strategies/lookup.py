@@ -77,6 +77,9 @@ from decube.parts.orchestrator.registry.strategies.networking import (
     ServiceCIDRStrategy,
 )
 from decube.parts.orchestrator.registry.strategies.node import RuntimeClassStrategy
+from decube.parts.orchestrator.registry.strategies.pod_certificate_requests import (
+    PodCertificateRequestStrategy,
+)
 from decube.parts.orchestrator.registry.strategies.policy import PodDisruptionBudgetStrategy
 from decube.parts.orchestrator.registry.strategies.rbac import RoleBindingStrategy, RoleStrategy
 from decube.parts.orchestrator.registry.strategies.scheduling import PriorityClassStrategy
@@ -136,6 +139,7 @@ _BY_GROUP: Final[Mapping[str, Mapping[str, Strategy]]] = {
     "certificates.k8s.io": {
         "certificatesigningrequests": CertificateSigningRequestStrategy(),
         "clustertrustbundles": ClusterTrustBundleStrategy(),
+        "podcertificaterequests": PodCertificateRequestStrategy(),
     },
     "coordination.k8s.io": {"leases": LeaseStrategy()},
     "discovery.k8s.io": {"endpointslices": EndpointSliceStrategy()},

@@ -5,20 +5,34 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal, cast
 
 from decube.parts.orchestrator.model.errors import forbidden
+from decube.parts.orchestrator.model.kinds import NODES, PODS, SERVICE_ACCOUNTS
 from decube.parts.orchestrator.model.local_volumes import (
     GENERATION,
     STATE,
     is_local_volume,
     node_name_of_volume,
 )
-from decube.parts.orchestrator.model.metadata import AnyObject, Object, annotations_of, labels_of
+from decube.parts.orchestrator.model.metadata import (
+    AnyObject,
+    Object,
+    annotations_of,
+    labels_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
 from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, objects_referenced_by_pod
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Node, PersistentVolume, Pod
+    from decube.parts.orchestrator.model.api import (
+        Node,
+        PersistentVolume,
+        Pod,
+        PodCertificateRequest,
+    )
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
 
 _RESTRICTED_LABEL_DOMAIN: Final = "node-restriction.kubernetes.io/"
@@ -69,6 +83,56 @@ def admit_node_restriction(attributes: AdmissionAttributes) -> None:
         violation = _pod_write_denial_reason(node, attributes)
     if violation:
         raise forbidden(attributes.kind, attributes.name, violation)
+
+
+async def validate_pod_certificate_request(
+    attributes: AdmissionAttributes, listers: ObjectLister
+) -> None:
+    """Let a node request only the certificates that its pods mount. Raises `StatusError`.
+
+    Signers rely on this, and take the identity in a request as proven.
+    """
+    user = attributes.options.user
+    if user is None or attributes.new is None or not (node := node_name_of_user(user)):
+        return
+    request = cast("PodCertificateRequest", attributes.new)
+    if violation := await _certificate_request_denial_reason(node, request, listers):
+        raise forbidden(attributes.kind, attributes.name, violation)
+
+
+async def _certificate_request_denial_reason(
+    node: str, request: PodCertificateRequest, listers: ObjectLister
+) -> str:
+    spec, namespace = request["spec"], namespace_of(request)
+    pod = await listers.get_from_cache_or_store(PODS, namespace, spec["podName"])
+    subject, account = f'pod "{namespace}/{spec["podName"]}"', spec["serviceAccountName"]
+    if spec["nodeName"] != node or pod is None or pod["spec"].get("nodeName") != node:
+        return f'{subject} is not running on the requesting node "{node}"'
+    if MIRROR_ANNOTATION in annotations_of(pod):
+        return f"{subject} is a mirror pod"
+    if account != pod["spec"].get("serviceAccountName"):
+        return f'{subject} does not have the service account "{account}"'
+    owners: tuple[tuple[str, str, AnyObject | None], ...] = (
+        ("pod", spec["podUID"], pod),
+        ("node", spec["nodeUID"], await listers.get_from_cache_or_store(NODES, "", node)),
+        (
+            "service account",
+            spec["serviceAccountUID"],
+            await listers.get_from_cache_or_store(SERVICE_ACCOUNTS, namespace, account),
+        ),
+    )
+    for label, uid, owner in owners:
+        if owner is None or uid_of(owner) != uid:
+            return f'the {label} in the request for {subject} does not have the UID "{uid}"'
+    sources = (
+        source.get("podCertificate", {})
+        for volume in pod["spec"].get("volumes", ())
+        for source in volume.get("projected", {}).get("sources") or ()
+    )
+    signer = spec["signerName"]
+    if all(source.get("signerName") != signer for source in sources):
+        return f'{subject} does not mount a podCertificate projected volume for signer "{signer}"'
+    return ""
 
 
 def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:

@@ -5,25 +5,31 @@ from __future__ import annotations
 from copy import deepcopy
 from typing import TYPE_CHECKING, Final, cast
 
-from decube.parts.orchestrator.model.api import Pod
+from decube.parts.orchestrator.model.api import Pod, PodSpec
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
+from decube.parts.orchestrator.model.resize import RESIZE_SUBRESOURCE
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreGroupStrategy,
     copy_missing_fields,
     copy_or_remove_field,
 )
 from decube.parts.orchestrator.validation.pod_annotations import validate_pod_annotations_update
+from decube.parts.orchestrator.validation.pod_level_resources import (
+    set_default_pod_level_resources,
+    validate_pod_level_resources,
+)
+from decube.parts.orchestrator.validation.pod_specs import CONTAINER_LISTS
 from decube.parts.orchestrator.validation.pods import (
     add_default_tolerations,
     prepare_pod_for_create,
-    set_default_pod_level_requests,
     set_pod_defaults,
     validate_ephemeral_containers_update,
     validate_pod,
     validate_pod_create,
     validate_pod_update,
 )
+from decube.parts.orchestrator.validation.resize import validate_pod_resize
 from decube.parts.orchestrator.validation.values import validate_ip, validate_one_per_ip_family
 from decube.parts.orchestrator.validation.warnings.fields import name_warnings
 from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
@@ -49,11 +55,11 @@ class PodStrategy(CoreGroupStrategy[Pod]):
     def prepare_for_create(self, pod: Pod) -> None:
         """Set a new pod's initial status, and the fields that the API server adds to its spec."""
         # Only now, because mutating admission can add containers and their requests.
-        set_default_pod_level_requests(pod["spec"])
+        set_default_pod_level_resources(pod["spec"])
         prepare_pod_for_create(pod)
 
     def prepare_for_update(self, pod: Pod, old: Pod) -> None:
-        """Keep a pod's stored status on an update, and its priority fields if they are omitted."""
+        """Keep a pod's stored status on an update, and some fields if they are omitted."""
         copy_or_remove_field(pod, old, "status")
         if has_no_containers(old):
             self._keep_spec_of_containerless_pod(pod, old)
@@ -61,13 +67,15 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         add_default_tolerations(pod["spec"])
         # Pods stored by earlier releases lack the default, and their spec is immutable.
         if pod["spec"].get("resources") != old["spec"].get("resources"):
-            set_default_pod_level_requests(pod["spec"])
-        copy_missing_fields(pod["spec"], old["spec"], "priority", "preemptionPolicy")
+            set_default_pod_level_resources(pod["spec"])
+        copy_missing_fields(pod["spec"], old["spec"], "priority", "preemptionPolicy", "resources")
 
     def prepare_for_subresource_update(self, pod: Pod, old: Pod, subresource: str) -> None:
-        """Let the `ephemeralcontainers` subresource change only `spec.ephemeralContainers`."""
+        """Let the subresources `ephemeralcontainers` and `resize` change only their fields."""
         if subresource == _EPHEMERAL_CONTAINERS:
             _keep_only_ephemeral_container_changes(pod, old)
+        elif subresource == RESIZE_SUBRESOURCE and not has_no_containers(old):
+            _keep_only_resource_changes(pod, old)
         else:
             super().prepare_for_subresource_update(pod, old, subresource)
 
@@ -87,10 +95,12 @@ class PodStrategy(CoreGroupStrategy[Pod]):
     def validate(self, pod: Pod, errors: FieldErrorList) -> None:
         """Validate a pod's spec."""
         validate_pod(pod, errors)
+        validate_pod_level_resources(pod["spec"], "spec", errors)
 
     def validate_create(self, pod: Pod, errors: FieldErrorList) -> None:
         """Validate a new pod's spec, and reject the fields that a new pod must not have."""
         validate_pod_create(pod, errors)
+        validate_pod_level_resources(pod["spec"], "spec", errors)
 
     def validate_update(self, pod: Pod, old: Pod, errors: FieldErrorList) -> None:
         """Validate that an update changes only mutable spec fields; none in a containerless pod."""
@@ -103,12 +113,13 @@ class PodStrategy(CoreGroupStrategy[Pod]):
     def validate_subresource_update(
         self, pod: Pod, old: Pod, subresource: str, errors: FieldErrorList
     ) -> None:
-        """Validate added ephemeral containers, and reject an in-place resize."""
+        """Validate added ephemeral containers, or an in-place resize."""
         if subresource == _EPHEMERAL_CONTAINERS and not has_no_containers(old):
             self.validate(pod, errors)
             validate_ephemeral_containers_update(pod, old, errors)
-        elif subresource == "resize" and pod["spec"] != old["spec"]:
-            errors.forbidden("spec", "DeCube cannot resize a pod in place: replace the pod")
+        elif subresource == RESIZE_SUBRESOURCE and not has_no_containers(old):
+            self.validate(pod, errors)
+            validate_pod_resize(pod, old, errors)
         else:
             self.validate_update(pod, old, errors)
 
@@ -151,11 +162,34 @@ class PodStrategy(CoreGroupStrategy[Pod]):
 def _keep_only_ephemeral_container_changes(pod: Pod, old: Pod) -> None:
     """Undo all changes to a pod except those of `spec.ephemeralContainers`."""
     containers = pod["spec"].get("ephemeralContainers")
-    metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}
     spec = old["spec"].copy()
     spec.pop("ephemeralContainers", None)
     if containers:
         spec["ephemeralContainers"] = containers
+    _reset_all_but_spec(pod, old, spec)
+
+
+def _keep_only_resource_changes(pod: Pod, old: Pod) -> None:
+    """Undo all changes but those of `resources` and `resizePolicy`, like `dropNonResizeUpdates`."""
+    sent, spec = pod["spec"], deepcopy(old["spec"])
+    for field in CONTAINER_LISTS:
+        containers, stored = sent.get(field) or [], spec.get(field, [])
+        if [item["name"] for item in containers] != [item["name"] for item in stored]:
+            spec[field] = containers  # Validation says what is wrong with them.
+            continue
+        for target, source in zip(stored, containers, strict=True):
+            copy_or_remove_field(target, source, "resources")
+            copy_or_remove_field(target, source, "resizePolicy")
+    if "resources" in sent:
+        spec["resources"] = sent["resources"]
+    if spec != old["spec"]:
+        set_default_pod_level_resources(spec)
+    _reset_all_but_spec(pod, old, spec)
+
+
+def _reset_all_but_spec(pod: Pod, old: Pod, spec: PodSpec) -> None:
+    """Make a pod the stored one with a new spec, and keep its new `managedFields`."""
+    metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}
     fields = cast("Object", pod)
     fields.clear()
     fields.update({**old, "metadata": metadata, "spec": spec})

@@ -1,0 +1,154 @@
+"""The resources that a node has allocated to a pod, and how far its containers follow them.
+
+The spec only has the desired resources, and the runtime knows neither memory requests nor deferred
+resizes. So the agent keeps a file in the pod's directory, like the kubelet's checkpoints
+`allocated_pods_state` and `actuated_pods_state`. A container always starts with the allocated
+resources, so the file only lists those that started before a resize.
+
+A pod without the file has been allocated its spec: an older agent has started it, or the machine
+has lost power, after which no container runs. That is also why the file is not synced to the disk.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.kit.errors import Internal, system_reason
+from decube.parts.orchestrator.agent.runtime.resources import pod_resources
+from decube.parts.orchestrator.agent.runtime.restart_rules import should_restart_container
+from decube.parts.orchestrator.model.api import ResourceRequirements
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
+from decube.parts.orchestrator.model.resize import (
+    POD_LEVEL,
+    PodResources,
+    needs_restart_for_resize,
+    resized_resource_names,
+    resources_of,
+    with_resources,
+)
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.containers.types import Resources
+    from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
+    from decube.parts.orchestrator.model.api import Pod
+
+_FILE: Final = "allocation.json"
+
+
+class Resize(msgspec.Struct, kw_only=True):
+    """An allocation that is not actuated yet."""
+
+    generation: int
+    pod_level: ResourceRequirements
+    """The `spec.resources` that were last actuated."""
+    memory_bytes_max: int
+    cpus_max: float
+    """The highest limits of the pod's cgroup since then, 0 for none."""
+    outdated: dict[str, PodResources] = {}
+    """What running containers still have, by their ids."""
+    restarting: set[str] = set()
+    """The ids of the containers that are replaced instead of updated."""
+
+    def widen(self, limits: Resources) -> Resources:
+        """Return the limits for the pod's cgroup that leave room for old and new containers."""
+        memory, cpus = (limits.memory_bytes, self.memory_bytes_max), (limits.cpus, self.cpus_max)
+        return replace(
+            limits, memory_bytes=min(memory) and max(memory), cpus=min(cpus) and max(cpus)
+        )
+
+
+class Allocation(msgspec.Struct):
+    """The resources of a pod on its node."""
+
+    resources: PodResources
+    resize: Resize | None = None
+
+    def start_resize(self, pod: Pod, state: PodRuntimeState) -> None:
+        """Allocate a pod's desired resources, and note what its containers need to follow them."""
+        old, new = self.resources, resources_of(pod)
+        old_limits = pod_resources(with_resources(pod, old))
+        earlier = self.resize
+        highest = old_limits if earlier is None else earlier.widen(old_limits)
+        resize = Resize(
+            generation=pod["metadata"].get("generation", 0),
+            pod_level=old[POD_LEVEL] if earlier is None else earlier.pod_level,
+            memory_bytes_max=highest.memory_bytes,
+            cpus_max=highest.cpus,
+        )
+        policy = pod["spec"].get("restartPolicy", "Always")
+        for container in init_and_regular_containers(pod["spec"]):
+            name = container["name"]
+            if (instance := state.latest_container_instance(name)) is None:
+                continue
+            current = {name: old[name], POD_LEVEL: old[POD_LEVEL]}
+            if earlier is not None:
+                current = earlier.outdated.get(instance.id, current)
+            is_resized = bool(resized_resource_names(name, current, new))
+            if instance.state == "running":
+                if is_resized:
+                    resize.outdated[instance.id] = current
+                is_restarting = needs_restart_for_resize(container, current, new)
+            else:  # More memory may end a crash loop, so the backoff is skipped.
+                code = instance.exit_code
+                is_restarting = (earlier is not None and instance.id in earlier.restarting) or (
+                    is_resized and code != 0 and should_restart_container(container, policy, code)
+                )
+            if is_restarting:
+                resize.restarting.add(instance.id)
+        self.resources, self.resize = new, resize
+
+    def forget_replaced_containers(self, state: PodRuntimeState) -> None:
+        """Drop the containers from a resize that have exited, or that have started again."""
+        if self.resize is None:
+            return
+        latest = [
+            item for name in self.resources if (item := state.latest_container_instance(name))
+        ]
+        self.resize.restarting &= {instance.id for instance in latest}
+        running = {instance.id for instance in latest if instance.state == "running"}
+        for container_id in self.resize.outdated.keys() - running:
+            del self.resize.outdated[container_id]
+
+    def actuated_resources(self) -> PodResources:
+        """Return the resources that are in effect. Those of a stopped container are allocated."""
+        if self.resize is None:
+            return self.resources
+        actuated = self.resources.copy()
+        for outdated in self.resize.outdated.values():
+            actuated |= outdated
+        return actuated | {POD_LEVEL: self.resize.pod_level}
+
+
+class AllocationFile:
+    """The file in a pod's directory that keeps its allocation across restarts of the agent."""
+
+    def __init__(self, pod_directory: Path) -> None:
+        self._path = pod_directory / _FILE
+        self._content = b""
+
+    def read(self, pod: Pod) -> Allocation:
+        """Return the stored allocation, or else the resources in the pod's spec."""
+        try:
+            self._content = self._path.read_bytes()
+            return msgspec.json.decode(self._content, type=Allocation)
+        except (OSError, msgspec.DecodeError):
+            return Allocation(resources_of(pod))
+
+    def write(self, allocation: Allocation) -> None:
+        """Replace the file atomically, unless it is up to date. Raises `Internal`."""
+        content = msgspec.json.encode(allocation, order="deterministic")
+        if content == self._content:
+            return
+        temporary = self._path.with_suffix(".new")
+        try:
+            self._path.parent.mkdir(exist_ok=True)
+            temporary.write_bytes(content)
+            temporary.replace(self._path)
+        except OSError as error:
+            raise Internal(f"cannot write {self._path}: {system_reason(error)}") from error
+        self._content = content

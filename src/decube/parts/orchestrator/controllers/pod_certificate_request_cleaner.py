@@ -1,0 +1,33 @@
+"""Deletes old PodCertificateRequests, of which a pod gets a new one for each refresh."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import TYPE_CHECKING, Final
+
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, plan_delete
+from decube.parts.orchestrator.model.api import PodCertificateRequest
+from decube.parts.orchestrator.model.kinds import POD_CERTIFICATE_REQUESTS
+from decube.parts.orchestrator.model.metadata import is_terminating
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+
+_AGE_S_MAX: Final = 15 * 60
+
+
+class PodCertificateRequestCleanerController(Controller[PodCertificateRequest]):
+    """Deletes a request after 15 minutes. If it is still pending, its node makes another one."""
+
+    name = "podcertificaterequest-cleaner-controller"
+    kind = POD_CERTIFICATE_REQUESTS
+
+    @override
+    def plan(self, request: PodCertificateRequest, snapshot: Snapshot) -> Plan:
+        age = snapshot.now - datetime.fromisoformat(request["metadata"]["creationTimestamp"])
+        if (remaining_s := _AGE_S_MAX - age.total_seconds()) > 0:
+            return Plan(requeue_after_s=remaining_s)
+        return Plan([] if is_terminating(request) else [plan_delete(request)])

@@ -1,0 +1,144 @@
+"""Admits in-place resizes on a node and reports them, for agents and simulated nodes alike."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.parts.orchestrator.model.conditions import (
+    find_condition,
+    with_condition,
+    without_condition,
+)
+from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES
+from decube.parts.orchestrator.model.resize import RESIZABLE_RESOURCES, resources_of
+from decube.parts.orchestrator.model.resource_lists import (
+    enforced_pod_limits,
+    format_resources,
+    parse_resources,
+    pod_requests,
+    resource_quantities_as_integers,
+)
+from decube.parts.orchestrator.node_state.admission import ResourceShortage, admission_requests
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+
+    from decube.parts.orchestrator.model.api import ContainerStatus, Pod, PodCondition, PodStatus
+    from decube.parts.orchestrator.model.resize import PodResources
+
+_PENDING: Final = "PodResizePending"
+_IN_PROGRESS: Final = "PodResizeInProgress"
+
+
+class PodAllocation(NamedTuple):
+    """A pod with its desired resources, and the requests that its node has allocated to it."""
+
+    pod: Pod
+    requests: Mapping[str, int]
+
+
+class ResizeState(NamedTuple):
+    """How far a node has followed the resources in a pod's spec.
+
+    `allocated` and `actuated` are the pod with those resources. `deferral` is why its desired ones
+    are not allocated. `progress` is the generation that is being actuated, and why that fails.
+    """
+
+    allocated: Pod
+    actuated: Pod
+    deferral: str = ""
+    progress: tuple[int, str] | None = None
+
+
+def find_resize_deferral(
+    pod: Pod, allocations: Collection[PodAllocation], allocatable: Mapping[str, str]
+) -> str:
+    """Return why a pod's desired requests do not fit now, or "". Like `retryPendingResizes`.
+
+    `allocations` has all active pods of the node. Other pending resizes go first if they fit, and
+    have a higher priority, the QoS class `Guaranteed`, or have waited longer.
+    """
+    capacities = resource_quantities_as_integers(parse_resources(allocatable))
+    used: Counter[str] = Counter()
+    for allocation in allocations:
+        used.update(allocation.requests)
+    for candidate, allocated in sorted(allocations, key=_resize_order):
+        desired = admission_requests(candidate)
+        growth = Counter({name: desired.get(name, 0) for name in RESIZABLE_RESOURCES})
+        growth -= Counter(allocated)
+        shortages = (
+            ResourceShortage(
+                name, desired[name], used[name] - allocated.get(name, 0), capacities[name]
+            )
+            for name in growth
+            if name in capacities and used[name] + growth[name] > capacities[name]
+        )
+        shortage = next(shortages, None)
+        if uid_of(candidate) == uid_of(pod):
+            return "" if shortage is None else shortage.message
+        if shortage is None and not is_terminating(candidate):
+            used += growth
+    return ""
+
+
+def _resize_order(allocation: PodAllocation) -> tuple[int, bool, bool, str, str]:
+    pod = allocation.pod
+    status = pod.get("status", {})
+    since = find_condition(status.get("conditions"), _PENDING).get("lastTransitionTime") or ""
+    is_guaranteed = status.get("qosClass") == "Guaranteed"
+    return -pod["spec"].get("priority", 0), not is_guaranteed, not since, since, uid_of(pod)
+
+
+def with_resize_status(status: PodStatus, resize: ResizeState, now: str) -> PodStatus:
+    """Return a pod's status with its allocated and actuated resources, and resize conditions."""
+    status, spec = status.copy(), resize.actuated["spec"]
+    allocated, actuated = resources_of(resize.allocated), resources_of(resize.actuated)
+    for field in ("initContainerStatuses", "containerStatuses"):
+        if field in status:
+            status[field] = [_with_resources(item, allocated, actuated) for item in status[field]]
+    if requests := pod_requests(resize.allocated["spec"]):
+        status["allocatedResources"] = format_resources(requests)
+    status["resources"] = {}
+    if requests := pod_requests(spec):
+        status["resources"]["requests"] = format_resources(requests)
+    if limits := enforced_pod_limits(spec):
+        status["resources"]["limits"] = format_resources(limits)
+    active = {} if status["phase"] in TERMINAL_PHASES else _resize_conditions(status, resize)
+    for name in (_PENDING, _IN_PROGRESS):
+        if name in active:
+            common: PodCondition = {"type": name, "status": "True", "lastTransitionTime": now}
+            status["conditions"] = with_condition(status["conditions"], common | active[name])
+        else:
+            status["conditions"] = without_condition(status["conditions"], name)
+    return status
+
+
+def _with_resources(
+    status: ContainerStatus, allocated: PodResources, actuated: PodResources
+) -> ContainerStatus:
+    if "waiting" in status["state"] and not status.get("lastState"):
+        return status  # The container has not been created yet.
+    name, status = status["name"], status.copy()
+    status["resources"] = actuated[name]
+    if requests := allocated[name].get("requests"):
+        status["allocatedResources"] = requests
+    return status
+
+
+def _resize_conditions(status: PodStatus, resize: ResizeState) -> dict[str, PodCondition]:
+    """Return the details of the resize conditions that are true, by their types."""
+    conditions: dict[str, PodCondition] = {}
+    if resize.deferral:
+        conditions[_PENDING] = {
+            "reason": "Deferred",
+            "message": resize.deferral,
+            "observedGeneration": status["observedGeneration"],
+        }
+    if resize.progress is not None:
+        generation, error = resize.progress
+        conditions[_IN_PROGRESS] = {"observedGeneration": generation}
+        if error:
+            conditions[_IN_PROGRESS] |= {"reason": "Error", "message": error}
+    return conditions

@@ -1,0 +1,52 @@
+"""The PodResizeValidator admission plugin: rejects a resize that the pod's node can never grant."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.parts.orchestrator.model.errors import forbidden
+from decube.parts.orchestrator.model.kinds import NODES, PODS
+from decube.parts.orchestrator.model.metadata import labels_of, name_of
+from decube.parts.orchestrator.model.nodes import LABEL_OS
+from decube.parts.orchestrator.model.resize import RESIZABLE_RESOURCES
+from decube.parts.orchestrator.model.resource_lists import (
+    parse_resources,
+    pod_requests,
+    resource_quantities_as_integers,
+)
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.errors import StatusError
+    from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+
+
+async def validate_resize_fits_node(pod: Pod, listers: ObjectLister | None) -> None:
+    """Validate a resized pod's requests against its node's `allocatable`. Raises `StatusError`."""
+    if listers is None or not (node_name := pod["spec"].get("nodeName")):
+        return
+    node = await listers.get_from_cache_or_store(NODES, "", node_name)
+    if node is None:
+        raise forbidden(PODS, name_of(pod), f'node "{node_name}" not found')
+    if (system := labels_of(node).get(LABEL_OS, "linux")) != "linux":
+        reason = f'pod resize is only supported on linux nodes, node "{node_name}" is "{system}"'
+        raise _rejection(pod, "UnsupportedPlatform", reason)
+    allocatable = parse_resources(node.get("status", {}).get("allocatable"))
+    requests, offered = map(
+        resource_quantities_as_integers, (pod_requests(pod["spec"]), allocatable)
+    )
+    shortages = [
+        f"{name}, requested: {requests[name]}, allocatable: {offered.get(name, 0)}"
+        for name in RESIZABLE_RESOURCES
+        if requests.get(name, 0) > offered.get(name, 0)
+    ]
+    if shortages:
+        reason = f"node didn't have enough allocatable resources: {'; '.join(shortages)}"
+        raise _rejection(pod, "NodeCapacity", reason)
+
+
+def _rejection(pod: Pod, cause: str, reason: str) -> StatusError:
+    """Return a 403 with the cause by which a vertical autoscaler decides to evict instead."""
+    error = forbidden(PODS, name_of(pod), reason)
+    error.details["causes"] = [{"reason": cause}]
+    return error

@@ -1,0 +1,78 @@
+"""Defaults `spec.resources` from a pod's containers, and validates it against them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
+from decube.parts.orchestrator.model.resource_lists import (
+    CPU,
+    HUGE_PAGES_PREFIX,
+    MEMORY,
+    format_resources,
+    max_per_resource,
+    parse_resources,
+    pod_level_requests,
+    total_container_limits,
+    total_container_requests,
+)
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import PodSpec
+    from decube.parts.orchestrator.model.field_errors import FieldErrorList
+
+
+def set_default_pod_level_resources(spec: PodSpec) -> None:
+    """Complete the pod-level resources of a pod that has some, like `DefaultPodLevelResources`.
+
+    A missing limit is the containers' total, if each of them has a limit, but at least the request.
+    """
+    given = spec.get("resources", {})
+    if not given.get("requests") and not given.get("limits"):
+        return
+    totals = total_container_limits(spec)
+    limits = {
+        name: total
+        for name, total in totals.items()
+        if name.startswith(HUGE_PAGES_PREFIX) and name not in given.get("requests", {})
+    }
+    limits |= parse_resources(given.get("limits"))
+    requests = pod_level_requests(
+        {**spec, "resources": given | {"limits": format_resources(limits)}}
+    )
+    containers = init_and_regular_containers(spec)
+    for name in (requests.keys() & totals.keys()) - limits.keys():
+        is_supported = name in (CPU, MEMORY) or name.startswith(HUGE_PAGES_PREFIX)
+        if is_supported and all(
+            name in item.get("resources", {}).get("limits", {}) for item in containers
+        ):
+            limits[name] = max_per_resource(totals, requests)[name]
+    spec["resources"] = given | {"requests": format_resources(requests)}
+    if limits:
+        spec["resources"]["limits"] = format_resources(limits)
+
+
+def validate_pod_level_resources(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
+    """Validate that `spec.resources` covers the containers, like `validatePodResources`."""
+    if not (resources := spec.get("resources")):
+        return
+    path = f"{path}.resources"
+    if "claims" in resources:
+        errors.forbidden(f"{path}.claims", "claims may not be set for Resources at pod-level")
+    requests, limits = map(parse_resources, (resources.get("requests"), resources.get("limits")))
+    huge_page_limits = {name: limits[name] for name in limits if name.startswith(HUGE_PAGES_PREFIX)}
+    for section, own, totals in (
+        ("requests", requests, total_container_requests(spec)),
+        ("limits", huge_page_limits, total_container_limits(spec)),
+    ):
+        for name, total in totals.items():
+            if name in own and total.nano > own[name].nano:
+                detail = (
+                    f"must be greater than or equal to aggregate container {section} of {total}"
+                )
+                errors.invalid(f"{path}.{section}[{name}]", str(own[name]), detail)
+    for index, container in enumerate(spec["containers"] or ()):
+        for name, limit in parse_resources(container.get("resources", {}).get("limits")).items():
+            if name in limits and limit.nano > limits[name].nano:
+                detail = f"must be less than or equal to pod limits of {limits[name]}"
+                errors.invalid(f"{path}.containers[{index}][{name}].limits", str(limit), detail)
