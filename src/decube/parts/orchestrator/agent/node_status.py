@@ -28,7 +28,7 @@ from decube.parts.orchestrator.agent.host_stats import (
 from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_features_status
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.metadata import labels_of
+from decube.parts.orchestrator.model.metadata import labels_of, uid_of
 from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX
@@ -59,6 +59,7 @@ if TYPE_CHECKING:
         NodeCondition,
         NodeStatus,
         NodeSystemInfo,
+        OwnerReference,
     )
     from decube.parts.orchestrator.node_state.problems import NodeProblem, NodeProblemTracker
 
@@ -206,6 +207,14 @@ class NodeStatusUpdater:
     async def _renew_lease(self) -> None:
         name, now = self._host.name, self._clock.now()
         lease = self._lease or await ensure_lease(self._api, new_lease(name, now))
+        if node := self._cached_node():  # The garbage collector deletes the Lease with its Node.
+            owner: OwnerReference = {
+                "apiVersion": "v1",
+                "kind": "Node",
+                "name": name,
+                "uid": uid_of(node),
+            }
+            lease["metadata"]["ownerReferences"] = [owner]
         self._lease = await renew_lease(self._api, lease, now)
 
     async def _report_status(self) -> None:

@@ -117,7 +117,7 @@ async def _run_http_get_action(
     headers = [(field["name"].lower(), field["value"]) for field in action.get("httpHeaders", ())]
     for _ in range(_REDIRECTS_MAX):
         try:
-            status, location = await _send_http_get(url, headers)
+            status, location, body = await _send_http_get(url, headers)
         except (EOFError, MalformedMessage):
             return "the response is not HTTP"
         if not _SUCCESS_MIN <= status < _ERROR_MIN:
@@ -126,13 +126,13 @@ async def _run_http_get_action(
             return ""
         previous, url = url, urlsplit(urljoin(url.geturl(), location))
         if url.hostname != previous.hostname or url.scheme not in _DEFAULT_PORTS:
-            warn(f"Probe terminated redirects: {location[:_OUTPUT_MAX]} is on another host")
+            warn(f"Probe terminated redirects, Response body: {body}")
             return ""
     return f"stopped after {_REDIRECTS_MAX} redirects"
 
 
-async def _send_http_get(url: SplitResult, custom_headers: Headers) -> tuple[int, str]:
-    """Return the status and `Location` of a URL. Certificates are not verified."""
+async def _send_http_get(url: SplitResult, custom_headers: Headers) -> tuple[int, str, str]:
+    """Return the status of a URL, and a redirect's `Location` and body. TLS is not verified."""
     custom_names = {name for name, _ in custom_headers}
     defaults = (("host", url.netloc), *_DEFAULT_HEADERS)
     headers = [
@@ -148,10 +148,14 @@ async def _send_http_get(url: SplitResult, custom_headers: Headers) -> tuple[int
     )
     try:
         writer.write(encode_request_head("GET", quote(target, safe=_URL_CHARACTERS), headers))
-        status, fields = await read_response_head(reader)
+        status, response_headers = await read_response_head(reader)
+        fields = {name.lower(): value for name, value in response_headers}
+        length = fields.get("content-length", "")
+        has_body = status in _REDIRECT_STATUSES and length.isdecimal()
+        body = await reader.read(min(int(length), _OUTPUT_MAX)) if has_body else b""
     finally:
         writer.close()
-    return status, next((value for name, value in fields if name.lower() == "location"), "")
+    return status, fields.get("location", ""), body.decode(errors="replace")
 
 
 async def _run_grpc_health_check(action: GRPCAction, target: ProbeOrHookTarget) -> str:

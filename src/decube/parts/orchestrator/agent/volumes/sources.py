@@ -103,7 +103,6 @@ def ensure_empty_dir(pod: Pod, volume: Volume, path: Path) -> None:
     if medium.partition("-")[0] not in ("", "Memory", "HugePages"):
         raise PodConfigError(f"volume {volume['name']}: this node does not support {medium}")
     path.mkdir(parents=True, exist_ok=True)
-    path.chmod(0o777)
     if medium and not path.is_mount():
         if medium == "Memory":
             mount_tmpfs(path, parse_quantity(str(source.get("sizeLimit", "0"))).value)
@@ -111,7 +110,9 @@ def ensure_empty_dir(pod: Pod, volume: Volume, path: Path) -> None:
             mount_hugetlbfs(path, huge_page_size_of_medium(pod, medium))
     if group >= 0:
         os.chown(path, -1, group)
-        path.chmod(0o2777)
+    # A tmpfs is sticky, as the kernel mounts it by default.
+    sticky, setgid = stat.S_ISVTX if medium == "Memory" else 0, stat.S_ISGID if group >= 0 else 0
+    path.chmod(0o777 | sticky | setgid)
 
 
 def huge_page_size_of_medium(pod: Pod, medium: str) -> int:

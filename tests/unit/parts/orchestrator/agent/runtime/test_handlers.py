@@ -26,7 +26,8 @@ RESPONSES = {
 async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     status, location = RESPONSES[(await read_request_head(reader))[0]]
     port = writer.get_extra_info("sockname")[1]
-    writer.write(encode_response_head(status, [("Location", location.format(port=port))]))
+    headers = [("Location", location.format(port=port)), ("Content-Length", "5")]
+    writer.write(encode_response_head(status, headers) + b"Found")
     writer.close()
 
 
@@ -47,4 +48,5 @@ async def test_the_last_response_counts(path: str, failure: str, warning_count: 
         result = await run_probe_or_hook(
             {"httpGet": {"port": port, "path": path}}, target, 30, warnings.append
         )
-    assert (result, len(warnings)) == (failure, warning_count)
+    assert result == failure
+    assert warnings == ["Probe terminated redirects, Response body: Found"] * warning_count
