@@ -103,7 +103,7 @@ rust-test: $(VENV)/.synced peers
 python-test: $(PYTHON_TEST_NEEDS)
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
 
-test-slow: build venv peers tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
+test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
@@ -341,6 +341,14 @@ tools/peers/bin/envtest-start: $(wildcard tools/peers/controller_runtime/*)
 	  go test -c -vet=off -ldflags="-s -w" -o ../bin/controller-runtime/ \
 	    sigs.k8s.io/controller-runtime/pkg/{cache,client,controller/controllerutil,envtest} && \
 	  go build -ldflags="-s -w" -o ../bin/envtest-start . && touch ../bin/envtest-start; fi
+
+# For `make test-slow` only. The program is static, so it needs no environment.
+tools/peers/bin/prometheus:
+	@unpacked=$$(mktemp -d); mkdir -p tools/peers/bin; \
+	  micromamba create --yes --quiet --prefix $$unpacked/env --channel conda-forge prometheus=2.34.0 \
+	    >/dev/null 2>&1 && cp $$unpacked/env/bin/prometheus $@ || \
+	  echo "prometheus: micromamba cannot install it, so its test will be skipped"; \
+	  rm -rf $$unpacked
 
 # The validation suite of container runtimes, for `make test-slow` only.
 tools/peers/bin/critest: tools/peers/critest/go.mod tools/peers/critest/go.sum

@@ -47,6 +47,10 @@ class PodCgroup:
         self._slice = f"decube-pod{uid.replace('-', '_')}.slice"
         self._paths = {"cgroupfs": f"decube/pod{uid}", "systemd": f"{SLICE}/{self._slice}"}
 
+    def paths(self) -> tuple[str, ...]:
+        """Return the path that the cgroup has with each driver, relative to a hierarchy."""
+        return tuple(self._paths.values())
+
     def name(self, driver: CgroupDriver) -> str:
         """Return the `cgroup_parent` of the pod's sandbox."""
         return self._slice if driver == "systemd" else f"/{self._paths[driver]}"

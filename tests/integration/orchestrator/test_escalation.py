@@ -60,9 +60,18 @@ def test_a_node_gets_a_certificate_only_for_itself(server: Orchestrator) -> None
     assert 'cannot get a certificate of node "two"' in rejected
 
 
+def test_a_user_gets_no_certificate_of_a_kubelet(server: Orchestrator) -> None:
+    body = {"node": "two", "request": request_of(KEY), "addresses": []}
+    user = f"--token={server.kubectl('create', 'token', 'default').strip()}"
+    rejected = post(server, "/decube/v1/kubelet-certificates", body, user, is_ok=False)
+    assert "needs the role cluster-admin" in rejected
+
+
 @pytest.mark.parametrize(
     "path",
     [
+        "/metrics",
+        "/api/v1/nodes/one/proxy/pods",
         f"{PODS}/other:80/proxy/",
         f"{PODS}/missing/log",
         f"{PODS}?fieldSelector=metadata.name!%3Dx%5C,spec.nodeName%3Done",

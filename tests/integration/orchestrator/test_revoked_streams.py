@@ -181,7 +181,7 @@ def link_of_agent(server: Server, link_id: str, status: int) -> Iterator[socket.
 
 @pytest.mark.parametrize(
     ("subresource", "status"),
-    [("log", 200), ("proxy", 200), ("exec", 101), ("attach", 101), ("portforward", 101)],
+    [("log", 200), ("proxy/", 200), ("exec", 101), ("attach", 101), ("portforward", 101)],
 )
 def test_a_connection_to_a_pod_ends_on_both_sides(
     server: Server, subresource: str, status: int
@@ -190,7 +190,7 @@ def test_a_connection_to_a_pod_ends_on_both_sides(
     spec = {"nodeName": "two", "containers": [{"name": "main", "image": "any"}]}
     server.create("Node", "two")
     server.create("Pod", "shell", spec=spec)
-    user = server.editor(f"user-of-{subresource}")
+    user = server.editor(f"user-of-{subresource.rstrip('/')}")
 
     def use_until_closed() -> int:
         url = f"{server.api}/api/v1/namespaces/default/pods/shell/{subresource}"
@@ -224,7 +224,7 @@ def test_a_connection_to_a_pod_ends_on_both_sides(
         return [
             (entry["event"], entry["status"], "revoked" in entry.get("reason", ""))
             for entry in lines
-            if entry.get("subresource") == subresource
+            if entry.get("subresource") == subresource.rstrip("/")
         ]
 
     expected = [("stream started", status, False), ("request", status, True)]

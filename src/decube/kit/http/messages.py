@@ -1,7 +1,7 @@
-"""Writes and reads the heads of HTTP/1.1 messages, for code that owns its connection.
+"""Writes and reads HTTP/1.1 messages, for code that owns its connection.
 
-The readers stop at the end of the head, so the stream can carry a body or an upgraded protocol.
-They raise `EOFError` if the stream ends early, and `MalformedMessage` for anything but HTTP.
+The readers of heads stop at their end, so the stream can carry a body or an upgraded protocol.
+All raise `EOFError` if the stream ends early, and `MalformedMessage` for anything but HTTP.
 """
 
 from __future__ import annotations
@@ -12,10 +12,13 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import Iterable
+    from collections.abc import AsyncIterator, Iterable
 
 Headers: TypeAlias = list[tuple[str, str]]
 HEAD_BYTES_MAX: Final = 64 << 10
+_READ_BYTES: Final = 64 << 10
+_CHUNK_SIZE: Final = re.compile(rb"[0-9A-Fa-f]{1,15}\b")
+_LENGTH: Final = re.compile(r"[0-9]{1,18}")
 _STATUS_LINE: Final = re.compile(rb"HTTP/\d\.\d +(\d{3})\s")
 _REQUEST_LINE: Final = re.compile(rb"\S+ (\S+) HTTP/\d\.\d\s")
 
@@ -55,6 +58,24 @@ async def read_status(reader: asyncio.StreamReader) -> int:
     return int(match[1])
 
 
+async def read_response_body(
+    reader: asyncio.StreamReader, headers: Headers
+) -> AsyncIterator[bytes]:
+    """Yield the body of a response as it arrives, without the framing of chunks."""
+    fields = {name.lower(): value for name, value in headers}
+    if "chunked" in fields.get("transfer-encoding", "").lower():
+        while size := await _read_chunk_size(reader):
+            async for data in _read_bytes(reader, size):
+                yield data
+            await _read_line(reader)
+    elif _LENGTH.fullmatch(length := fields.get("content-length", "")):
+        async for data in _read_bytes(reader, int(length)):
+            yield data
+    else:
+        while data := await reader.read(_READ_BYTES):
+            yield data
+
+
 def is_success(status: int) -> bool:
     """Return whether a status code is 2xx."""
     return HTTPStatus.OK <= status < HTTPStatus.MULTIPLE_CHOICES
@@ -74,6 +95,20 @@ async def _read_headers(reader: asyncio.StreamReader) -> Headers:
         name, _, value = line.partition(b":")
         headers.append((name.decode("latin-1"), value.strip().decode("latin-1")))
     return headers
+
+
+async def _read_chunk_size(reader: asyncio.StreamReader) -> int:
+    if (match := _CHUNK_SIZE.match(await _read_line(reader))) is None:
+        raise MalformedMessage("a chunk has no size")
+    return int(match[0], 16)
+
+
+async def _read_bytes(reader: asyncio.StreamReader, size: int) -> AsyncIterator[bytes]:
+    while size:
+        if not (data := await reader.read(min(size, _READ_BYTES))):
+            raise EOFError("the connection was closed")
+        size -= len(data)
+        yield data
 
 
 async def _read_line(reader: asyncio.StreamReader) -> bytes:

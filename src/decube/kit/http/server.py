@@ -1,4 +1,4 @@
-"""A small HTTP server for health checks, metrics and the API of an etcd cluster's manager.
+"""A small HTTP server for health checks, the kubelet API and the API of an etcd cluster's manager.
 
 httptools parses the requests: it is a dependency already, and takes 0.2 MB of memory. uvicorn takes
 4 MB, a tenth of a manager's budget, and the standard library's server needs a thread per request.
@@ -12,7 +12,8 @@ import math
 from collections import deque
 from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from http import HTTPStatus
-from typing import Final, NamedTuple
+from types import MappingProxyType
+from typing import Any, Final, NamedTuple
 from urllib.parse import parse_qsl, urlsplit
 
 import httptools
@@ -36,6 +37,17 @@ class Request(NamedTuple):
     query: Mapping[str, str]
     body: bytes
     keep_alive: bool = False
+    headers: Mapping[str, str] = MappingProxyType({})
+    """By lower-case name. Of a repeated header, only the last value."""
+    peer_certificate: Mapping[str, Any] | None = None
+    """The client's verified certificate, as `ssl` decodes it."""
+
+    @classmethod
+    def parse(cls, method: str, target: str, headers: Mapping[str, str]) -> Request:
+        """Return a request without a body. Its path loses any trailing slash."""
+        url = urlsplit(target)
+        query = dict(parse_qsl(url.query, keep_blank_values=True))
+        return cls(method, url.path.rstrip("/") or "/", query, b"", headers=headers)
 
 
 class Response(NamedTuple):
@@ -129,6 +141,7 @@ class HttpServer:
                 return
             if request is None:
                 return
+            request = request._replace(peer_certificate=writer.get_extra_info("peercert"))
             response = await self._handle_request(request)
             if not isinstance(response, Response):
                 await _stream_json_lines(writer, response)
@@ -156,6 +169,7 @@ class _RequestParser:
         self._parser = httptools.HttpRequestParser(self)
         self._complete: deque[Request] = deque()
         self._target = b""
+        self._headers: dict[str, str] = {}
         self._body = b""
         self._size = 0
 
@@ -179,25 +193,23 @@ class _RequestParser:
 
     def on_message_begin(self) -> None:
         self._target = self._body = b""
+        self._headers = {}
 
     def on_url(self, url: bytes) -> None:
         self._target += url
+
+    def on_header(self, name: bytes, value: bytes) -> None:
+        self._headers[name.decode("latin-1").lower()] = value.decode("latin-1")
 
     def on_body(self, body: bytes) -> None:
         self._body += body
 
     def on_message_complete(self) -> None:
         self._size = 0
-        url = urlsplit(self._target.decode("latin-1"))
-        self._complete.append(
-            Request(
-                method=self._parser.get_method().decode("ascii"),
-                path=url.path.rstrip("/") or "/",
-                query=dict(parse_qsl(url.query, keep_blank_values=True)),
-                body=self._body,
-                keep_alive=self._parser.should_keep_alive() and not self._parser.should_upgrade(),
-            )
-        )
+        method = self._parser.get_method().decode("ascii")
+        request = Request.parse(method, self._target.decode("latin-1"), self._headers)
+        keep_alive = self._parser.should_keep_alive() and not self._parser.should_upgrade()
+        self._complete.append(request._replace(body=self._body, keep_alive=keep_alive))
 
 
 async def _write_response(

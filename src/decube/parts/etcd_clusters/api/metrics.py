@@ -7,9 +7,10 @@ docs/metrics.md describes each metric.
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from decube.kit.http.server import Request, Response
+from decube.kit.prometheus_text import MEDIA_TYPE, escape_label_value
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -18,8 +19,6 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.peers.gossip import GossipStatistics
     from decube.parts.etcd_clusters.service import ClusterService
     from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus
-
-MEDIA_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 
 
 class Metric(NamedTuple):
@@ -61,7 +60,9 @@ def render_metrics(status: ClusterStatus, counters: ManagerCounters) -> bytes:
         kind = "counter" if metric.name.endswith("_total") else "gauge"
         lines += [f"# HELP {metric.name} {metric.help}", f"# TYPE {metric.name} {kind}"]
         for label_value, value in metric.values.items():
-            label = f'{{{metric.label}="{_escape_label(label_value)}"}}' if metric.label else ""
+            label = (
+                f'{{{metric.label}="{escape_label_value(label_value)}"}}' if metric.label else ""
+            )
             lines.append(f"{metric.name}{label} {float(value)}")
     return ("\n".join(lines) + "\n").encode()
 
@@ -134,7 +135,3 @@ def _unlabeled(name: str, description: str, value: float) -> Metric:
 
 def _to_unix_seconds(timestamp: str) -> float:
     return datetime.fromisoformat(timestamp).timestamp() if timestamp else 0.0
-
-
-def _escape_label(label_value: str) -> str:
-    return label_value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")

@@ -60,6 +60,11 @@ _RESOURCE_NAMES: Final = {
     DISK_PRESSURE: "ephemeral-storage",
     PID_PRESSURE: "pids",
 }
+_SIGNALS: Final = {
+    MEMORY_PRESSURE: "memory.available",
+    DISK_PRESSURE: "nodefs.available",
+    PID_PRESSURE: "pid.available",
+}
 _LIMIT_CHECK_INTERVAL_S: Final = 30.0
 _EVICTION: Final = PodKillRequest("Evicted", "", grace_s_max=1.0, is_eviction=True)
 _log = structlog.get_logger("decube.agent")
@@ -123,6 +128,7 @@ async def _evict_pod_to_relieve_pressure(
     if pod is not None:
         message = f"The node was low on resource: {_RESOURCE_NAMES[condition]}."
         manager.kill_pod(pod, _EVICTION._replace(message=message, is_disruption=True))
+        node.metrics.count("evictions", eviction_signal=_SIGNALS[condition])
 
 
 def first_pod_to_evict(

@@ -7,7 +7,6 @@ GET /metrics    for Prometheus
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
@@ -56,28 +55,10 @@ def health_status_overrides_from_environment(
     return overrides
 
 
-async def serve_health(
-    address: tuple[str, int], status: dict[str, Any], metrics: Callable[[], str]
-) -> None:
-    """Serve the agent's HTTP health endpoints until cancelled. A failure to bind is only logged."""
-
-    async def handle_health_request(request: http_server.Request) -> http_server.Response:
-        return _build_health_response(request, status, metrics)
-
-    http = http_server.HttpServer(handle_health_request, http_server.HEALTH_CHECK_LIMITS)
-    try:
-        listener = await asyncio.start_server(http.serve, *address)
-    except OSError as error:
-        _log.warning("the health port cannot be opened", port=address[1], reason=error.strerror)
-        return
-    async with listener:
-        await listener.serve_forever()
-
-
-def _build_health_response(
-    request: http_server.Request, status: dict[str, Any], metrics: Callable[[], str]
+async def respond_to_health_request(
+    status: dict[str, Any], metrics: Callable[[], str], request: http_server.Request
 ) -> http_server.Response:
-    """Return the response to a request on the health port."""
+    """Return the response to a request in plain HTTP on the agent's port."""
     bodies = {"/healthz": {"status": "ok"}, "/status": status, "/metrics": metrics()}
     body = bodies.get(request.path)
     code = HTTPStatus.OK

@@ -1,4 +1,4 @@
-"""The host's memory and disk usage, and the thresholds for disk pressure and image GC.
+"""The host's CPU, memory and disk usage, and the thresholds for disk pressure and image GC.
 
 As in the kubelet, thresholds are fractions of the filesystem, but they are capped for large disks.
 """
@@ -20,6 +20,7 @@ _EVICTION_THRESHOLD, _GC_START_THRESHOLD, _GC_STOP_THRESHOLD = (
 """The free space below which pods are evicted, image GC starts, and image GC stops."""
 _FREE_INODES_FRACTION_MIN: Final = 0.05
 _BLOCK_BYTES: Final = 512
+_TICK_NS: Final = 10**9 // os.sysconf("SC_CLK_TCK")
 _HUGE_PAGES: Final = Path("/sys/kernel/mm/hugepages")
 
 
@@ -74,10 +75,36 @@ class HostMemoryStats(NamedTuple):
 
 
 def read_host_memory_usage() -> HostMemoryStats:
-    """Read `/proc/meminfo`."""
+    """Return the host's total and available memory."""
+    fields = read_meminfo()
+    return HostMemoryStats(fields["MemTotal"], fields["MemAvailable"])
+
+
+def read_meminfo() -> dict[str, int]:
+    """Return the sizes in `/proc/meminfo`, in bytes."""
     lines = (line.split() for line in Path("/proc/meminfo").read_text().splitlines())
-    fields = {words[0]: int(words[1]) * 1024 for words in lines}
-    return HostMemoryStats(fields["MemTotal:"], fields["MemAvailable:"])
+    return {words[0].removesuffix(":"): int(words[1]) * 1024 for words in lines}
+
+
+class HostCpuTimes(NamedTuple):
+    """The host's CPU time since boot. `busy_ns` is all but idle and I/O wait."""
+
+    busy_ns: int
+    user_ns: int
+    system_ns: int
+
+
+def read_host_cpu_times() -> HostCpuTimes:
+    """Read `/proc/stat`."""
+    columns = Path("/proc/stat").read_text().partition("\n")[0].split()[1:9]
+    user, nice, system, _, _, *rest = (int(ticks) * _TICK_NS for ticks in columns)
+    return HostCpuTimes(user + nice + system + sum(rest), user + nice, system)
+
+
+@cache
+def read_boot_time_s() -> int:
+    """Return when the host has booted, as a Unix time."""
+    return int(Path("/proc/stat").read_text().partition("\nbtime ")[2].partition("\n")[0])
 
 
 @cache

@@ -29,7 +29,7 @@ from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_f
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import labels_of, uid_of
-from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
+from decube.parts.orchestrator.model.nodes import KUBELET_PORT, LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
 from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import HUGE_PAGES_PREFIX
 from decube.parts.orchestrator.model.version import GIT_VERSION, kubelet_version
@@ -337,6 +337,7 @@ class HostNodeStatusBuilder(NamedTuple):
     addresses: NodeAddressTracker
     runtime: str
     directory: Path
+    kubelet_port: int
 
     @property
     def memory_bytes(self) -> int:
@@ -381,6 +382,7 @@ class HostNodeStatusBuilder(NamedTuple):
             "allocatable": self.allocatable(),
             "conditions": self._node_conditions(problems, now),
             "addresses": self._node_addresses(),
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": self.kubelet_port or KUBELET_PORT}},
             "nodeInfo": self._read_system_info(),
         }
 

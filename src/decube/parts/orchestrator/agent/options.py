@@ -15,6 +15,7 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The configuration of a node agent. With `has_joined`, the agent renews its certificate.
 
     `addresses` are those of `--ip`; `NodeAddressTracker` has the current ones.
+    `health` is the address of the kubelet API and of the health endpoints.
     `heartbeats` is the address of a legacy node registry (Mube) to which the node sends heartbeats.
     `reported` overrides fields of the node's status in that registry.
     """

@@ -34,8 +34,13 @@ from decube.parts.orchestrator.agent.eviction import (
     evict_pods_under_node_pressure,
 )
 from decube.parts.orchestrator.agent.garbage_collection import NodeGarbageCollector
-from decube.parts.orchestrator.agent.health import send_legacy_registry_heartbeats, serve_health
+from decube.parts.orchestrator.agent.health import (
+    respond_to_health_request,
+    send_legacy_registry_heartbeats,
+)
 from decube.parts.orchestrator.agent.image_sources import ImageSourceManager
+from decube.parts.orchestrator.agent.kubelet_api.api import KubeletApi, NodeSources
+from decube.parts.orchestrator.agent.kubelet_api.listener import KubeletPortListener
 from decube.parts.orchestrator.agent.network.cni_config import (
     CniPaths,
     has_no_third_party_cni_config,
@@ -128,9 +133,9 @@ async def _run_agent_components(
     health_status = _build_health_status_body(options, version, client_config)
     loops = components.background_tasks(ready, handover)
     loops["certificate"] = partial(certificates.run, components.problems)
-    loops["health"] = partial(
-        serve_health, options.health, health_status, certificates.format_expiry_metric
-    )
+    health = partial(respond_to_health_request, health_status, certificates.format_expiry_metric)
+    listener = KubeletPortListener(components.kubelet_api, health, api, components.node)
+    loops["kubelet-port"] = partial(listener.run, *options.health)
     loops["cluster-networks"] = partial(cluster.verify_networks_match_server, clock)
     try:
         await _run_tasks_with_restart(
@@ -166,7 +171,9 @@ class _AgentComponentWiring:
             problems,
             clock,
         )
-        host = HostNodeStatusBuilder(options.name, self.addresses, version, options.data)
+        host = HostNodeStatusBuilder(
+            options.name, self.addresses, version, options.data, options.health[1]
+        )
         dns, runtime_name = (networks.dns_address,), version.partition("://")[0]
         config = NodeConfig(options.logs, host.memory_bytes, dns, networks, runtime_name)
         self._services = SharedServiceInformerSet(api)
@@ -205,6 +212,7 @@ class _AgentComponentWiring:
         self._pods = PodManager(
             api, self.node, options.unsafe_sysctls, self.node_status.allocatable
         )
+        self.kubelet_api = KubeletApi(NodeSources(self.node, self._pods, options))
         self._collector = NodeGarbageCollector(runtime, config, clock, self._images_exempt_from_gc)
 
     def _create_network_components(
@@ -284,7 +292,7 @@ class _AgentComponentWiring:
             "image-archives": partial(images.watch_image_archives, node.retry_image_pulls),
             "memory": partial(_release_free_memory_periodically, self._clock),
             "garbage-collection": self._collector.run,
-            "streams": PodStreamingServer(servers, node).run,
+            "streams": PodStreamingServer(servers, node, self.kubelet_api).run,
             "pod-cidrs": partial(self._pod_cidrs.run, self._nodes),
             "network": partial(
                 self._network.run, node_services, self._nodes, services, self._policies

@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import os
-from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
 from decube.kit.errors import DecubeError, NotFound
-from decube.parts.orchestrator.agent.host_stats import read_host_memory_usage
+from decube.parts.orchestrator.agent.host_stats import read_host_cpu_times, read_host_memory_usage
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     CONTAINER_NAME_LABEL,
     POD_NAME_LABEL,
@@ -35,11 +33,11 @@ async def report_resource_usage_periodically(
 ) -> None:
     """Post CPU and memory usage to the API server every 10 seconds, if it accepts such reports."""
     previous: dict[str, ContainerStats] = {}
-    busy_ns, since_s = _read_busy_cpu_time_ns(), clock.monotonic_s()
+    busy_ns, since_s = read_host_cpu_times().busy_ns, clock.monotonic_s()
     while True:
         await clock.sleep(_INTERVAL_S)
         now_ns, now_s, memory = (
-            _read_busy_cpu_time_ns(),
+            read_host_cpu_times().busy_ns,
             clock.monotonic_s(),
             read_host_memory_usage(),
         )
@@ -83,11 +81,3 @@ def _measure_pod_usage(
         {"namespace": namespace, "name": name, "containers": containers}
         for (namespace, name), containers in by_pod.items()
     ]
-
-
-def _read_busy_cpu_time_ns() -> int:
-    """Return the host's total CPU time since boot, without idle and I/O wait."""
-    user, nice, system, _, _, *rest = map(
-        int, Path("/proc/stat").read_text().partition("\n")[0].split()[1:9]
-    )
-    return (user + nice + system + sum(rest)) * _NANO // os.sysconf("SC_CLK_TCK")

@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
     from litestar.types import Scope as LitestarScope
+    from prometheus_client import CollectorRegistry
 
     from decube.parts.orchestrator.apiserver.audit import Auditor, RequestAuditContext
     from decube.parts.orchestrator.apiserver.http.responses import Headers
@@ -70,8 +71,13 @@ class KubernetesApi:
         self._router = router
         self._auditor = auditor
         self._drain = drain
-        self.metrics = RequestMetrics(_CLOCK)
+        self._metrics = RequestMetrics(_CLOCK)
         self.streams = OpenStreams(_CLOCK)
+
+    def share_metrics(self, registry: CollectorRegistry) -> None:
+        """Add the metrics of requests to the server's, and serve all of them at `/metrics`."""
+        self._metrics.register_with(registry)
+        self._router.prometheus.registry = registry
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
@@ -87,10 +93,10 @@ class KubernetesApi:
                     response, audit.record_response_and_build_headers(response), scope, send
                 )
                 if request.target is not None:
-                    self.metrics.record_request(request.target, response.status, started_s)
+                    self._metrics.record_request(request.target, response.status, started_s)
                 return
             if request.target is not None:
-                running = self.metrics.track_streamed_request(request.target, _OK, started_s)
+                running = self._metrics.track_streamed_request(request.target, _OK, started_s)
                 request.cleanup_callbacks.enter_context(running)
             revocation = self.streams.add(
                 self._router.access.reauthorization_callbacks_for_stream(request)

@@ -15,6 +15,7 @@ from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthori
 from decube.parts.orchestrator.apiserver.auth.signers import CERTIFICATES_GROUP
 from decube.parts.orchestrator.apiserver.handlers.deletes import DeleteHandler, EvictionHandler
 from decube.parts.orchestrator.apiserver.handlers.discovery import DiscoveryHandler
+from decube.parts.orchestrator.apiserver.handlers.metrics import METRICS_PATHS, MetricsHandler
 from decube.parts.orchestrator.apiserver.handlers.node_join import JOIN_PATH, NodeJoinHandler
 from decube.parts.orchestrator.apiserver.handlers.probes import (
     PROBE_PATHS,
@@ -119,6 +120,7 @@ class Router:
         registrar: MachineRegistrar | None = None,
     ) -> None:
         self._readiness = readiness
+        self.prometheus = MetricsHandler(readiness)
         self._watch_caches = watch_caches
         self._catalogue = watch_caches.catalogue
         self._definitions = watch_caches.definitions
@@ -259,9 +261,11 @@ class Router:
         return await v2.openapi_v2_response(request, self._catalogue)
 
     async def _serve_non_resource_url(self, request: ApiRequest) -> Response:
-        """Serve discovery, OpenAPI and the OpenID documents of the service account issuer."""
+        """Serve metrics, discovery, OpenAPI, and the OpenID documents of the token issuer."""
         if request.path.rstrip("/") == "/openapi/v2":
             return await self._serve_openapi_v2(request)
+        if request.path in METRICS_PATHS:
+            return self.prometheus.handle(request.path)
         if request.path == KEYS_PATH:
             keys = json_response(self._token_key.public_jwks())
             return Response(200, keys.body, b"application/jwk-set+json")

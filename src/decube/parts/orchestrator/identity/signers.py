@@ -1,4 +1,4 @@
-"""Signs the client certificates of nodes, and of users with an approved CSR."""
+"""Signs the certificates of nodes, and those of users with an approved CSR."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from cryptography.x509.oid import NameOID
 from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, sign_public_key
 from decube.kit.crypto.certificates import fingerprint_of, read_certificates, read_csr
 from decube.kit.errors import Invalid
+from decube.kit.net.local_addresses import own_addresses
 from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, NODES_GROUP
@@ -36,9 +37,11 @@ _USAGES: Final = frozenset({_CLIENT_AUTH, "digital signature", "key encipherment
 
 
 class NodeCertificateSigner:
-    """Signs the client certificates of agents with the cluster's CA."""
+    """Signs the client and serving certificates of agents with the cluster's CA."""
 
     def __init__(self, secret: str) -> None:
+        self.api_hosts: frozenset[str] = frozenset()
+        """The configured addresses of the API. A load balancer there is the source of requests."""
         self._secret = secret
 
     @property
@@ -53,13 +56,33 @@ class NodeCertificateSigner:
 
     def sign(self, node: str, request: str, now: datetime) -> str:
         """Issue a node's client certificate for the key of a CSR. Raises `StatusError`."""
+        leaf = LeafRequest(
+            f"{NODE_USER_PREFIX}{node}", (), server=False, client=True, groups=(NODES_GROUP,)
+        )
+        return self._sign_leaf(leaf, request, now)
+
+    def sign_serving(self, node: str, request: str, addresses: Sequence[str], now: datetime) -> str:
+        """Issue the certificate of a node's kubelet API for IP addresses. Raises `StatusError`."""
+        leaf = LeafRequest(
+            f"{NODE_USER_PREFIX}{node}", addresses, server=True, client=False, groups=(NODES_GROUP,)
+        )
+        return self._sign_leaf(leaf, request, now)
+
+    def select_proven_addresses(self, addresses: Sequence[str], source: str) -> list[str]:
+        """Return those of a node's addresses that its request from the IP `source` proves.
+
+        Clients trust this CA for the API too, so a node must not get the address of a server.
+        """
+        own = {"127.0.0.1", "::1", *own_addresses()}
+        source = source.removeprefix("::ffff:")
+        proven = own if source in own else {source} - self.api_hosts
+        return [address for address in addresses if address in proven]
+
+    def _sign_leaf(self, leaf: LeafRequest, request: str, now: datetime) -> str:
         try:
             csr = read_csr(request.encode())
         except ValueError as error:
             raise bad_request(str(error)) from error
-        leaf = LeafRequest(
-            f"{NODE_USER_PREFIX}{node}", (), server=False, client=True, groups=(NODES_GROUP,)
-        )
         validity = Validity(now, _NODE_VALIDITY, WRONG_TIME_ZONE)
         return sign_public_key(
             self._certificate_authority, leaf, validity, csr.public_key()

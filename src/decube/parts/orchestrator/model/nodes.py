@@ -10,6 +10,7 @@ from decube.parts.orchestrator.model.metadata import name_of, uid_of
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node, OwnerReference
 
+KUBELET_PORT: Final = 10250
 LABEL_ARCH: Final = "kubernetes.io/arch"
 LABEL_HOSTNAME: Final = "kubernetes.io/hostname"
 LABEL_OS: Final = "kubernetes.io/os"
@@ -31,3 +32,9 @@ def is_simulated(node: Node) -> bool:
 def node_owner_reference(node: Node) -> OwnerReference:
     """Return the owner reference to a Node, for its Lease, CSINode and mirror pods."""
     return {"apiVersion": "v1", "kind": "Node", "name": name_of(node), "uid": uid_of(node)}
+
+
+def kubelet_port_of(node: Node) -> int:
+    """Return the port of a node's kubelet API, 0 if its agent predates that API."""
+    endpoints = node.get("status", {}).get("daemonEndpoints", {})
+    return endpoints.get("kubeletEndpoint", {}).get("Port", 0)

@@ -7,6 +7,8 @@ from typing import Final
 KUBERNETES_VERSION: Final = "v1.37.3"
 GIT_VERSION: Final = f"{KUBERNETES_VERSION}+decube"
 """The version that the server reports at `/version`."""
+BUILD_INFO_LABELS: Final = {"git_version": GIT_VERSION, "major": "1", "minor": "37"}
+"""The labels of the metric `kubernetes_build_info`."""
 
 
 def kubelet_version(version: str) -> str:

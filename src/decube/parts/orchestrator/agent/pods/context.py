@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Conflict, DecubeError, Internal, NotFound
 from decube.parts.orchestrator.agent.events import NodeEventRecorder
+from decube.parts.orchestrator.agent.metrics import KubeletMetrics
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     MESSAGE_POLICY_ANNOTATION,
     POD_NAME_LABEL,
@@ -90,6 +91,7 @@ class PodWorkerDependencies:
         self.runtime = runtime
         self.wake_worker: Callable[[str], None] = lambda _: None
         self.events = NodeEventRecorder(api, clock, name)
+        self.metrics = KubeletMetrics(clock)
         self.references = references
         self.static_pods = static_pods
         self._policies = policies

@@ -245,8 +245,9 @@ class PodManager:
         is_responding = True
         while True:
             try:
-                sandboxes = await self._node.runtime.list_sandboxes({})
-                containers = await self._node.runtime.list_containers()
+                with self._node.metrics.time("pleg_relist_duration_seconds"):
+                    sandboxes = await self._node.runtime.list_sandboxes({})
+                    containers = await self._node.runtime.list_containers()
             except DecubeError as error:
                 if is_responding:
                     _log.warning("the container runtime does not respond", error=error.message)

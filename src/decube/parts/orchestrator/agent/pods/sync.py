@@ -106,9 +106,11 @@ class PodSyncer:
                 await node.runtime.remove_sandbox(old.id)
         await self._set_up_volumes(pod)
         try:
-            config = await self._build_sandbox_config(pod, attempt)
-            config.log_directory.mkdir(parents=True, exist_ok=True)
-            await node.runtime.run_sandbox(config)
+            with node.metrics.track_sandbox_start(pod):
+                config = await self._build_sandbox_config(pod, attempt)
+                config.log_directory.mkdir(parents=True, exist_ok=True)
+                with node.metrics.track_runtime_operation("run_podsandbox"):
+                    await node.runtime.run_sandbox(config)
         except DecubeError as error:
             message = f"Failed to create pod sandbox: {error.message}"
             node.events.record_pod_event(pod, "FailedCreatePodSandBox", message, is_warning=True)
@@ -164,11 +166,13 @@ class PodSyncer:
         (parent.log_directory / name).mkdir(parents=True, exist_ok=True)
         container_id = ""
         try:
-            container_id = await node.runtime.create_container(sandbox.id, parent, config)
+            with node.metrics.track_runtime_operation("create_container"):
+                container_id = await node.runtime.create_container(sandbox.id, parent, config)
             node.events.record_pod_event(
                 pod, "Created", f"Container created: {name}", container=name
             )
-            await node.runtime.start_container(container_id)
+            with node.metrics.track_runtime_operation("start_container"):
+                await node.runtime.start_container(container_id)
         except DecubeError as error:
             reason = "RunContainerError" if container_id else "CreateContainerError"
             raise self._record_event_and_build_start_error(pod, name, reason, error) from error

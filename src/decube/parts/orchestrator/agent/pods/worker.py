@@ -98,6 +98,7 @@ class PodWorker:
         self.has_stopped = asyncio.Event()
         """Set when the containers of a deleted or killed pod have stopped."""
         self._node = node
+        self._first_seen_s = node.clock.monotonic_s()
         self._needs_sync = asyncio.Event()
         self._sync_task: asyncio.Task[float | None] | None = None
         self._waiting_reasons = node.waiting_reasons.setdefault(uid_of(pod), {})
@@ -189,7 +190,8 @@ class PodWorker:
             self._sync_task = asyncio.create_task(self._sync_pod(), name="pod-sync")
             requeue_after_s: float | None = 0.0
             try:
-                requeue_after_s = await self._sync_task
+                with self._node.metrics.time("pod_worker_duration_seconds", operation_type="sync"):
+                    requeue_after_s = await self._sync_task
                 self._backoff.reset()
             except asyncio.CancelledError:
                 if is_being_cancelled():
@@ -468,6 +470,7 @@ class PodWorker:
     async def _write_status(self, status: PodStatus, *, is_forced: bool) -> None:
         if not self.is_gone and status != (pod := self.pod).get("status"):
             written = await self._node.patch_pod_status(pod, status, is_forced=is_forced)
+            self._node.metrics.record_status_change(pod, status, self._first_seen_s)
             if self.pod is pod:  # Otherwise the informer has delivered a version that may be newer.
                 self.pod = written
 

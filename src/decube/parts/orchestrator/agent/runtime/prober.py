@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random  # noqa: TID251 - jitter for probes that started together
+from collections import Counter
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import DecubeError, Unavailable
@@ -17,7 +18,7 @@ from decube.parts.orchestrator.agent.runtime.plan import StartupAndLivenessResul
 from decube.parts.orchestrator.model.metadata import uid_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator, Mapping
 
     from decube.containers.client import ContainerRuntime
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
@@ -37,6 +38,8 @@ class _ContainerProbeState:
 
     def __init__(self, pod_uid: str, container: Container, status: ContainerStatus) -> None:
         self.pod_uid = pod_uid
+        self.container_name = container["name"]
+        self.result_counts: Counter[tuple[str, str]] = Counter()
         self.pod_ip = ""
         """The current one: on the host network, it changes with the node's address."""
         self.started = asyncio.Event()
@@ -98,6 +101,11 @@ class Prober:
         started = frozenset(id_ for id_ in running if self._containers[id_].has_started)
         return started, frozenset(id_ for id_ in started if self._containers[id_].is_ready)
 
+    def list_result_counts(self) -> Iterator[tuple[str, str, Mapping[tuple[str, str], int]]]:
+        """Yield each container's pod uid and name, and its count of probes by type and result."""
+        for probed in self._containers.values():
+            yield probed.pod_uid, probed.container_name, probed.result_counts
+
     def remove_pod(self, uid: str) -> None:
         """Stop the probes of a pod."""
         for container_id, probed in list(self._containers.items()):
@@ -153,6 +161,8 @@ class Prober:
         while True:
             target = target._replace(pod_ip=probed.pod_ip)
             failure = await self._run_probe_once(pod, probe_type, probe, target)
+            result = "unknown" if failure is None else "failed" if failure else "successful"
+            probed.result_counts[probe_type, result] += 1
             if failure is not None:
                 successes, failures = (0, failures + 1) if failure else (successes + 1, 0)
             if successes >= probe.get("successThreshold", 1):

@@ -35,8 +35,9 @@ _LINGER_S_MAX: Final = 10.0
 class PodStreamRequest(msgspec.Struct):
     """A `kubectl logs`, `exec` or proxy request that an API server forwarded to this node.
 
-    `kind` is `log`, `exec`, `attach`, `portforward`, `proxy` or `tunnel`. `proxy` and `tunnel`
-    connect to `port` of the pod, with TLS if `is_secure`.
+    `kind` is `log`, `exec`, `attach`, `portforward`, `proxy` or `tunnel` for a pod. `proxy` and
+    `tunnel` connect to its `port`, with TLS if `is_secure`. `node` is like `proxy` for a port of
+    the node, and `kubelet` a request to the kubelet API; their `pod` has only the node's name.
     """
 
     id: str
@@ -92,6 +93,12 @@ class ApiServerStreamConnection:
         """Whether the API server has closed the connection, as when its client disconnects."""
         return self.reader.at_eof() or self.writer.is_closing()
 
+    async def wait_until_closed(self) -> None:
+        """Discard what the API server sends, until it closes the connection."""
+        with suppress(OSError):
+            while await self.reader.read(_READ_BYTES):
+                pass
+
     async def send_response_headers(self, status: int, headers: Sequence[tuple[str, str]]) -> None:
         """Send the status and headers of the response."""
         self._has_sent_head = True
@@ -127,15 +134,10 @@ class ApiServerStreamConnection:
 
         Closing a socket with unread input resets it, and the peer loses what it has not read yet.
         """
-
-        async def discard_until_eof() -> None:
-            while await self.reader.read(_READ_BYTES):
-                pass
-
         with suppress(OSError):  # including the timeout
             async with asyncio.timeout(_LINGER_IDLE_S):
                 await self.reader.read(_READ_BYTES)
-            await wait_at_most(discard_until_eof(), _LINGER_S_MAX)
+            await wait_at_most(self.wait_until_closed(), _LINGER_S_MAX)
 
 
 class _ResetTolerantProtocol(asyncio.StreamReaderProtocol):

@@ -1,4 +1,4 @@
-"""Proxies streams to a port of a pod, or to the container runtime's streaming server.
+"""Proxies streams to a port of a pod or the node, or to the container runtime's streaming server.
 
 For `exec`, `attach` and port forwarding, the runtime returns a local URL that speaks WebSocket and
 SPDY. The agent replays the client's upgrade request there, and then only copies bytes.
@@ -17,10 +17,13 @@ from decube.client.tls import insecure_tls_context
 from decube.kit.errors import Denied, NotFound, Unavailable
 from decube.kit.http.messages import (
     HEAD_BYTES_MAX,
+    Headers,
     MalformedMessage,
     encode_request_head,
+    read_response_body,
     read_response_head,
 )
+from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.agent.streams.connection import (
     ApiServerStreamConnection,
     PodStreamRequest,
@@ -33,46 +36,86 @@ if TYPE_CHECKING:
 
 _CONNECT_S_MAX: Final = 10.0
 _HEAD_S_MAX: Final = 300.0
-_DROPPED_HEADERS: Final = ("content-length", "transfer-encoding", "date")
+_PER_HOP_HEADERS: Final[tuple[str, ...]] = ("transfer-encoding", "date")
+_DROPPED_HEADERS: Final = (*_PER_HOP_HEADERS, "content-length")
+_STATUSES_WITHOUT_BODY: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
-async def proxy_http_to_pod(
+async def proxy_http_to_port(
     request: PodStreamRequest, node: PodWorkerDependencies, connection: ApiServerStreamConnection
 ) -> None:
-    """Forward an HTTP request to a pod, and stream its response back. Raises `DecubeError`.
-
-    The request is HTTP/1.0, so the response is not chunked and ends with its connection.
-    """
-    target = f"{request.path}?{request.query}" if request.query else request.path
-    request_headers = [
-        ("host", f"{request.pod['name']}:{request.port}"),
-        *((name, value) for name, values in request.headers.items() for value in values),
-    ]
-    reader, writer = await _connect_to_pod_port(request, node)
+    """Relay an HTTP request to a pod or the node, and its response. Raises `DecubeError`."""
+    reader, writer = await _connect_to_port(request, node)
     try:
-        writer.write(encode_request_head(request.method, target, request_headers, "HTTP/1.0"))
         length = int(request.headers.get("content-length", ["0"])[0])
-        writer.write(await connection.reader.readexactly(length))
-        await writer.drain()
-        try:
-            async with asyncio.timeout(_HEAD_S_MAX):
-                status, headers = await _read_http_status_and_headers(reader)
-        except (OSError, EOFError, MalformedMessage) as error:
-            message = f"port {request.port} of pod {request.pod['name']} does not respond with HTTP"
-            raise Unavailable(message) from error
-        await connection.send_response_headers(status, headers)
-        # Also reading from the client detects its disconnect while the pod sends nothing.
-        await relay_between_socket_and_api_server(reader, writer, connection)
+        body = await connection.reader.readexactly(length)
+        writer.write(_encode_proxied_request_head(request) + body)
+        status, headers = await _read_final_response_head(request, reader)
+        # Except for HEAD, the API server frames the body itself.
+        dropped = _PER_HOP_HEADERS if request.method == "HEAD" else _DROPPED_HEADERS
+        if status == HTTPStatus.SWITCHING_PROTOCOLS:
+            await connection.send_response_headers(status, _without(headers, dropped))
+            await relay_between_socket_and_api_server(reader, writer, connection)
+            return
+        dropped += ("connection", "keep-alive", "trailer", "upgrade")
+        await connection.send_response_headers(status, _without(headers, dropped))
+        if request.method != "HEAD" and status not in _STATUSES_WITHOUT_BODY:
+            # Reading from the client detects its disconnect while the pod sends nothing.
+            await wait_for_any(
+                _relay_response_body(reader, headers, connection), connection.wait_until_closed()
+            )
     finally:
         with suppress(OSError):
             writer.close()
+
+
+def _encode_proxied_request_head(request: PodStreamRequest) -> bytes:
+    target = f"{request.path}?{request.query}" if request.query else request.path
+    headers = [
+        ("host", f"{request.pod['name']}:{request.port}"),
+        ("connection", "Upgrade" if "upgrade" in request.headers else "close"),
+        *((name, value) for name, values in request.headers.items() for value in values),
+    ]
+    return encode_request_head(request.method, target, headers)
+
+
+async def _read_final_response_head(
+    request: PodStreamRequest, reader: asyncio.StreamReader
+) -> tuple[int, Headers]:
+    """Read a response's head, after any interim ones like 103. Raises `Unavailable`."""
+    try:
+        async with asyncio.timeout(_HEAD_S_MAX):
+            while True:
+                status, headers = await read_response_head(reader)
+                is_upgrade = status == HTTPStatus.SWITCHING_PROTOCOLS
+                if status >= HTTPStatus.OK or (is_upgrade and "upgrade" in request.headers):
+                    return status, headers
+    except (OSError, EOFError, MalformedMessage) as error:
+        message = f"port {request.port} of {_describe_target(request)} does not respond with HTTP"
+        raise Unavailable(message) from error
+
+
+async def _relay_response_body(
+    reader: asyncio.StreamReader, headers: Headers, connection: ApiServerStreamConnection
+) -> None:
+    with suppress(OSError, EOFError, MalformedMessage):
+        async for data in read_response_body(reader, headers):
+            await connection.send_response_bytes(data)
+
+
+def _without(headers: Headers, names: tuple[str, ...]) -> Headers:
+    return [(name, value) for name, value in headers if name and name.lower() not in names]
+
+
+def _describe_target(request: PodStreamRequest) -> str:
+    return f"{'node' if request.kind == 'node' else 'pod'} {request.pod['name']}"
 
 
 async def tunnel_tcp_to_pod(
     request: PodStreamRequest, node: PodWorkerDependencies, connection: ApiServerStreamConnection
 ) -> None:
     """Connect the API server to a port of a pod until either side closes. Raises `DecubeError`."""
-    reader, writer = await _connect_to_pod_port(request, node)
+    reader, writer = await _connect_to_port(request, node)
     try:
         await connection.send_response_headers(HTTPStatus.SWITCHING_PROTOCOLS, ())
         await relay_between_socket_and_api_server(reader, writer, connection)
@@ -81,11 +124,14 @@ async def tunnel_tcp_to_pod(
             writer.close()
 
 
-async def _connect_to_pod_port(
+async def _connect_to_port(
     request: PodStreamRequest, node: PodWorkerDependencies
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Connect to the requested port of a pod. Raises `DecubeError`."""
-    address = await _fetch_and_validate_pod_ip(request, node)
+    """Connect to the requested port of a pod or of the node. Raises `DecubeError`."""
+    address = node.address if request.kind == "node" else await _fetch_pod_ip(request, node)
+    parsed = ip_address(address)
+    if parsed.is_loopback or parsed.is_link_local or parsed.is_unspecified:
+        raise Denied(f"the address {address} of {_describe_target(request)} cannot be proxied to")
     try:
         async with asyncio.timeout(_CONNECT_S_MAX):
             return await asyncio.open_connection(
@@ -95,21 +141,16 @@ async def _connect_to_pod_port(
                 ssl=insecure_tls_context() if request.is_secure else None,
             )
     except (OSError, TimeoutError) as error:
-        message = f"pod {request.pod['name']} does not respond on port {request.port}"
+        message = f"{_describe_target(request)} does not respond on port {request.port}"
         raise Unavailable(message) from error
 
 
-async def _fetch_and_validate_pod_ip(request: PodStreamRequest, node: PodWorkerDependencies) -> str:
-    """Return a pod's IP. Raises `Unavailable`, or `Denied` for a loopback or link-local address."""
+async def _fetch_pod_ip(request: PodStreamRequest, node: PodWorkerDependencies) -> str:
+    """Return a pod's IP, which is the node's on the host network. Raises `DecubeError`."""
     state = await node.read_pod_runtime_state(request.pod["uid"])
     if state.ready_sandbox is None:
         raise Unavailable(f"pod {request.pod['name']} does not run")
-    ips = await node.runtime.sandbox_ips(state.ready_sandbox.id)
-    address = next(iter(ips), node.address)
-    parsed = ip_address(address)
-    if parsed.is_loopback or parsed.is_link_local or parsed.is_unspecified:
-        raise Denied(f"the address {address} is not a pod IP")
-    return address
+    return next(iter(await node.runtime.sandbox_ips(state.ready_sandbox.id)), node.address)
 
 
 async def proxy_to_cri_streaming_server(
@@ -128,22 +169,13 @@ async def proxy_to_cri_streaming_server(
     reader, writer = await open_reset_tolerant_connection(url.hostname or "", url.port or 0)
     try:
         writer.write(encode_request_head(request.method, target, headers))
-        await connection.send_response_headers(*await _read_http_status_and_headers(reader))
+        status, fields = await read_response_head(reader)
+        await connection.send_response_headers(status, _without(fields, _DROPPED_HEADERS))
         await relay_between_socket_and_api_server(reader, writer, connection)
     finally:
         with suppress(OSError):
             writer.close()
     await connection.linger()
-
-
-async def _read_http_status_and_headers(
-    reader: asyncio.StreamReader,
-) -> tuple[int, list[tuple[str, str]]]:
-    """Read a response's status, and the headers that are passed on to the client."""
-    status, headers = await read_response_head(reader)
-    return status, [
-        (name, value) for name, value in headers if name and name.lower() not in _DROPPED_HEADERS
-    ]
 
 
 async def _get_cri_streaming_url(request: PodStreamRequest, node: PodWorkerDependencies) -> str:

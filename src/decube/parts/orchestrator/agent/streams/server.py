@@ -23,7 +23,7 @@ from decube.parts.orchestrator.agent.streams.connection import (
 )
 from decube.parts.orchestrator.agent.streams.logs import stream_container_log
 from decube.parts.orchestrator.agent.streams.proxy import (
-    proxy_http_to_pod,
+    proxy_http_to_port,
     proxy_to_cri_streaming_server,
     tunnel_tcp_to_pod,
 )
@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from decube.client.destination import ServerAddress
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
+    from decube.parts.orchestrator.agent.kubelet_api.api import KubeletApi
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
 
 _IDLE_TIMEOUT_S: Final = 45.0
@@ -54,7 +55,10 @@ def explain_runtime_outage(error: DecubeError, node_name: str) -> DecubeError:
 class PodStreamingServer:
     """Watches all API servers for `logs`, `exec` and proxy requests, and serves each in a task."""
 
-    def __init__(self, servers: ApiServerAddressTracker, node: PodWorkerDependencies) -> None:
+    def __init__(
+        self, servers: ApiServerAddressTracker, node: PodWorkerDependencies, kubelet: KubeletApi
+    ) -> None:
+        self._kubelet = kubelet
         self._servers = servers
         self._node = node
         self._path = f"/decube/v1/agents/{node.name}"
@@ -132,8 +136,10 @@ class PodStreamingServer:
                 try:
                     if request.kind == "log":
                         await stream_container_log(request, self._node, connection)
-                    elif request.kind == "proxy":
-                        await proxy_http_to_pod(request, self._node, connection)
+                    elif request.kind in ("proxy", "node"):
+                        await proxy_http_to_port(request, self._node, connection)
+                    elif request.kind == "kubelet":
+                        await self._kubelet.serve_proxied_request(request, connection)
                     elif request.kind == "tunnel":
                         await tunnel_tcp_to_pod(request, self._node, connection)
                     else:

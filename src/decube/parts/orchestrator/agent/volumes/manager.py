@@ -62,6 +62,13 @@ class MountContext(NamedTuple):
     """The names of those in the same pod."""
 
 
+class MountedClaim(NamedTuple):
+    """The host path of a claim's volume, and the kubelet's name of its volume plugin."""
+
+    path: Path
+    plugin: str
+
+
 class VolumeManager:
     """Sets up, refreshes and tears down the volumes of all pods on a node, below `pods/UID`."""
 
@@ -343,6 +350,21 @@ class VolumeManager:
             # The directory vanished under a running pod, and may have been recreated since.
             await self._local.prepare_volume_for_pod(name, uid_of(pod))
         return self._persistent_volume_path(persistent)
+
+    async def find_mounted_claim(self, pod: Pod, volume: Volume, claim: str) -> MountedClaim:
+        """Return where a running pod's claim is, without mounting it. Raises `DecubeError`."""
+        if uid_of(pod) not in self._pods:
+            raise PodConfigError(f"volume {volume['name']} is not mounted")
+        persistent = await self._get_persistent_volume(pod, claim)
+        spec = persistent["spec"]
+        if "csi" in spec:
+            path = self._csi.mounted_target_path(uid_of(pod), name_of(persistent))
+            return MountedClaim(path, f"kubernetes.io/csi:{spec['csi']['driver']}")
+        if "nfs" in spec:
+            return MountedClaim(self.pod_volume_directory(pod, volume["name"]), "kubernetes.io/nfs")
+        if "hostPath" in spec and not is_local_volume(persistent):
+            return MountedClaim(Path(spec["hostPath"]["path"]), "kubernetes.io/host-path")
+        return MountedClaim(self._persistent_volume_path(persistent), "kubernetes.io/local-volume")
 
     def _persistent_volume_path(self, volume: PersistentVolume) -> Path:
         """Return the host path of a PersistentVolume without CSI. Raises `PodConfigError`."""

@@ -86,6 +86,8 @@ _CREATABLE: Final = frozenset(
         "nodes",
         POD_CERTIFICATE_REQUESTS.group_resource,
         "pods",
+        "subjectaccessreviews.authorization.k8s.io",
+        "tokenreviews.authentication.k8s.io",
     }
 )
 

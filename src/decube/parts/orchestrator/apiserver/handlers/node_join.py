@@ -1,14 +1,16 @@
 """The endpoints below `/decube/v1/` through which machines join the cluster.
 
-GET  authority           the CA certificate; public
-POST node-tokens         a new join token; for cluster-admins
-POST node-certificates   a client certificate, for a join token or to renew the node's own
-POST join/ROLE           what a machine needs for its role, for a join token
+GET  authority              the CA certificate; public
+POST node-tokens            a new join token; for cluster-admins
+POST node-certificates      a client certificate, for a join token or to renew the node's own
+POST kubelet-certificates   the serving certificate of a node's kubelet API
+POST join/ROLE              what a machine needs for its role, for a join token
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, TypeVar
+from ipaddress import ip_address
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar, cast
 
 import msgspec
 
@@ -30,8 +32,11 @@ from decube.parts.orchestrator.identity.join_tokens import (
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.validation.formats import subdomain
+from decube.serving.rest.transport.connection import address_of
 
 if TYPE_CHECKING:
+    from litestar.types import Scope
+
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
@@ -57,8 +62,14 @@ class _NodeCertificateRequest(msgspec.Struct, forbid_unknown_fields=True):
     """The expired certificate of a node that rejoins. Its key has signed the request."""
 
 
+class _KubeletCertificateRequest(msgspec.Struct, forbid_unknown_fields=True):
+    node: str
+    request: str
+    addresses: Annotated[list[str], msgspec.Meta(max_length=8)]
+
+
 class NodeJoinHandler:
-    """Issues join tokens and the client certificates of nodes."""
+    """Issues join tokens and the certificates of nodes."""
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
@@ -98,6 +109,8 @@ class NodeJoinHandler:
             return json_response(created, _CREATED)
         if route == ("POST", "node-certificates"):
             return await self._issue_node_certificate(request)
+        if route == ("POST", "kubelet-certificates"):
+            return await self._issue_kubelet_certificate(request)
         if self._machines and request.method == "POST" and request.path.startswith(JOIN_ROUTE):
             if not (token := _bearer_token(request)):
                 raise StatusError("Unauthorized", "the request needs a join token")
@@ -124,6 +137,24 @@ class NodeJoinHandler:
                 self._access.authorize_issuing_node_credentials(request.impersonator)
         certificate = self._certificates.sign(body.node, body.request, self._clock.now())
         return json_response({"certificate": certificate}, _CREATED)
+
+    async def _issue_kubelet_certificate(self, request: ApiRequest) -> Response:
+        user = await self._access.authenticate_request(request)
+        body = _decode_request_body(await request.read_body(), _KubeletCertificateRequest)
+        _validate_node_name(body.node)
+        request.object_name = body.node
+        try:
+            addresses = [str(ip_address(address)) for address in body.addresses]
+        except ValueError as error:
+            raise bad_request(f"addresses: {error}") from error
+        if request.impersonator is None and node_name_of_user(user) == body.node:
+            source = address_of(cast("Scope", request.scope))
+            addresses = self._certificates.select_proven_addresses(addresses, source)
+        else:  # The agent in a server uses the administrator's kubeconfig.
+            self._access.authorize_issuing_node_credentials(request.impersonator or user)
+        signer, now = self._certificates, self._clock.now()
+        certificate = signer.sign_serving(body.node, body.request, addresses, now)
+        return json_response({"certificate": certificate, "ca": signer.ca_pem.decode()}, _CREATED)
 
 
 def _bearer_token(request: ApiRequest) -> str:

@@ -149,7 +149,7 @@ def _is_namespaced_resource(
 def _resolve_verb_or_reject(
     kind: ResourceKind, method: str, name: str, subresource: str, query: QueryParameters
 ) -> str:
-    if method == "GET":
+    if method == "GET" or (subresource == "proxy" and method in ("HEAD", "OPTIONS")):
         verb = "get" if name else "list"
         if query.get_bool("watch") and not subresource:
             verb = "watch"

@@ -13,6 +13,7 @@ from decube.access.users import ADMINISTRATORS, User
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     HijackedResponse,
+    Response,
     path_not_found_error,
 )
 from decube.parts.orchestrator.apiserver.http.websockets import (
@@ -25,7 +26,7 @@ from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
 )
 from decube.parts.orchestrator.apiserver.streaming.proxy import (
     ProxyHandler,
-    url_path_after_proxy_prefix,
+    proxied_path,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import NODES
@@ -79,7 +80,9 @@ class PodStreamHandler:
         self._links = links
         self._proxy = ProxyHandler(registry, self._links)
 
-    async def handle(self, target: ResourceRequest, request: ApiRequest) -> HijackedResponse:
+    async def handle(
+        self, target: ResourceRequest, request: ApiRequest
+    ) -> Response | HijackedResponse:
         """Admit a client's request, and relay it to the pod's agent. Raises `StatusError`."""
         if target.subresource == "log":
             select_log_subprotocol(request)
@@ -159,7 +162,7 @@ def _connect_options_for_admission(target: ResourceRequest, request: ApiRequest)
     query = request.query
     options: Object = {name: True for name in _STREAM_OPTIONS if query.get_bool(name)}
     if target.subresource == "proxy":
-        options = {"path": url_path_after_proxy_prefix(request)}
+        options = {"path": proxied_path(target, request) or "/"}
     elif query.get("container"):
         options["container"] = query["container"]
     if target.subresource == "exec":

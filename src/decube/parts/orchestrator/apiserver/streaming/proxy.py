@@ -1,35 +1,44 @@
-"""The `proxy` subresource: forwards HTTP requests to a pod, directly or through a Service.
+"""The `proxy` subresource: forwards HTTP requests and upgrades to a pod, a Service or a node.
 
     /api/v1/namespaces/default/services/web:80/proxy/status?full=1
     /api/v1/namespaces/default/pods/https:web-0:8443/proxy/
+    /api/v1/nodes/one/proxy/metrics/cadvisor
 
-The pod's agent makes the connection, so the server needs no route to the pod network. The name may
-include a scheme and a port. The default is the pod's first port, or the Service's unnamed one.
+The node's agent makes the connection, so the server needs no route to the node or its pods. The
+name may include a scheme and a port. The default is the pod's first port, the Service's unnamed
+one, or the node's kubelet API.
 """
 
 from __future__ import annotations
 
-from functools import partial
 from random import choice  # noqa: TID251 - endpoints share the load
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
-from decube.parts.orchestrator.apiserver.http.responses import HijackedResponse
+from decube.kit.net.addresses import Address
+from decube.parts.orchestrator.apiserver.http.responses import HijackedResponse, Response
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
     pod_identity_fields,
     relay_agent_response_to_client,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.model.kinds import ENDPOINTS, PODS, SERVICES
+from decube.parts.orchestrator.model.kinds import ENDPOINTS, NODES, PODS, SERVICES
+from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.nodes import KUBELET_PORT, is_simulated, kubelet_port_of
+from decube.serving.rest.transport.connection import address_of
 
 if TYPE_CHECKING:
+    from litestar.types import Scope
+
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
     from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
+        AgentConnection,
         AgentConnectionBroker,
     )
-    from decube.parts.orchestrator.model.api import ObjectReference, Pod
+    from decube.parts.orchestrator.model.api import Endpoints, ObjectReference, Pod
     from decube.parts.orchestrator.registry.service import Registry
 
+_MOVED_PERMANENTLY: Final = 301
 _DROPPED_HEADERS: Final = frozenset(
     {
         "authorization",
@@ -54,47 +63,79 @@ class _ProxySchemeNamePort(NamedTuple):
     port: str
 
 
+class _Backend(NamedTuple):
+    """Where a request goes: the node's agent, and the fields of the task that it gets."""
+
+    node: str
+    kind: str
+    identity: dict[str, str]
+    port: int
+    ip: str = ""
+
+
 class ProxyHandler:
-    """Serves `pods/proxy` and `services/proxy`."""
+    """Serves `pods/proxy`, `services/proxy` and `nodes/proxy`, like `UpgradeAwareHandler`."""
 
     def __init__(self, registry: Registry, links: AgentConnectionBroker) -> None:
         self._registry = registry
         self._links = links
 
-    async def handle(self, target: ResourceRequest, request: ApiRequest) -> HijackedResponse:
-        """Forward a request to a pod through its agent. Raises `StatusError`."""
+    async def handle(
+        self, target: ResourceRequest, request: ApiRequest
+    ) -> Response | HijackedResponse:
+        """Forward a request through the agent of a node. Raises `StatusError`."""
         address = _parse_scheme_name_port(target.name)
-        if target.kind.group_resource == "pods":
-            pod = await self._registry.get(PODS, target.namespace, address.name)
-            port = _parse_port(address.port or _first_container_port_or_80(pod))
-        elif target.kind.group_resource == "services":
-            pod, port = await self._pick_service_pod_and_port(target.namespace, address)
-        else:
-            message = f"no agent offers proxy for {target.kind.resource} {target.name}"
-            raise StatusError("ServiceUnavailable", message)
-        node = pod["spec"].get("nodeName", "")
-        if not node:
-            raise StatusError("ServiceUnavailable", f"pod {address.name} does not run")
+        backend = await self._resolve_backend(target, address)
+        path, query = proxied_path(target, request), request.scope["query_string"].decode("latin-1")
+        if not path and request.method in ("GET", "HEAD") and not request.upgrade:
+            # Relative links in the page need the slash.
+            location = f"{request.path}/{query and '?'}{query}".encode("latin-1")
+            return Response(_MOVED_PERMANENTLY, b"", b"text/plain", [(b"location", location)])
         body = await request.read_body()
-        headers: dict[str, list[str]] = {}
-        for name, value in request.scope["headers"]:
-            if (field := name.decode("latin-1")) not in _DROPPED_HEADERS:
-                headers.setdefault(field, []).append(value.decode("latin-1"))
         task: dict[str, Any] = {
-            "kind": "proxy",
+            "kind": backend.kind,
             "method": request.method,
-            "pod": pod_identity_fields(pod),
+            "pod": backend.identity,
             "container": "",
-            "query": request.scope["query_string"].decode("latin-1"),
-            "headers": {**headers, "content-length": [str(len(body))]},
-            "path": url_path_after_proxy_prefix(request),
-            "port": port,
+            "query": query,
+            "headers": _forwarded_headers(request, len(body)),
+            "path": path or "/",
+            "port": backend.port,
             "is_secure": address.scheme == "https",
         }
-        link = await self._links.open(node, task)
+        link = await self._links.open(backend.node, task)
+        request.cleanup_callbacks.callback(link.close)
         if body:
             await link.write(body)
-        return HijackedResponse(partial(relay_agent_response_to_client, link))
+        return _relay_with_rewritten_links(link, backend, request.path.removesuffix(path))
+
+    async def _resolve_backend(
+        self, target: ResourceRequest, address: _ProxySchemeNamePort
+    ) -> _Backend:
+        if target.kind is NODES:
+            return await self._resolve_node_backend(address)
+        if target.kind is PODS:
+            pod = await self._registry.get(PODS, target.namespace, address.name)
+            port = _parse_port(address.port or _first_container_port_or_80(pod))
+        else:
+            pod, port = await self._pick_service_pod_and_port(target.namespace, address)
+        if not (node := pod["spec"].get("nodeName", "")):
+            raise StatusError("ServiceUnavailable", f"pod {name_of(pod)} does not run")
+        ip = pod.get("status", {}).get("podIP", "")
+        return _Backend(node, "proxy", pod_identity_fields(pod), port, ip)
+
+    async def _resolve_node_backend(self, address: _ProxySchemeNamePort) -> _Backend:
+        name = address.name
+        node = await self._registry.get(NODES, "", name)
+        if is_simulated(node):
+            message = f'node "{name}" is simulated, and has no kubelet API'
+            raise StatusError("ServiceUnavailable", message)
+        if not (kubelet_port := kubelet_port_of(node)):
+            message = f'node "{name}" reports no kubelet API: upgrade its agent'
+            raise StatusError("ServiceUnavailable", message)
+        port = _parse_port(address.port or str(kubelet_port))
+        kind = "kubelet" if port in (kubelet_port, KUBELET_PORT) else "node"
+        return _Backend(name, kind, {"namespace": "", "name": name, "uid": ""}, port)
 
     async def _pick_service_pod_and_port(
         self, namespace: str, address: _ProxySchemeNamePort
@@ -104,11 +145,12 @@ class ProxyHandler:
         port_name = address.port
         if port_name.isdecimal():
             ports = service["spec"].get("ports", ())
-            port_name = next(
-                (port.get("name", "") for port in ports if str(port["port"]) == port_name),
-                port_name,
-            )
-        endpoints = await self._registry.get(ENDPOINTS, namespace, address.name)
+            names = {str(port["port"]): port.get("name", "") for port in ports}
+            if port_name not in names:
+                message = f'no service port {port_name} found for service "{address.name}"'
+                raise StatusError("ServiceUnavailable", message)
+            port_name = names[port_name]
+        endpoints = await self._get_endpoints(namespace, address.name)
         candidates = [
             (endpoint["targetRef"], port["port"])
             for subset in endpoints.get("subsets") or ()
@@ -124,10 +166,53 @@ class ProxyHandler:
         pod = await self._registry.get(PODS, namespace, reference["name"])
         return pod, port_number
 
+    async def _get_endpoints(self, namespace: str, name: str) -> Endpoints:
+        """Return a Service's Endpoints, or empty ones before its controller has written them."""
+        try:
+            return await self._registry.get(ENDPOINTS, namespace, name)
+        except StatusError as error:
+            if error.reason != "NotFound":
+                raise
+            return {}
 
-def url_path_after_proxy_prefix(request: ApiRequest) -> str:
-    """Return the `/PATH` of `/api/v1/namespaces/NAMESPACE/KIND/NAME/proxy/PATH`."""
-    return "/" + "".join(request.path.split("/", 8)[8:])
+
+def proxied_path(target: ResourceRequest, request: ApiRequest) -> str:
+    """Return the `/PATH` of `/api/v1/[namespaces/NAMESPACE/]KIND/NAME/proxy/PATH`, or ""."""
+    slashes = 8 if target.namespace else 6
+    return "".join(f"/{path}" for path in request.path.split("/", slashes)[slashes:])
+
+
+def _forwarded_headers(request: ApiRequest, body_bytes: int) -> dict[str, list[str]]:
+    headers: dict[str, list[str]] = {}
+    for name, value in request.scope["headers"]:
+        field = name.decode("latin-1")
+        if field not in _DROPPED_HEADERS and not field.startswith("impersonate-"):
+            headers.setdefault(field, []).append(value.decode("latin-1"))
+    headers["x-forwarded-uri"] = [request.path]
+    if client := address_of(cast("Scope", request.scope)):
+        headers["x-forwarded-for"] = [", ".join([*headers.get("x-forwarded-for", ()), client])]
+    if body_bytes or request.method not in ("GET", "HEAD"):
+        headers["content-length"] = [str(body_bytes)]
+    if request.upgrade:
+        headers["upgrade"] = [request.upgrade]
+    return headers
+
+
+def _relay_with_rewritten_links(
+    link: AgentConnection, backend: _Backend, prefix: str
+) -> HijackedResponse:
+    from decube.parts.orchestrator.apiserver.streaming.link_rewriting import (  # noqa: PLC0415 - few servers proxy
+        LinkRewriter,
+        RewritingSender,
+    )
+
+    hosts = (str(Address(host, backend.port)) for host in (backend.identity["name"], backend.ip))
+    rewriter = LinkRewriter(prefix.encode("latin-1"), frozenset(map(str.encode, hosts)))
+    return HijackedResponse(
+        lambda scope, send: relay_agent_response_to_client(
+            link, scope, RewritingSender(send, rewriter).send
+        )
+    )
 
 
 def _parse_scheme_name_port(name: str) -> _ProxySchemeNamePort:

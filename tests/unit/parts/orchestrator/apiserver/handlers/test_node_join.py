@@ -12,6 +12,7 @@ from tests.support.orchestrator.api_servers import JsonResponse, OwnApi, Request
 from tests.support.store.backends import embedded
 
 from decube.kit.crypto.certificates import read_certificates
+from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
 from decube.parts.orchestrator.model.kinds import built_in_kind
 from decube.parts.orchestrator.registry.options import WriteOptions
 
@@ -84,3 +85,13 @@ async def test_a_malformed_token_does_not_stop_the_others(api: OwnApi) -> None:
     await api.registry.create(built_in_kind("v1", "Secret"), secret, WriteOptions())
     assert (await join(api, "bad.x.y")).status == 401
     assert (await join(api, await token(api))).status == 201
+
+
+def test_a_kubelet_certificate_has_only_addresses_that_the_request_proves() -> None:
+    """With a server's address, a node could pose as the API to all clients."""
+    signer = NodeCertificateSigner("x" * 32)
+    signer.api_hosts = frozenset({"198.51.100.9"})
+    addresses = ["198.51.100.1", "198.51.100.9", "10.96.0.1", "127.0.0.1"]
+    assert signer.select_proven_addresses(addresses, "::ffff:198.51.100.1") == ["198.51.100.1"]
+    assert signer.select_proven_addresses(addresses, "198.51.100.9") == []
+    assert signer.select_proven_addresses(addresses, "127.0.0.1") == ["127.0.0.1"]

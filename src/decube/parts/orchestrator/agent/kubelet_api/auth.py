@@ -1,0 +1,114 @@
+"""Delegated authentication and authorization, like a kubelet's in the mode `Webhook`.
+
+A client presents a bearer token, which a TokenReview checks, or a certificate of the cluster's CA.
+A SubjectAccessReview then decides on a subresource of the Node. Anonymous requests are rejected.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import ssl
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from decube.kit.errors import DecubeError, Denied, Unauthenticated, Unavailable
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.kit.clock import Clock
+    from decube.kit.http.server import Request
+
+_SUBRESOURCES: Final[Mapping[str, tuple[str, ...]]] = {
+    "configz": ("configz", "proxy"),
+    "healthz": ("healthz", "proxy"),
+    "logs": ("log",),
+    "metrics": ("metrics",),
+    "pods": ("pods", "proxy"),
+    "runningpods": ("pods", "proxy"),
+    "stats": ("stats",),
+}
+"""Those of which a user needs one, by the start of the path. See `GetRequestAttributes`."""
+_ALLOWED_TTL_S: Final = 60.0
+_DENIED_TTL_S: Final = 5.0
+_DECISIONS_MAX: Final = 1000
+_REVIEW_S_MAX: Final = 8.0
+
+
+class _Decision(NamedTuple):
+    """A cached result. An empty `user` means that the credential was not accepted."""
+
+    user: str
+    is_allowed: bool
+    expires_s: float
+
+
+class DelegatingAuthorizer:
+    """Asks the API server who a client is and what it may read, and caches the decisions."""
+
+    def __init__(self, api: KubernetesClient, node: str, clock: Clock) -> None:
+        self._api = api.with_timeout(_REVIEW_S_MAX)
+        self._node = node
+        self._clock = clock
+        self._decisions: dict[tuple[bytes, tuple[str, ...]], _Decision] = {}
+
+    async def authorize(self, request: Request) -> None:
+        """Raise `Unauthenticated` or `Denied`, or `Unavailable` if no API server decides."""
+        subresources = _SUBRESOURCES.get(request.path[1:].partition("/")[0], ("proxy",))
+        scheme, _, token = request.headers.get("authorization", "").partition(" ")
+        token = token.strip() if scheme.lower() == "bearer" else ""
+        user = None if token else self._user_of_certificate(request.peer_certificate)
+        if not token and user is None:
+            raise Unauthenticated("the request needs a bearer token or a client certificate")
+        key = (hashlib.sha256(repr((token, user)).encode()).digest(), subresources)
+        decision = self._decisions.get(key)
+        if decision is None or decision.expires_s <= self._clock.monotonic_s():
+            decision = await self._decide(user or await self._review_token(token), subresources)
+            if len(self._decisions) >= _DECISIONS_MAX:
+                del self._decisions[next(iter(self._decisions))]
+            self._decisions[key] = decision
+        if not decision.user:
+            raise Unauthenticated("the token is not valid")
+        if not decision.is_allowed:
+            resources = " or ".join(f"nodes/{name}" for name in subresources)
+            raise Denied(f'user "{decision.user}" cannot get {resources} of node "{self._node}"')
+
+    def _user_of_certificate(self, certificate: Mapping[str, Any] | None) -> dict[str, Any] | None:
+        """Return the `UserInfo` of a verified certificate. A connection can outlast it."""
+        now_s = self._clock.now().timestamp()
+        if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) <= now_s:
+            return None
+        subject = [attribute for names in certificate["subject"] for attribute in names]
+        names = [value for name, value in subject if name == "commonName"]
+        groups = [value for name, value in subject if name == "organizationName"]
+        if len(names) != 1:
+            return None
+        return {"username": names[0], "groups": [*groups, "system:authenticated"]}
+
+    async def _review_token(self, token: str) -> dict[str, Any]:
+        """Return the `UserInfo` of a token, which is empty unless the token is valid."""
+        status = await self._review("authentication.k8s.io/v1", "TokenReview", {"token": token})
+        return dict(status["user"]) if status.get("authenticated") else {}
+
+    async def _decide(self, user: Mapping[str, Any], subresources: tuple[str, ...]) -> _Decision:
+        name, is_allowed = user.get("username", ""), False
+        subject = {field: user[field] for field in ("groups", "uid", "extra") if field in user}
+        for subresource in subresources if name else ():
+            attributes = {"verb": "get", "version": "v1", "resource": "nodes", "name": self._node}
+            attributes["subresource"] = subresource
+            spec = {"user": name, **subject, "resourceAttributes": attributes}
+            status = await self._review("authorization.k8s.io/v1", "SubjectAccessReview", spec)
+            if is_allowed := bool(status.get("allowed")):
+                break
+        ttl_s = _ALLOWED_TTL_S if is_allowed else _DENIED_TTL_S
+        return _Decision(name, is_allowed, self._clock.monotonic_s() + ttl_s)
+
+    async def _review(self, api_version: str, kind: str, spec: Mapping[str, Any]) -> dict[str, Any]:
+        """Create a review, and return its status."""
+        body = {"apiVersion": api_version, "kind": kind, "spec": spec}
+        try:
+            review = await self._api.call("POST", f"/apis/{api_version}/{kind.lower()}s", body)
+        except DecubeError as error:
+            # Not the cause: it may concern the node's own credentials, and anybody gets this text.
+            raise Unavailable(f"the API server did not complete a {kind}") from error
+        return dict(review["status"])

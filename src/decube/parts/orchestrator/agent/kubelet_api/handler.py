@@ -1,0 +1,157 @@
+"""The routes of the kubelet API. All of them only read."""
+
+from __future__ import annotations
+
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.kit.errors import NotFound
+from decube.kit.http.server import Response, json_response
+from decube.kit.prometheus_text import MEDIA_TYPE, MetricsPage
+from decube.parts.orchestrator.agent.kubelet_api.kubelet_metrics import (
+    kubelet_metrics_page,
+    probe_metrics_page,
+)
+from decube.parts.orchestrator.agent.kubelet_api.node_logs import node_log_response
+from decube.parts.orchestrator.agent.kubelet_api.summary import SummaryProvider
+from decube.parts.orchestrator.agent.kubelet_api.usage import UsageCollector
+from decube.parts.orchestrator.agent.kubelet_api.usage_metrics import (
+    cadvisor_metrics_page,
+    resource_metrics_page,
+)
+from decube.parts.orchestrator.agent.kubelet_api.volume_stats import VolumeStatsCache
+from decube.parts.orchestrator.agent.node_status import PODS_MAX
+from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
+from decube.parts.orchestrator.agent.runtime.state import IMAGE_ANNOTATION
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.kit.http.server import Request
+    from decube.parts.orchestrator.agent.kubelet_api.api import NodeSources
+    from decube.parts.orchestrator.model.api import Pod
+
+_TEXT: Final = "text/plain; charset=utf-8"
+
+
+class KubeletApiHandler:
+    """Serves the paths of the kubelet's `Server` that monitoring tools use."""
+
+    def __init__(self, sources: NodeSources) -> None:
+        self._node, self._pods, self._options = sources
+        self._usage = UsageCollector(self._node, self._list_pods)
+        self._volumes = VolumeStatsCache(self._node)
+        self._summaries = SummaryProvider(
+            self._node, self._usage, self._volumes, self._options.data
+        )
+        self._routes: dict[str, Callable[[Request], Awaitable[Response]]] = {
+            "/configz": self._get_config,
+            "/healthz": self._get_health,
+            "/healthz/ping": self._get_health,
+            "/metrics": self._get_kubelet_metrics,
+            "/metrics/cadvisor": self._get_cadvisor_metrics,
+            "/metrics/probes": self._get_probe_metrics,
+            "/metrics/resource": self._get_resource_metrics,
+            "/metrics/slis": self._get_health_metrics,
+            "/pods": self._get_pods,
+            "/runningpods": self._get_running_pods,
+            "/stats/summary": self._get_summary,
+        }
+
+    async def handle(self, request: Request) -> Response:
+        """Return the response to an authorized request. Raises `DecubeError`."""
+        if request.method not in ("GET", "HEAD"):
+            allow = (("Allow", "GET, HEAD"),)
+            return Response(HTTPStatus.METHOD_NOT_ALLOWED, b"only GET is possible\n", _TEXT, allow)
+        if f"{request.path}/".startswith("/logs/"):
+            return await node_log_response(request)
+        if request.path not in self._routes:
+            raise NotFound(f"the kubelet API has only /logs/, {', '.join(self._routes)}")
+        return await self._routes[request.path](request)
+
+    def _list_pods(self) -> list[Pod]:
+        return [worker.pod for worker in self._pods.workers() if not worker.is_gone]
+
+    async def _get_health(self, _: Request) -> Response:
+        return Response(HTTPStatus.OK, b"ok", _TEXT)
+
+    async def _get_health_metrics(self, _: Request) -> Response:
+        page, labels = MetricsPage(), {"name": "ping", "type": "healthz"}
+        page.add("kubernetes_healthcheck", "1 if a health check passes", [(labels, 1)])
+        return _metrics_response(page)
+
+    async def _get_kubelet_metrics(self, _: Request) -> Response:
+        page = await kubelet_metrics_page(self._node, self._list_pods(), self._volumes)
+        return _metrics_response(page)
+
+    async def _get_cadvisor_metrics(self, _: Request) -> Response:
+        return _metrics_response(cadvisor_metrics_page(await self._usage.measure()))
+
+    async def _get_resource_metrics(self, _: Request) -> Response:
+        return _metrics_response(resource_metrics_page(await self._usage.measure()))
+
+    async def _get_probe_metrics(self, _: Request) -> Response:
+        return _metrics_response(probe_metrics_page(self._node.prober, self._list_pods()))
+
+    async def _get_summary(self, request: Request) -> Response:
+        is_brief = request.query.get("only_cpu_and_memory") == "true"
+        return json_response(await self._summaries.get(only_cpu_and_memory=is_brief))
+
+    async def _get_pods(self, _: Request) -> Response:
+        return _pod_list_response(self._list_pods())
+
+    async def _get_running_pods(self, _: Request) -> Response:
+        """Return the pods as the runtime knows them: only their names and running containers."""
+        runtime = self._node.runtime
+        pods: dict[str, Pod] = {
+            sandbox.id: {
+                "metadata": {
+                    "name": sandbox.name,
+                    "namespace": sandbox.namespace,
+                    "uid": sandbox.uid,
+                },
+                "spec": {"containers": []},
+                "status": {},
+            }
+            for sandbox in await runtime.list_sandboxes({})
+            if sandbox.is_ready and POD_UID_LABEL in sandbox.labels
+        }
+        for instance in await runtime.list_containers():
+            if instance.state == "running" and instance.sandbox_id in pods:
+                image = instance.annotations.get(IMAGE_ANNOTATION, instance.image_id)
+                containers = pods[instance.sandbox_id]["spec"]["containers"]
+                containers.append({"name": instance.name, "image": image})
+        return _pod_list_response(list(pods.values()))
+
+    async def _get_config(self, _: Request) -> Response:
+        """Return the agent's settings that a `KubeletConfiguration` has a field for."""
+        node, options = self._node, self._options
+        config: dict[str, Any] = {
+            "kind": "KubeletConfiguration",
+            "apiVersion": "kubelet.config.k8s.io/v1beta1",
+            "address": options.health[0],
+            "port": options.health[1],
+            "authentication": {"anonymous": {"enabled": False}, "webhook": {"enabled": True}},
+            "authorization": {"mode": "Webhook"},
+            "allowedUnsafeSysctls": options.unsafe_sysctls,
+            "cgroupDriver": (await node.runtime.features()).cgroup_driver,
+            "clusterDNS": node.config.cluster_dns,
+            "clusterDomain": node.config.networks.cluster_domain,
+            "containerRuntimeEndpoint": f"unix://{options.containerd}",
+            "failSwapOn": False,
+            "maxPods": PODS_MAX,
+            "podLogsDir": options.logs,
+            "rotateCertificates": options.has_joined,
+            "serverTLSBootstrap": True,
+            "shutdownGracePeriod": f"{options.shutdown_grace_period_s:g}s",
+            "staticPodPath": options.static_pods,
+        }
+        return json_response({"kubeletconfig": config})
+
+
+def _metrics_response(page: MetricsPage) -> Response:
+    return Response(HTTPStatus.OK, page.encode(), MEDIA_TYPE)
+
+
+def _pod_list_response(pods: list[Pod]) -> Response:
+    return json_response({"kind": "PodList", "apiVersion": "v1", "metadata": {}, "items": pods})

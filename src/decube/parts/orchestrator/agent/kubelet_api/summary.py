@@ -1,0 +1,252 @@
+"""`/stats/summary`: the usage of a node as the `Summary` of `k8s.io/kubelet/pkg/apis/stats`."""
+
+from __future__ import annotations
+
+import asyncio
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.agent.host_stats import read_boot_time_s
+from decube.parts.orchestrator.agent.kubelet_api.volume_stats import read_filesystem_stats
+from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
+from decube.parts.orchestrator.model.pods import disk_backed_empty_dir_names
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.containers.cgroup_stats import CgroupStats
+    from decube.parts.orchestrator.agent.kubelet_api.usage import (
+        InterfaceStats,
+        NodeUsage,
+        PodUsage,
+        UsageCollector,
+    )
+    from decube.parts.orchestrator.agent.kubelet_api.volume_stats import (
+        ClaimStats,
+        FilesystemStats,
+        VolumeStatsCache,
+    )
+    from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
+
+_Json = dict[str, Any]
+_NANO: Final = 10**9
+_WINDOW_NS_MIN: Final = _NANO
+_WINDOW_NS: Final = 10 * _NANO
+_WINDOW_NS_MAX: Final = 120 * _NANO
+"""`usageNanoCores` is the average since an earlier request, or else over one second."""
+_LOCAL_VOLUME_KINDS: Final = ("configMap", "downwardAPI", "emptyDir", "projected", "secret")
+
+
+class _CpuSample(NamedTuple):
+    """The CPU time of each cgroup at one time."""
+
+    time_ns: int
+    cpu_ns: Mapping[str, int]
+
+
+class _DiskUsage(NamedTuple):
+    """The disk usage of a node. The keys are a pod's uid, and a container's or volume's name."""
+
+    node: FilesystemStats
+    images: FilesystemStats
+    logs: Mapping[tuple[str, str], FilesystemStats]
+    volumes: Mapping[tuple[str, str], FilesystemStats]
+    claims: Mapping[tuple[str, str], ClaimStats]
+
+
+class SummaryProvider:
+    """Measures a node for `/stats/summary`, and remembers CPU times for the next request."""
+
+    def __init__(
+        self,
+        node: PodWorkerDependencies,
+        usage: UsageCollector,
+        volumes: VolumeStatsCache,
+        data_directory: Path,
+    ) -> None:
+        self._node = node
+        self._usage = usage
+        self._volumes = volumes
+        self._data_directory = data_directory
+        self._baseline = _CpuSample(0, {})
+
+    async def get(self, *, only_cpu_and_memory: bool) -> _Json:
+        """Return the summary. Raises `DecubeError` if the runtime does not respond."""
+        if not 0 <= self._node.now_ns() - self._baseline.time_ns <= _WINDOW_NS_MAX:
+            self._baseline = _sample_cpu(await self._usage.measure())
+        baseline = self._baseline
+        wait_ns = baseline.time_ns + _WINDOW_NS_MIN - self._node.now_ns()
+        await self._node.clock.sleep(max(0, min(wait_ns, _WINDOW_NS_MIN)) / _NANO)
+        usage = await self._usage.measure()
+        if usage.time_ns - baseline.time_ns >= _WINDOW_NS:
+            self._baseline = _sample_cpu(usage)
+        disks = None if only_cpu_and_memory else await self._measure_disks(usage)
+        builder = _SummaryBuilder(usage, baseline, disks)
+        return {
+            "node": {"nodeName": self._node.name, **builder.build_node_stats()},
+            "pods": [builder.build_pod_stats(pod) for pod in usage.pods],
+        }
+
+    async def _measure_disks(self, usage: NodeUsage) -> _DiskUsage:
+        node, logs, volumes = self._node, {}, {}
+        for pod, sandbox, *_ in usage.pods:
+            for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
+                directory = pod_log_directory(pod, node.config.log_root) / container["name"]
+                logs[sandbox.uid, container["name"]] = directory
+            for volume in pod["spec"].get("volumes", ()):
+                if any(kind in volume for kind in _LOCAL_VOLUME_KINDS):
+                    directory = node.volumes.pod_volume_directory(pod, volume["name"])
+                    volumes[sandbox.uid, volume["name"]] = directory
+        directory = await node.runtime.images.directory()
+        images = read_filesystem_stats(directory if directory.exists() else Path("/"))
+        image_bytes = sum(image.size_bytes for image in await node.runtime.images.all())
+        return _DiskUsage(
+            read_filesystem_stats(self._data_directory),
+            images._replace(used_bytes=image_bytes),
+            *await asyncio.gather(
+                self._volumes.measure_directories(logs),
+                self._volumes.measure_directories(volumes),
+                self._volumes.measure_claims(pod.pod for pod in usage.pods),
+            ),
+        )
+
+
+class _SummaryBuilder:
+    """Converts one measurement. Without `disks`, the result has only CPU and memory."""
+
+    def __init__(self, usage: NodeUsage, baseline: _CpuSample, disks: _DiskUsage | None) -> None:
+        self._usage = usage
+        self._baseline = baseline
+        self._disks = disks
+        self._time = _format_time(usage.time_ns)
+
+    def build_node_stats(self) -> _Json:
+        usage = self._usage
+        stats = self._build_cgroup_stats("/", usage.stats, read_boot_time_s() * _NANO)
+        if self._disks is None:
+            return stats
+        images = self._build_filesystem_stats(self._disks.images)
+        return stats | {
+            **self._build_network_stats(usage.interfaces),
+            "fs": self._build_filesystem_stats(self._disks.node),
+            "runtime": {"imageFs": images, "containerFs": images},
+            "rlimit": {
+                "time": self._time,
+                "maxpid": int(Path("/proc/sys/kernel/pid_max").read_text()),
+                "curproc": int(Path("/proc/loadavg").read_text().split()[3].partition("/")[2]),
+            },
+        }
+
+    def build_pod_stats(self, pod: PodUsage) -> _Json:
+        sandbox = pod.sandbox
+        containers = [
+            {"name": instance.name, **self._build_cgroup_stats(cgroup, stats, instance.started_ns)}
+            for instance, cgroup, stats, *_ in pod.containers
+        ]
+        stats = {
+            "podRef": {"name": sandbox.name, "namespace": sandbox.namespace, "uid": sandbox.uid},
+            **self._build_cgroup_stats(pod.cgroup, pod.stats, sandbox.created_ns),
+            "containers": containers,
+        }
+        if (disks := self._disks) is None:
+            return stats
+        for container, usage in zip(containers, pod.containers, strict=True):
+            rootfs = disks.images._replace(used_bytes=usage.disk_bytes)
+            container["rootfs"] = self._build_filesystem_stats(rootfs, is_shared=True)
+            if logs := disks.logs.get((sandbox.uid, usage.instance.name)):
+                container["logs"] = self._build_filesystem_stats(logs, is_shared=True)
+        ephemeral = disks.node._replace(used_bytes=_ephemeral_storage_bytes(pod, disks))
+        processes = sum(usage.process_count or 0 for usage in pod.containers)
+        return stats | {
+            **self._build_network_stats(pod.interfaces),
+            "volume": self._build_volume_stats(pod, disks),
+            "ephemeral-storage": self._build_filesystem_stats(ephemeral, is_shared=True),
+            "process_stats": {"process_count": processes},
+        }
+
+    def _build_cgroup_stats(self, cgroup: str, stats: CgroupStats, started_ns: int) -> _Json:
+        since_ns, before_ns = self._baseline.time_ns, self._baseline.cpu_ns.get(cgroup)
+        if before_ns is None:
+            since_ns, before_ns = started_ns, 0
+        window_ns, limit = max(1, self._usage.time_ns - since_ns), stats.memory_limit_bytes
+        memory = {
+            "time": self._time,
+            "availableBytes": max(0, limit - stats.working_set_bytes) if limit else None,
+            "usageBytes": stats.memory_bytes,
+            "workingSetBytes": stats.working_set_bytes,
+            "rssBytes": stats.rss_bytes,
+            "pageFaults": stats.page_faults,
+            "majorPageFaults": stats.major_page_faults,
+        }
+        return {
+            "startTime": _format_time(started_ns),
+            "cpu": {
+                "time": self._time,
+                "usageNanoCores": max(0, stats.cpu_ns - before_ns) * _NANO // window_ns,
+                "usageCoreNanoSeconds": stats.cpu_ns,
+            },
+            "memory": {name: value for name, value in memory.items() if value is not None},
+            "swap": {"time": self._time, "swapUsageBytes": stats.swap_bytes or 0},
+        }
+
+    def _build_network_stats(self, interfaces: list[InterfaceStats]) -> _Json:
+        entries = [
+            {
+                "name": interface.name,
+                "rxBytes": interface.receive_bytes,
+                "rxErrors": interface.receive_errors,
+                "txBytes": interface.transmit_bytes,
+                "txErrors": interface.transmit_errors,
+            }
+            for interface in interfaces
+        ]
+        if not entries:
+            return {}
+        default = next((entry for entry in entries if entry["name"] == "eth0"), entries[0])
+        return {"network": {"time": self._time, **default, "interfaces": entries}}
+
+    def _build_volume_stats(self, pod: PodUsage, disks: _DiskUsage) -> list[_Json]:
+        entries: list[_Json] = []
+        for volume in pod.pod["spec"].get("volumes", ()):
+            key, entry = (pod.sandbox.uid, volume["name"]), {"name": volume["name"]}
+            if stats := disks.volumes.get(key):
+                entries.append(entry | self._build_filesystem_stats(stats, is_shared=True))
+            elif (claim := disks.claims.get(key)) and claim.stats:
+                reference = {"pvcRef": {"name": claim.claim, "namespace": claim.namespace}}
+                entries.append({**entry, **self._build_filesystem_stats(claim.stats), **reference})
+        return entries
+
+    def _build_filesystem_stats(self, stats: FilesystemStats, *, is_shared: bool = False) -> _Json:
+        """With `is_shared`, `stats` describe a part of a filesystem, whose inodes nobody counts."""
+        return {
+            "time": self._time,
+            "availableBytes": stats.available_bytes,
+            "capacityBytes": stats.capacity_bytes,
+            "usedBytes": stats.used_bytes,
+            "inodes": stats.inodes,
+            "inodesFree": stats.inodes_free,
+            **({} if is_shared else {"inodesUsed": stats.inodes_used}),
+        }
+
+
+def _ephemeral_storage_bytes(pod: PodUsage, disks: _DiskUsage) -> int:
+    """Return what counts against a pod's limit: writable layers, logs, and `emptyDir` on disk."""
+    uid = pod.sandbox.uid
+    logs = (disks.logs.get((uid, usage.instance.name)) for usage in pod.containers)
+    volumes = (disks.volumes.get((uid, name)) for name in disk_backed_empty_dir_names(pod.pod))
+    layers = sum(usage.disk_bytes for usage in pod.containers)
+    return layers + sum(stats.used_bytes for stats in (*logs, *volumes) if stats)
+
+
+def _sample_cpu(usage: NodeUsage) -> _CpuSample:
+    cpu_ns = {"/": usage.stats.cpu_ns}
+    for pod in usage.pods:
+        cpu_ns[pod.cgroup] = pod.stats.cpu_ns
+        cpu_ns |= {container.cgroup: container.stats.cpu_ns for container in pod.containers}
+    return _CpuSample(usage.time_ns, cpu_ns)
+
+
+def _format_time(time_ns: int) -> str:
+    return rfc3339(datetime.fromtimestamp(time_ns // _NANO, UTC))

@@ -1,0 +1,50 @@
+"""`/metrics` and `/metrics/slis` of the API port, where Prometheus' job for API servers scrapes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from prometheus_client import CollectorRegistry, generate_latest
+
+from decube.kit.prometheus_text import MEDIA_TYPE, MetricsPage
+from decube.parts.orchestrator.apiserver.handlers.probes import health_endpoint_response
+from decube.parts.orchestrator.apiserver.http.responses import Response
+from decube.parts.orchestrator.model.version import BUILD_INFO_LABELS
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.health import ApiServerReadinessTracker
+
+METRICS_PATHS: Final = ("/metrics", "/metrics/slis")
+_DURATION: Final = b"apiserver_request_duration_seconds"
+_SLI_DURATION: Final = b"apiserver_request_sli_duration_seconds"
+_OK: Final = 200
+
+
+class MetricsHandler:
+    """Serves the metrics in `registry`, and those that only kube-apiserver's scrapers need."""
+
+    def __init__(self, readiness: ApiServerReadinessTracker) -> None:
+        self.registry = CollectorRegistry()
+        self._readiness = readiness
+
+    def handle(self, path: str) -> Response:
+        """Return one of the `METRICS_PATHS` in Prometheus' text format."""
+        body = self._render_metrics() if path == "/metrics" else self._render_health_checks()
+        return Response(_OK, body, MEDIA_TYPE.encode())
+
+    def _render_metrics(self) -> bytes:
+        text, page = generate_latest(self.registry), MetricsPage()
+        page.add("kubernetes_build_info", "The version of Kubernetes", [(BUILD_INFO_LABELS, 1)])
+        # Rules for availability read the durations under a second name. A copy costs requests
+        # nothing, but includes the time in webhooks, which upstream leaves out.
+        durations = b"".join(line for line in text.splitlines(keepends=True) if _DURATION in line)
+        return text + durations.replace(_DURATION, _SLI_DURATION) + page.encode()
+
+    def _render_health_checks(self) -> bytes:
+        page, probes = MetricsPage(), ("healthz", "livez", "readyz")
+        samples = [({"name": "server", "type": probe}, self._passes(probe)) for probe in probes]
+        page.add("kubernetes_healthcheck", "1 if a health check passes", samples)
+        return page.encode()
+
+    def _passes(self, probe: str) -> int:
+        return int(health_endpoint_response(f"/{probe}", "", self._readiness).status == _OK)

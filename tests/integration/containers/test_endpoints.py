@@ -1,0 +1,180 @@
+"""The kubelet API, and the proxies and WebSockets that lead from the API to a node and its pods."""
+
+from __future__ import annotations
+
+import base64
+import socket
+from typing import TYPE_CHECKING, Any
+
+import httpx2
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+from tests.support.network.websocket import BINARY, CLOSE, TEXT, websocket_to
+from tests.support.nodes.agent import Agent, Cluster
+from tests.support.nodes.containerd import IMAGE, Containerd
+from tests.support.nodes.monitoring import grant_to_account, run_monitored_pod
+from tests.support.waiting import WAIT_S_MAX, wait_until
+
+from decube.kit.crypto.trust import client_context
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+KUBELET = "https://127.0.0.1:10250"
+NODE = "/api/v1/nodes/one/proxy"
+POD = "/api/v1/namespaces/default/pods/web"
+WEB = {"namespace": "default", "pod": "web"}
+MAIN = {**WEB, "container": "main"}
+
+
+@pytest.fixture(scope="module")
+def cluster(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with containerd.network.entered(), Cluster(tmp_path_factory.mktemp("cluster")) as running:
+        running.ensure_started()
+        agent = Agent(running, containerd, "one", "127.0.0.1")
+        agent.start()
+        try:
+            run_monitored_pod(running)
+            yield running
+            running.delete_pods("web")
+        finally:
+            agent.stop()
+
+
+def client_of(cluster: Cluster, token: str) -> httpx2.Client:
+    """Return a client of the API that trusts only the cluster's CA."""
+    return httpx2.Client(
+        base_url=f"https://{cluster.kubernetes_address}",
+        verify=client_context(ca_file=cluster.kubeconfig.with_name("ca.crt")),
+        headers={"Authorization": f"Bearer {token}"},
+        timeout=WAIT_S_MAX,
+    )
+
+
+@pytest.fixture(scope="module")
+def admin(cluster: Cluster) -> Iterator[httpx2.Client]:
+    rule = {"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}
+    token = grant_to_account(cluster, "root", rule, {"nonResourceURLs": ["*"], "verbs": ["get"]})
+    with client_of(cluster, token) as client:
+        wait_until(lambda: client.get(POD).is_success, "the role applies")
+        yield client
+
+
+def value_of(page: str, name: str, **labels: str) -> float:
+    """Return the one sample of a metric with some labels."""
+    (value,) = (
+        sample.value
+        for family in text_string_to_metric_families(page)
+        for sample in family.samples
+        if sample.name == name and labels.items() <= sample.labels.items()
+    )
+    return value
+
+
+def test_cadvisor_describes_containers_pods_and_the_machine(admin: httpx2.Client) -> None:
+    page = admin.get(f"{NODE}/metrics/cadvisor").text
+    assert value_of(page, "container_cpu_usage_seconds_total", **MAIN, image=IMAGE) > 0
+    assert value_of(page, "container_spec_memory_limit_bytes", **MAIN) == 64 << 20
+    assert value_of(page, "container_spec_cpu_quota", **MAIN) == 50_000
+    assert value_of(page, "container_network_transmit_packets_total", **WEB, interface="eth0") > 0
+    memory = "container_memory_working_set_bytes"
+    pod = value_of(page, memory, **WEB, container="")
+    assert 0 < value_of(page, memory, **MAIN) < pod < value_of(page, memory, id="/")
+
+
+def test_the_other_metrics_have_the_names_of_kubernetes(admin: httpx2.Client) -> None:
+    page = admin.get("/api/v1/nodes/one:10250/proxy/metrics").text
+    assert value_of(page, "kubelet_running_pods") == 1
+    assert value_of(page, "kubelet_pod_start_duration_seconds_count") == 1
+    assert (
+        value_of(page, "kubelet_terminated_containers_total", container_type="init_container") == 1
+    )
+    assert value_of(page, "kubelet_volume_stats_capacity_bytes", persistentvolumeclaim="data") > 0
+    page = admin.get(f"{NODE}/metrics/probes").text
+    assert value_of(page, "prober_probe_total", **MAIN, result="successful") > 0
+    page = admin.get(f"{NODE}/metrics/resource").text
+    assert value_of(page, "container_memory_working_set_bytes", **MAIN) > 0
+    page, pods = admin.get("/metrics").text, {"resource": "pods", "subresource": "status"}
+    assert value_of(page, "apiserver_request_sli_duration_seconds_count", **pods) > 0
+
+
+def test_the_node_describes_its_pods(admin: httpx2.Client) -> None:
+    def get(path: str) -> Any:  # noqa: ANN401 - JSON
+        return admin.get(NODE + path).raise_for_status().json()
+
+    summary = get("/stats/summary")
+    assert summary["node"]["cpu"]["usageNanoCores"] > 0
+    (pod,) = summary["pods"]
+    (container,) = pod["containers"]
+    assert (
+        container["memory"]["availableBytes"] + container["memory"]["workingSetBytes"] == 64 << 20
+    )
+    assert pod["ephemeral-storage"]["usedBytes"] >= container["logs"]["usedBytes"] > 0
+    assert [volume["pvcRef"]["name"] for volume in pod["volume"]] == ["data"]
+    for path in ("/pods", "/runningpods/"):
+        assert [item["metadata"]["name"] for item in get(path)["items"]] == ["web"]
+    assert get("/configz")["kubeletconfig"]["clusterDomain"] == "cluster.local"
+    assert admin.get(f"{NODE}/exec/default/web/main").status_code == 404
+
+
+def test_the_port_serves_only_what_a_client_may_read(cluster: Cluster) -> None:
+    rule = {"apiGroups": [""], "resources": ["nodes/metrics", "nodes/healthz"], "verbs": ["get"]}
+    with client_of(cluster, grant_to_account(cluster, "scraper", rule)) as scraper:
+        wait_until(lambda: scraper.get(f"{KUBELET}/healthz").text == "ok", "the role applies")
+        assert "node_cpu_usage_seconds_total" in scraper.get(f"{KUBELET}/metrics/resource").text
+        for path in ("/pods", "/stats/summary", "/logs/", "/configz", "/other"):
+            assert scraper.get(KUBELET + path).status_code == 403
+        assert scraper.get(f"{NODE}/metrics").status_code == 403
+        assert scraper.get("http://127.0.0.1:10250/pods").status_code == 404
+        for authorization in ("", "Bearer wrong"):
+            headers = {"Authorization": authorization}
+            assert scraper.get(f"{KUBELET}/healthz", headers=headers).status_code == 401
+    options = (f"--server={KUBELET}", "get", "--raw", "/pods")
+    assert "PodList" in cluster.kubectl(*options), "kubectl has a client certificate"
+
+
+def test_a_proxy_passes_all_methods_and_keeps_links_below_itself(admin: httpx2.Client) -> None:
+    """OPTIONS and HEAD were rejected, and links led to the root of the API."""
+    base = f"{POD}:8080/proxy"
+    assert admin.get(f"{base}/").text == f'<a href="{base}/next">next</a>\n'
+    assert admin.get(f"{base}/cgi-bin").headers["location"] == f"{base}/cgi-bin/"
+    assert admin.get(f"{base}?a=b").headers["location"] == f"{base}/?a=b"
+    assert admin.head(f"{base}/").headers["content-length"] == "25"
+    for method in ("OPTIONS", "PUT", "DELETE"):
+        assert admin.request(method, f"{base}/cgi-bin/chunks").text == f"{method} in chunks"
+
+
+def test_a_proxy_passes_an_upgrade(cluster: Cluster, admin: httpx2.Client) -> None:
+    host, _, port = cluster.kubernetes_address.partition(":")
+    context = client_context(ca_file=cluster.kubeconfig.with_name("ca.crt"))
+    request = (
+        f"GET {POD}:8081/proxy/ HTTP/1.1\r\nHost: {host}\r\nConnection: Upgrade\r\n"
+        f"Upgrade: echo\r\nAuthorization: {admin.headers['authorization']}\r\n\r\n"
+    )
+    with (
+        socket.create_connection((host, int(port)), WAIT_S_MAX) as plain,
+        context.wrap_socket(plain, server_hostname=host) as connection,
+        connection.makefile("rb") as lines,
+    ):
+        connection.sendall(request.encode())
+        assert b" 101 " in lines.readline()
+        connection.sendall(b"last\n")
+        echoed = b"".join(iter(lambda: lines.readline() or b"last\n", b"last\n"))
+    assert b"connection: Upgrade\r\n" in echoed
+    assert b"Bearer" not in echoed
+
+
+@pytest.mark.parametrize(
+    ("protocol", "opcode", "payload"),
+    [
+        ("binary.k8s.io", BINARY, b"started\n"),
+        ("base64.binary.k8s.io", TEXT, base64.b64encode(b"started\n")),
+    ],
+)
+async def test_a_log_arrives_over_websocket(
+    admin: httpx2.Client, protocol: str, opcode: int, payload: bytes
+) -> None:
+    headers = {"Authorization": admin.headers["authorization"], "Sec-WebSocket-Protocol": protocol}
+    async with websocket_to(str(admin.base_url.join(f"{POD}/log?limitBytes=8")), **headers) as log:
+        assert [await log.read(), await log.read()] == [(opcode, b""), (opcode, payload)]
+        assert (await log.read()).opcode == CLOSE
