@@ -111,8 +111,9 @@ def test_the_node_describes_its_pods(admin: httpx2.Client) -> None:
     )
     assert pod["ephemeral-storage"]["usedBytes"] >= container["logs"]["usedBytes"] > 0
     assert [volume["pvcRef"]["name"] for volume in pod["volume"]] == ["data"]
-    for path in ("/pods", "/runningpods/"):
+    for path in ("/pods", "/runningpods/", "/allocatedPods"):
         assert [item["metadata"]["name"] for item in get(path)["items"]] == ["web"]
+    assert get("/allocatedPods/default/web")["status"] == {}
     assert get("/configz")["kubeletconfig"]["clusterDomain"] == "cluster.local"
     assert admin.get(f"{NODE}/exec/default/web/main").status_code == 404
 

@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from decube.kit.http.server import Request
 
 _SUBRESOURCES: Final[Mapping[str, tuple[str, ...]]] = {
+    "allocatedPods": ("pods", "proxy"),
     "configz": ("configz", "proxy"),
     "healthz": ("healthz", "proxy"),
     "logs": ("log",),

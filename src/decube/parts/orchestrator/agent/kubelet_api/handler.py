@@ -23,6 +23,7 @@ from decube.parts.orchestrator.agent.kubelet_api.volume_stats import VolumeStats
 from decube.parts.orchestrator.agent.node_status import PODS_MAX
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.agent.runtime.state import IMAGE_ANNOTATION
+from decube.parts.orchestrator.model.metadata import key_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -45,6 +46,7 @@ class KubeletApiHandler:
             self._node, self._usage, self._volumes, self._options.data
         )
         self._routes: dict[str, Callable[[Request], Awaitable[Response]]] = {
+            "/allocatedPods": self._get_allocated_pods,
             "/configz": self._get_config,
             "/healthz": self._get_health,
             "/healthz/ping": self._get_health,
@@ -65,6 +67,8 @@ class KubeletApiHandler:
             return Response(HTTPStatus.METHOD_NOT_ALLOWED, b"only GET is possible\n", _TEXT, allow)
         if f"{request.path}/".startswith("/logs/"):
             return await node_log_response(request)
+        if request.path.startswith("/allocatedPods/"):
+            return self._get_allocated_pod(request.path.removeprefix("/allocatedPods/"))
         if request.path not in self._routes:
             raise NotFound(f"the kubelet API has only /logs/, {', '.join(self._routes)}")
         return await self._routes[request.path](request)
@@ -99,6 +103,21 @@ class KubeletApiHandler:
 
     async def _get_pods(self, _: Request) -> Response:
         return _pod_list_response(self._list_pods())
+
+    async def _get_allocated_pods(self, _: Request) -> Response:
+        return _pod_list_response(self._list_allocated_pods())
+
+    def _get_allocated_pod(self, identity: str) -> Response:
+        """Return the allocated pod with a uid, or with a `NAMESPACE/NAME`."""
+        for pod in self._list_allocated_pods():
+            if identity in (uid_of(pod), "/".join(key_of(pod))):
+                return json_response({**pod, "kind": "Pod", "apiVersion": "v1"})
+        raise NotFound(f'the node has no pod "{identity}"')
+
+    def _list_allocated_pods(self) -> list[Pod]:
+        """Return the admitted pods with the resources that the node has granted them."""
+        workers = (worker for worker in self._pods.workers() if worker.is_active)
+        return [{**worker.allocated_pod, "status": {}} for worker in workers]
 
     async def _get_running_pods(self, _: Request) -> Response:
         """Return the pods as the runtime knows them: only their names and running containers."""
