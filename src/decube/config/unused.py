@@ -187,6 +187,7 @@ _CONDITIONS: Final = (
             "orchestrator.agent_enabled",
             "orchestrator.node_timeout",
             "orchestrator.secret_key_file",
+            "orchestrator.terminal_pods_max",
         ),
         lambda settings: not settings.orchestrator.enabled,
         "orchestrator.enabled is false",

@@ -39,6 +39,7 @@ from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.identity.files import CredentialFileWriter
 from decube.parts.orchestrator.identity.renewal import CertificateRenewer
 from decube.parts.orchestrator.node_registry.configuration import read_node_inventory
+from decube.parts.orchestrator.options import ControlPlaneOptions
 from decube.parts.orchestrator.part import KubernetesControlPlanePart
 from decube.serving.part import Task
 from decube.serving.rest.streams import Drain
@@ -111,6 +112,7 @@ class Orchestrator:
                 node_grace_s=settings.node_timeout.seconds,
                 pod_tunnel=settings.pod_tunnel,
                 networks=networks,
+                options=ControlPlaneOptions(terminal_pods_max=settings.terminal_pods_max),
             )
         except Invalid as error:
             raise StartFailure(

@@ -77,8 +77,7 @@ def test_policies_review_commands_in_containers(server: Orchestrator) -> None:
     assert "does not have a host" in server.kubectl("exec", "old", "--", "date", is_ok=False)
 
 
-def test_an_api_service_says_that_it_gets_no_requests(server: Orchestrator) -> None:
-    """It was stored without a status, and had no effect."""
+def test_an_api_service_without_its_service_does_not_block_discovery(server: Orchestrator) -> None:
     spec = {
         "group": "example.com",
         "version": "v1",
@@ -92,8 +91,10 @@ def test_an_api_service_says_that_it_gets_no_requests(server: Orchestrator) -> N
         "metadata": {"name": "v1.example.com"},
         "spec": spec,
     }
-    assert "passes no requests on" in warnings(server, "apply", "-f-", given=json.dumps(item))
-    assert "False (NotSupported)" in server.kubectl("get", "apiservices")
+    server.kubectl("apply", "-f-", given=json.dumps(item))
+    server.kubectl("wait", "--for=condition=Available=False", "apiservice/v1.example.com")
+    assert "False (ServiceNotFound)" in server.kubectl("get", "apiservices")
+    server.kubectl("delete", "apiservice", "v1.example.com")
     server.kubectl("wait", "--for=condition=Available", "apiservice/v1.apps", "apiservice/v1.")
 
 

@@ -14,6 +14,7 @@ import httpx2
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from tests.support.node import EtcdProcess
+from tests.support.orchestrator.controllers import new_aggregator
 from tests.support.orchestrator.token_key import shared_token_key
 from tests.support.tools import require
 from tools.ports import free_port
@@ -52,6 +53,7 @@ if TYPE_CHECKING:
     from decube.access.guard import RequestCredentials
     from decube.access.permissions import Attributes
     from decube.access.users import User
+    from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
     from decube.store.protocol import Store
 
 ADMIN_TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test
@@ -223,7 +225,12 @@ class OwnApi:
     """
 
     def __init__(
-        self, store: Store, *, with_admission: bool = False, limits: InFlightLimits = DEFAULT_LIMITS
+        self,
+        store: Store,
+        *,
+        with_admission: bool = False,
+        limits: InFlightLimits = DEFAULT_LIMITS,
+        tunnels: PodTunnelDialer | None = None,
     ) -> None:
         clock = self.clock = ManualClock()
         leases = NodeLeaseStore(store, clock, lambda: True)
@@ -231,6 +238,7 @@ class OwnApi:
         listers = ObjectLister(leases, self.watch_caches, clock)
         admission_listers = listers if with_admission else None
         self.registry = Registry(leases, clock, SequentialIds(), leases, listers=admission_listers)
+        self.aggregator = new_aggregator(self.watch_caches, tunnels)
         router = Router(
             leases,
             self.registry,
@@ -244,6 +252,7 @@ class OwnApi:
             addresses=NetworkPolicyPeerIpPublisher(self.watch_caches),
             links=AgentConnectionBroker(SequentialIds()),
             readiness=ApiServerReadinessTracker(store, self.guard.wait_until_ready, clock),
+            aggregator=self.aggregator,
             limits=limits,
         )
         self._router = router

@@ -29,15 +29,16 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
     from decube.store.protocol import Store
 
 
 class ControlPlane:
     """One server without agents. Kinds are given by name."""
 
-    def __init__(self, store: Store) -> None:
+    def __init__(self, store: Store, tunnels: PodTunnelDialer | None = None) -> None:
         self.store, self.clock = store, SystemClock()
-        self.api = OwnApi(store, with_admission=True)
+        self.api = OwnApi(store, with_admission=True, tunnels=tunnels)
         self.caches = self.api.watch_caches
         listers = ObjectLister(store, self.caches, self.clock)
         self.registry = Registry(store, self.clock, RandomIds(), listers=listers)
@@ -49,7 +50,10 @@ class ControlPlane:
         dependencies = (self.registry, self.caches, self.clock)
         await self.supervisor.run(
             {
-                **controller_task_factories(all_controllers(self.caches), *dependencies),
+                **controller_task_factories(
+                    all_controllers(self.caches, self.api.aggregator), *dependencies
+                ),
+                "aggregator": lambda _: self.api.aggregator.run(),
                 "scheduler": partial(run_scheduler, *dependencies),
             }
         )
@@ -92,9 +96,11 @@ class ControlPlane:
 
 
 @asynccontextmanager
-async def control_plane(store: Store) -> AsyncIterator[ControlPlane]:
+async def control_plane(
+    store: Store, tunnels: PodTunnelDialer | None = None
+) -> AsyncIterator[ControlPlane]:
     """Run a server on a store. A second call is a restart, with empty caches."""
-    plane = ControlPlane(store)
+    plane = ControlPlane(store, tunnels)
     tasks = [asyncio.create_task(plane.caches.run()), asyncio.create_task(plane.control())]
     try:
         yield plane
@@ -105,9 +111,9 @@ async def control_plane(store: Store) -> AsyncIterator[ControlPlane]:
 
 
 @asynccontextmanager
-async def new_control_plane() -> AsyncIterator[ControlPlane]:
+async def new_control_plane(tunnels: PodTunnelDialer | None = None) -> AsyncIterator[ControlPlane]:
     """Run a server on a new store, with the namespace `default`."""
-    async with embedded() as store, control_plane(store) as plane:
+    async with embedded() as store, control_plane(store, tunnels) as plane:
         await plane.create({"kind": "Namespace", "metadata": {"name": "default"}})
         await plane.until(lambda: plane.all("ServiceAccount"), "the default service account")
         yield plane

@@ -14,6 +14,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.timestamps import rfc3339
 from decube.objects.cache_storage import Entries, Entry
+from decube.parts.orchestrator.aggregation.aggregator import Aggregator
 from decube.parts.orchestrator.controllers.api_server import new_api_server_controllers
 from decube.parts.orchestrator.controllers.config import ControllerConfig
 from decube.parts.orchestrator.controllers.manager import new_controllers
@@ -24,6 +25,7 @@ from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.identity.signers import UserCertificateSigner
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, built_in_kind
+from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_cache import INDEXES
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
@@ -42,6 +44,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
     from decube.store.protocol import Store
 
 NAMESPACES = built_in_kind("v1", "Namespace")
@@ -50,7 +53,15 @@ Json: TypeAlias = Any
 _SECRET = "x" * 32
 
 
-def all_controllers(caches: WatchCacheManager) -> list[AnyController]:
+def new_aggregator(caches: WatchCacheManager, tunnels: PodTunnelDialer | None = None) -> Aggregator:
+    """Return an aggregator with the secret of `all_controllers`."""
+    listers = ObjectLister(caches.store, caches, SystemClock(), tunnels)
+    return Aggregator(caches, listers, _SECRET, SystemClock())
+
+
+def all_controllers(
+    caches: WatchCacheManager, aggregator: Aggregator | None = None
+) -> list[AnyController]:
     """Return all controllers of a server that has no address and no usage reports."""
     config = ControllerConfig(
         ca_certificate="",
@@ -58,6 +69,7 @@ def all_controllers(caches: WatchCacheManager) -> list[AnyController]:
         user_certificates=UserCertificateSigner(derive_ca(_SECRET).signer),
         api_servers=tuple,
         usage=ResourceUsageCache(SystemClock()),
+        aggregator=aggregator or new_aggregator(caches),
     )
     return new_api_server_controllers(caches, config) + new_controllers(caches, config)
 

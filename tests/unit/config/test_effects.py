@@ -76,6 +76,8 @@ KEY_TESTS = {
     "test_one_command_runs_pods_on_this_machine",
     "orchestrator.certificate_names": "integration/orchestrator/test_certificate_renewal.py::"
     "test_the_api_can_listen_on_all_interfaces",
+    "orchestrator.terminal_pods_max": "unit/parts/orchestrator/controllers/"
+    "test_pod_garbage_collector.py::test_evicted_and_then_the_oldest_pods_are_deleted",
     "orchestrator.node_timeout": "integration/orchestrator/test_node_lifecycle.py::"
     "test_silent_and_deleted_nodes_lose_their_pods",
     **{

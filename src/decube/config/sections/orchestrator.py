@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 from msgspec import Meta
 
 from decube.config import parsers
-from decube.config.sections.base import Section, path_setting, string_setting
+from decube.config.sections.base import Section, integer_setting, path_setting, string_setting
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.net.addresses import Address
 from decube.model import cluster_networks
@@ -44,6 +44,14 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
             "nodes report every 10 seconds. Its pods are evicted after their `tolerationSeconds`."
         ),
     ] = parse_duration("40s")
+    terminal_pods_max: Annotated[
+        int,
+        integer_setting(
+            "Number of succeeded and failed pods that are kept. Above it, evicted ones and then "
+            "the oldest are deleted. 0: no limit.",
+            least=0,
+        ),
+    ] = 12_500
     pod_network: Annotated[
         str,
         string_setting(

@@ -6,6 +6,7 @@ Keys are EC P-256, which every TLS client accepts. Some reject Ed25519.
 from __future__ import annotations
 
 import hashlib
+import hmac
 import ipaddress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -94,7 +95,20 @@ def create_root_ca(name: str, validity: Validity) -> PemKeyPair:
 
 def derive_root_ca(name: str, secret: str) -> PemKeyPair:
     """Derive a CA from a secret, deterministically. Its name includes a hash of its key."""
-    key = derive_key(_CA_KEY_SALT, secret)
+    return _deterministic_root_ca(name, derive_key(_CA_KEY_SALT, secret))
+
+
+def derive_additional_root_ca(name: str, secret: str) -> PemKeyPair:
+    """Derive another CA from the secret of `derive_root_ca`, without running scrypt again.
+
+    Each name gives an independent CA, whose key reveals nothing about the others.
+    """
+    stretched = derive_key(_CA_KEY_SALT, secret).private_numbers().private_value.to_bytes(32)
+    key = _key_from_digest(hmac.digest(stretched, name.encode(), "sha384"))
+    return _deterministic_root_ca(name, key)
+
+
+def _deterministic_root_ca(name: str, key: ec.EllipticCurvePrivateKey) -> PemKeyPair:
     public = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     subject = _x509_subject(f"{name} {public.digest[:4].hex()}")
     builder = (
@@ -114,6 +128,10 @@ def derive_root_ca(name: str, secret: str) -> PemKeyPair:
 def derive_key(purpose: bytes, secret: str) -> ec.EllipticCurvePrivateKey:
     """Derive a P-256 key from a secret with scrypt, salted with `purpose`. It is cached."""
     digest = hashlib.scrypt(secret.encode(), salt=purpose, n=1 << 14, r=8, p=1, dklen=48)
+    return _key_from_digest(digest)
+
+
+def _key_from_digest(digest: bytes) -> ec.EllipticCurvePrivateKey:
     return ec.derive_private_key(int.from_bytes(digest) % (_P256_ORDER - 1) + 1, ec.SECP256R1())
 
 

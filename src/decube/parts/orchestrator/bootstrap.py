@@ -32,7 +32,7 @@ from decube.parts.orchestrator.registry.networks import (
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.containerless_pods import read_namespaces_with_pods
 from decube.parts.orchestrator.registry.storage.transactions import mod_revision_condition
-from decube.parts.orchestrator.registry.strategies.apiregistration import build_local_api_service
+from decube.parts.orchestrator.registry.strategies.apiregistration import build_built_in_api_service
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
@@ -92,7 +92,9 @@ async def _create_api_services(registry: Registry) -> None:
             await registry.get(API_SERVICES, "", f"{version}.{group}")
         except StatusError as error:
             if error.reason == "NotFound":
-                missing.append(build_local_api_service(group, version, registry.current_timestamp))
+                missing.append(
+                    build_built_in_api_service(group, version, registry.current_timestamp)
+                )
     await registry.create_many(API_SERVICES, missing)
 
 

@@ -26,6 +26,8 @@ class ControlPlaneOptions:
     disabled_plugins: DisabledPlugins = frozenset()
     token_key: TokenSigningKey | None = None
     """None derives the key from the cluster's secret."""
+    terminal_pods_max: int = 12_500
+    """Like `--terminated-pod-gc-threshold`."""
     has_dns: bool = True
     """Whether there is the Service `kube-dns`, which agents serve."""
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, cast
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
+from decube.parts.orchestrator.aggregation.aggregator import Aggregator
 from decube.parts.orchestrator.api_servers import ApiServerDiscovery
 from decube.parts.orchestrator.apiserver.app import KubernetesApi
 from decube.parts.orchestrator.apiserver.audit import Auditor
@@ -112,9 +113,22 @@ class KubernetesControlPlanePart(Part):
             server,
             has_default_account=options.is_controller_enabled("serviceaccount-controller"),
         )
-        router = Router(
+        self._aggregator = Aggregator(
+            self._watch_caches, self._listers, identity.secret, self._clock
+        )
+        self._drain = drain
+        router = self._new_router(guard, links, registrar)
+        self.api = KubernetesApi(router, Auditor(guard), drain)
+        self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
+        self.servers = ApiServerDiscovery(store, self._clock)
+        self._manifest_tasks: tuple[Task, ...] = ()
+
+    def _new_router(
+        self, guard: AlwaysOnGuard, links: AgentConnectionBroker, registrar: MachineRegistrar | None
+    ) -> Router:
+        return Router(
             self._leases,
-            registry,
+            self._registry,
             self._watch_caches,
             listers=self._listers,
             guard=guard,
@@ -125,12 +139,9 @@ class KubernetesControlPlanePart(Part):
             addresses=self._addresses,
             links=links,
             readiness=self._readiness,
+            aggregator=self._aggregator,
             registrar=registrar,
         )
-        self.api = KubernetesApi(router, Auditor(guard), drain)
-        self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
-        self.servers = ApiServerDiscovery(store, self._clock)
-        self._manifest_tasks: tuple[Task, ...] = ()
 
     def add_manifest_directory(self, directory: Path, server: str) -> Callable[[], str]:
         """Add a task that applies a directory of manifests; return a function listing failures."""
@@ -168,10 +179,15 @@ class KubernetesControlPlanePart(Part):
             Task("kubernetes-watch-caches", self._watch_caches.run),
             Task("kubernetes-policy-addresses", self._addresses.run),
             Task("kubernetes-readiness", self._readiness.run),
+            Task("kubernetes-aggregator", self._run_aggregator),
             Task("kubernetes-servers", self.servers.run),
             Task("kubernetes-open-streams", self.api.streams.run),
             *self._manifest_tasks,
         )
+
+    async def _run_aggregator(self) -> None:
+        with self._drain.calls(self._aggregator.close):
+            await self._aggregator.run()
 
     async def wait_until_ready(self) -> None:
         """Wait until RBAC is loaded and the system objects exist, or until a timeout."""
@@ -220,6 +236,8 @@ class KubernetesControlPlanePart(Part):
             ),
             api_servers=self.servers.all_addresses,
             usage=self._usage,
+            aggregator=self._aggregator,
+            terminal_pods_max=self._options.terminal_pods_max,
             node_grace_s=self._node_grace_s,
             networks=self._networks,
         )

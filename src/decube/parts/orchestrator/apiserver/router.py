@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from functools import partial
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.authorization.types import GROUP as RBAC_GROUP
@@ -57,6 +57,7 @@ from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuth
 from decube.parts.orchestrator.identity.revocations import TokenRevocationCache
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, TokenSigningKey
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import API_SERVICES
 from decube.parts.orchestrator.model.networks import NETWORKS_PATH
 from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.registry.storage.node_leases import LeaseRenewalCache, NodeLeaseStore
@@ -64,6 +65,8 @@ from decube.parts.orchestrator.registry.storage.node_leases import LeaseRenewalC
 if TYPE_CHECKING:
     from decube.access.control import AlwaysOnGuard
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.aggregation.aggregator import Aggregator
+    from decube.parts.orchestrator.apiserver.handlers.aggregated import AggregatedApiHandler
     from decube.parts.orchestrator.apiserver.handlers.machine_join import MachineRegistrar
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
@@ -116,11 +119,13 @@ class Router:
         addresses: NetworkPolicyPeerIpPublisher,
         links: AgentConnectionBroker,
         readiness: ApiServerReadinessTracker,
+        aggregator: Aggregator,
         limits: InFlightLimits = DEFAULT_LIMITS,
         registrar: MachineRegistrar | None = None,
     ) -> None:
         self._readiness = readiness
         self.prometheus = MetricsHandler(readiness)
+        self._aggregator = aggregator
         self._watch_caches = watch_caches
         self._catalogue = watch_caches.catalogue
         self._definitions = watch_caches.definitions
@@ -135,7 +140,7 @@ class Router:
             self.access, certificates, registry, listers, clock, registrar=registrar
         )
         self._reviews = AuthReviewHandler(guard, accounts)
-        self._discovery = DiscoveryHandler(watch_caches.catalogue)
+        self._discovery = DiscoveryHandler(watch_caches.catalogue, aggregator)
         self._reads = ReadHandler(store, watch_caches, listers, clock, limits)
         self._registry = registry
         self._huge_writes = asyncio.Semaphore(_HUGE_WRITES_MAX)
@@ -153,6 +158,16 @@ class Router:
         if request.path.startswith(JOIN_PATH):
             return await self._route_agent_or_join_request(request)
         user = await self.access.authenticate_request(request)
+        if not self._aggregator.is_loaded and request.path.startswith("/apis"):
+            await self._watch_caches.wait_until_synced(API_SERVICES)
+        if server := self._aggregator.server_for_path(request.path):
+            return await self._aggregated_apis.handle(server, user, request)
+        return await self._route_local_request(user, request)
+
+    async def _route_local_request(
+        self, user: User, request: ApiRequest
+    ) -> Response | ChunkedResponse | HijackedResponse:
+        """Authorize and handle a request that no extension server serves."""
         target = resolve_resource_request(
             self._catalogue, request.method, request.path, request.query
         )
@@ -178,6 +193,14 @@ class Router:
             if target.verb in ("get", "list", "watch")
             else self._read_body_and_route_write(target, request, user)
         )
+
+    @cached_property
+    def _aggregated_apis(self) -> AggregatedApiHandler:
+        from decube.parts.orchestrator.apiserver.handlers import (  # noqa: PLC0415 - rarely needed
+            aggregated,
+        )
+
+        return aggregated.AggregatedApiHandler(self.access)
 
     async def _route_agent_or_join_request(
         self, request: ApiRequest

@@ -4,6 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.parts.orchestrator.controllers.api_services import (
+    APIServiceAvailabilityController,
+    APIServiceRegistrationController,
+    AuthenticationTrustController,
+)
 from decube.parts.orchestrator.controllers.custom_resource_definition import (
     CustomResourceDefinitionController,
 )
@@ -22,6 +27,9 @@ def new_api_server_controllers(
 ) -> list[AnyController]:
     """Return a new instance of each controller that kube-apiserver runs itself."""
     return [
+        APIServiceAvailabilityController(config.aggregator),
+        APIServiceRegistrationController(),
+        AuthenticationTrustController(config.ca_certificate, config.aggregator),
         CustomResourceDefinitionController(caches.owner_graph),
         KubernetesServiceController(config.api_servers, config.networks),
     ]

@@ -11,6 +11,7 @@ from decube.parts.orchestrator.controllers.node_lifecycle.health import NODE_MON
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from decube.parts.orchestrator.aggregation.aggregator import Aggregator
     from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiServerAddress
     from decube.parts.orchestrator.identity.signers import UserCertificateSigner
     from decube.parts.orchestrator.identity.token_key import TokenSigningKey
@@ -27,5 +28,7 @@ class ControllerConfig:
     user_certificates: UserCertificateSigner
     api_servers: Callable[[], Sequence[ApiServerAddress]]
     usage: ResourceUsageCache
+    aggregator: Aggregator
+    terminal_pods_max: int = 0
     node_grace_s: float = NODE_MONITOR_GRACE_S
     networks: ClusterNetworks = DEFAULT_NETWORKS

@@ -10,6 +10,7 @@ from decube.parts.orchestrator.controllers.admission_policy_status import (
 from decube.parts.orchestrator.controllers.autoscaler.controller import (
     HorizontalPodAutoscalerController,
 )
+from decube.parts.orchestrator.controllers.autoscaler.metrics_client import MetricsClient
 from decube.parts.orchestrator.controllers.certificate_signing import CertificateSigningController
 from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
     ClusterRoleAggregationController,
@@ -30,12 +31,15 @@ from decube.parts.orchestrator.controllers.job.controller import (
     JobPodFinalizerController,
 )
 from decube.parts.orchestrator.controllers.load_balancer import LoadBalancerController
-from decube.parts.orchestrator.controllers.namespace import NamespaceController
+from decube.parts.orchestrator.controllers.namespace.controller import NamespaceController
 from decube.parts.orchestrator.controllers.node_ipam import NodeIpamController
 from decube.parts.orchestrator.controllers.node_lifecycle.controller import NodeLifecycleController
 from decube.parts.orchestrator.controllers.node_lifecycle.monitor import NodeMonitorController
 from decube.parts.orchestrator.controllers.pod_certificate_request_cleaner import (
     PodCertificateRequestCleanerController,
+)
+from decube.parts.orchestrator.controllers.pod_garbage_collector import (
+    PodGarbageCollectorController,
 )
 from decube.parts.orchestrator.controllers.replica_set import (
     ReplicaSetController,
@@ -48,6 +52,7 @@ from decube.parts.orchestrator.controllers.service_account import (
     ServiceAccountController,
     ServiceAccountTokenController,
 )
+from decube.parts.orchestrator.controllers.service_cidr import ServiceCIDRController
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
 from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
 from decube.parts.orchestrator.controllers.volumes.binding import (
@@ -87,25 +92,29 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         EndpointSliceController(),
         EndpointSliceMirroringController(),
         EphemeralVolumeController(),
-        GarbageCollectorController(caches.owner_graph),
-        HorizontalPodAutoscalerController(config.usage),
+        GarbageCollectorController(caches.owner_graph, config.aggregator),
+        HorizontalPodAutoscalerController(
+            MetricsClient(config.usage, config.aggregator, caches.catalogue)
+        ),
         JobController(),
         JobPodFinalizerController(),
         LoadBalancerController(),
         LocalProvisionerController(),
         LocalStorageClassController(),
         LocalVolumeCleanupController(),
-        NamespaceController(caches.owner_graph),
+        NamespaceController(caches.owner_graph, config.aggregator),
         NodeIpamController(config.networks),
         NodeLifecycleController(),
         NodeMonitorController(config.node_grace_s),
         PodCertificateRequestCleanerController(),
+        PodGarbageCollectorController(config.terminal_pods_max),
         ReplicaSetController(),
         ReplicationControllerController(),
         ResourceQuotaController(caches),
         RootCaPublisherController(config.ca_certificate),
         ServiceAccountController(),
         ServiceAccountTokenController(config.token_key, config.ca_certificate),
+        ServiceCIDRController(),
         StatefulSetController(),
         VolumeProtectionController(),
         VolumeStatusController(),

@@ -7,6 +7,7 @@ changed ones. It writes a status only if the caches have all objects that were c
 from __future__ import annotations
 
 from collections import Counter
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
@@ -100,10 +101,10 @@ class ResourceQuotaController(Controller[ResourceQuota]):
     def _object_count_usage_in_namespace(self, namespace: str) -> ResourceList:
         """Return a namespace's usage of object count quotas, such as `count/secrets`."""
         graph = self._caches.owner_graph
-        counts = Counter(
-            graph.kind_of_storage_key(entry.row.key)
-            for entry in graph.objects_in_namespace(namespace)
+        entries = chain(
+            graph.objects_in_namespace(namespace), graph.aggregated.select("namespace", namespace)
         )
+        counts = Counter(graph.kind_of_storage_key(entry.row.key) for entry in entries)
         return {
             name: Quantity(usage.nano * count)
             for kind, count in counts.items()

@@ -7,7 +7,7 @@ it only when the upper band is full.
 from __future__ import annotations
 
 import ipaddress
-from functools import cache
+from functools import lru_cache
 from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -81,15 +81,17 @@ SERVICE_NAME: Final = "kubernetes.io/service-name"
 """The label that names the Service of an EndpointSlice."""
 
 
-@cache
+@lru_cache(maxsize=1024)
 def cluster_ip_range(service_cidr: str) -> AllocationRange:
     """Return a Service CIDR's range, without its network address and IPv4's broadcast address."""
     network = ipaddress.ip_network(service_cidr)
+    size = network.num_addresses - (2 if ip_family_of(service_cidr) == IPV4 else 1)
+    static_band = min(max(network.num_addresses // 16, 16), 256) - 1  # as in Kubernetes
     return AllocationRange(
         name=CLUSTER_IPS,
         first=int(network.network_address) + 1,
-        size=network.num_addresses - (2 if ip_family_of(service_cidr) == IPV4 else 1),
-        static_band=min(max(network.num_addresses // 16, 16), 256) - 1,  # as in Kubernetes
+        size=size,
+        static_band=static_band if static_band < size else 0,
         noun="IP",
         out_of_range_message="the provided network does not match the current range",
         address_type=type(network.network_address),

@@ -12,6 +12,9 @@ the next attempt reads all reservations.
 
 Each cluster IP also gets an IPAddress object. An address for which a client has created an
 IPAddress is not allocated.
+
+Cluster IPs come from the cluster's own Service network. ServiceCIDRs are read only if that is full,
+or if a Service asks for an address outside of it.
 """
 
 from __future__ import annotations
@@ -29,8 +32,8 @@ from decube.parts.orchestrator.model.networks import (
     CLUSTER_IPS,
     NODE_PORTS,
     AllocationRange,
-    cluster_ip_range,
 )
+from decube.parts.orchestrator.registry.cluster_ip_ranges import ClusterIpRanges
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.transactions import (
     NO_EXTRA_OPERATIONS,
@@ -72,7 +75,10 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     service = cast("Service", item)
     held = _service_ip_and_port_reservations(cast("Service", old_item)) if old_item else set()
     taken = await _read_reserved_ips_and_ports(store) if read_all else set()
-    allocator = _ServiceIpAndPortAllocator(service, networks, held, taken)
+    ranges = ClusterIpRanges(networks)
+    if read_all or not ranges.has_all(_requested_cluster_ips(service, held)):
+        await ranges.read_service_cidrs(store)
+    allocator = _ServiceIpAndPortAllocator(service, ranges, held, taken)
     allocator.allocate(is_new=old_item is None)
     added, removed = (
         sorted(allocator.reserved),
@@ -88,7 +94,15 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
         *_operations_to_delete_reservations(removed),
     )
     compares = tuple(mod_revision_condition(key, 0) for key in keys)
+    compares += ranges.conditions_for(addresses)
     return cast("Object", allocator.service), ExtraTxnOperations(compares, writes)
+
+
+def _requested_cluster_ips(service: Service, held: set[str]) -> list[str]:
+    """Return the cluster IPs that a Service specifies, and does not have yet."""
+    return _cluster_ips_in_reservation_names(
+        sorted(_service_ip_and_port_reservations(service) - held)
+    )
 
 
 def _reject_too_many_node_ports(count: int) -> None:
@@ -205,14 +219,14 @@ class _ServiceIpAndPortAllocator:
     """
 
     def __init__(
-        self, service: Service, networks: ClusterNetworks, held: set[str], taken: set[str]
+        self, service: Service, ranges: ClusterIpRanges, held: set[str], taken: set[str]
     ) -> None:
         spec = service["spec"].copy()
         if "ports" in spec:
             spec["ports"] = [port.copy() for port in spec["ports"]]
         self.service: Service = {**service, "spec": spec}
         self.reserved: set[str] = set()
-        self._networks = networks
+        self._ranges = ranges
         self._held = held
         self._taken = taken
         self._start_offset = uuid.UUID(uid_of(service)).int
@@ -233,14 +247,15 @@ class _ServiceIpAndPortAllocator:
         """Reserve a cluster IP for each of `ipFamilies`: the specified one, or a free one."""
         addresses = list(spec.get("clusterIPs", ()))
         for index, family in enumerate(spec["ipFamilies"]):
-            pool = cluster_ip_range(self._networks.service_cidr_of(family))
+            pools = self._ranges.of_family(family)
             if index == len(addresses):
                 name = name_of(self.service)
                 message = f'failed to allocate a serviceIP for Service "{name}": range is full'
-                addresses.append(self._reserve_free_ip_or_port(pool, message))
-            elif problem := self._reserve_or_describe_failure(
-                pool, _canonical_ip(addresses[index])
-            ):
+                addresses.append(self._reserve_free_ip_or_port(pools, message))
+                continue
+            address = _canonical_ip(addresses[index])
+            pool = next((pool for pool in pools if pool.contains(address)), pools[0])
+            if problem := self._reserve_or_describe_failure(pool, address):
                 message = f"failed to allocate IP {addresses[index]}: {problem}"
                 self._raise_invalid_field("spec.clusterIPs", addresses, message)
         spec["clusterIP"], spec["clusterIPs"] = addresses[0], addresses
@@ -263,7 +278,7 @@ class _ServiceIpAndPortAllocator:
                 same_port = shared.get(port["port"]) if is_new else None
                 message = "failed to allocate a nodePort: range is full"
                 port["nodePort"] = same_port or int(
-                    self._reserve_free_ip_or_port(NODE_PORTS, message)
+                    self._reserve_free_ip_or_port([NODE_PORTS], message)
                 )
                 shared[port["port"]] = port["nodePort"]
 
@@ -272,7 +287,7 @@ class _ServiceIpAndPortAllocator:
         port = spec.get("healthCheckNodePort")
         if not port:
             message = "failed to allocate a HealthCheck NodePort 0: range is full"
-            spec["healthCheckNodePort"] = int(self._reserve_free_ip_or_port(NODE_PORTS, message))
+            spec["healthCheckNodePort"] = int(self._reserve_free_ip_or_port([NODE_PORTS], message))
             return
         is_used = any(port == entry.get("nodePort") for entry in spec.get("ports", ()))
         problem = (
@@ -296,15 +311,14 @@ class _ServiceIpAndPortAllocator:
         self.reserved.add(name)
         return ""
 
-    def _reserve_free_ip_or_port(self, pool: AllocationRange, full_message: str) -> str:
-        """Reserve and return a free IP or port. Raises `StatusError` if the range is full."""
-        value = pool.next_free_ip_or_port(
-            self._start_offset, self._taken | self._held | self.reserved
-        )
-        if value is None:
-            raise internal_error(full_message)
-        self.reserved.add(pool.allocation_key(value))
-        return value
+    def _reserve_free_ip_or_port(self, pools: list[AllocationRange], full_message: str) -> str:
+        """Reserve and return a free IP or port. Raises `StatusError` if all ranges are full."""
+        unavailable = self._taken | self._held | self.reserved
+        for pool in pools:
+            if (value := pool.next_free_ip_or_port(self._start_offset, unavailable)) is not None:
+                self.reserved.add(pool.allocation_key(value))
+                return value
+        raise internal_error(full_message)
 
     def _raise_invalid_field(self, field: str, value: object, message: str) -> None:
         errors = FieldErrorList()

@@ -6,14 +6,17 @@ from typing import Final
 
 from decube.parts.orchestrator.model.kinds import ResourceKind
 
-_METRICS_GROUP: Final = "metrics.k8s.io"
+METRICS_GROUP: Final = "metrics.k8s.io"
+CUSTOM_METRICS_GROUP: Final = "custom.metrics.k8s.io"
+EXTERNAL_METRICS_GROUP: Final = "external.metrics.k8s.io"
+METRICS_API_GROUPS: Final = frozenset({METRICS_GROUP, CUSTOM_METRICS_GROUP, EXTERNAL_METRICS_GROUP})
 _REPORTS_GROUP: Final = "metrics.decube.io"
-USAGE_GROUPS: Final = frozenset({_METRICS_GROUP, _REPORTS_GROUP})
+USAGE_GROUPS: Final = frozenset({METRICS_GROUP, _REPORTS_GROUP})
 
 
 def _new_metrics_api_kind(resource: str, kind: str, *, is_namespaced: bool) -> ResourceKind:
     return ResourceKind(
-        group=_METRICS_GROUP,
+        group=METRICS_GROUP,
         version="v1beta1",
         resource=resource,
         kind=kind,

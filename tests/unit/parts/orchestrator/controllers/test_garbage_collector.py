@@ -6,6 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
+from tests.support.orchestrator.controllers import new_aggregator
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
@@ -129,4 +130,5 @@ async def test_an_object_that_changes_during_its_deletion_is_deleted_later() -> 
         )
         registry = Registry(store, clock, SequentialIds())
         context = ControllerContext(registry, WatchCacheManager(store), clock, "test")
-        assert await GarbageCollectorController(graph).reconcile(key("a"), context) is not None
+        collector = GarbageCollectorController(graph, new_aggregator(context.caches))
+        assert await collector.reconcile(key("a"), context) is not None

@@ -1,14 +1,25 @@
-"""API discovery at `/api` and `/apis`, in both the aggregated and the legacy format."""
+"""API discovery at `/api` and `/apis`, in both the aggregated and the legacy format.
+
+The resources of extension servers come from the aggregator's cache. Those of a server that does not
+respond are marked `Stale`, and the legacy list of each version is proxied before it gets here.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
+from decube.parts.orchestrator.registry.custom.definitions import version_sort_key
+from decube.parts.orchestrator.registry.strategies.apiregistration import (
+    BUILT_IN_PRIORITY,
+    CUSTOM_PRIORITY,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from decube.parts.orchestrator.aggregation.aggregator import Aggregator
+    from decube.parts.orchestrator.aggregation.extension_server import ApiResource, ExtensionServer
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
@@ -23,8 +34,9 @@ _AGGREGATED_CONTENT_TYPE: Final = (
 class DiscoveryHandler:
     """Lists the groups, versions and resources that the API serves."""
 
-    def __init__(self, catalogue: KindCatalogue) -> None:
+    def __init__(self, catalogue: KindCatalogue, aggregator: Aggregator) -> None:
         self._catalogue = catalogue
+        self._aggregator = aggregator
 
     def handle(self, path: str, accept: str) -> Response | None:
         """Return the discovery document at a path, or None if there is none."""
@@ -47,8 +59,8 @@ class DiscoveryHandler:
                 )
             case []:
                 groups = [
-                    self._api_group_document(name)
-                    for name in self._catalogue.versions_by_api_group()
+                    _api_group_document(name, versions)
+                    for name, versions in self._versions_by_api_group().items()
                     if name
                 ]
                 return json_response({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
@@ -56,22 +68,48 @@ class DiscoveryHandler:
                 return self._api_group_response(group)
         return self._resource_list_response(*segments) if len(segments) == _SEGMENTS_MAX else None
 
+    def _versions_by_api_group(self) -> dict[str, list[str]]:
+        """Return the versions of each group, both in the order of their priorities."""
+        servers = self._aggregator.servers.values()
+        if not servers:
+            return self._catalogue.versions_by_api_group()
+        priorities = {
+            (kind.group, kind.version): CUSTOM_PRIORITY if kind.custom else BUILT_IN_PRIORITY
+            for kind in self._catalogue
+        }
+        priorities |= {(server.group, server.version): server.priority for server in servers}
+        by_group: dict[str, list[str]] = {}
+        for group, version in sorted(priorities, key=lambda key: -priorities[key].group):
+            by_group.setdefault(group, []).append(version)
+        for server in servers:
+            ranks = {
+                version: (-priorities[server.group, version].version, version_sort_key(version))
+                for version in by_group[server.group]
+            }
+            by_group[server.group].sort(key=ranks.__getitem__)
+        return by_group
+
     def _api_group_response(self, name: str) -> Response | None:
-        if name not in self._catalogue.versions_by_api_group():
+        versions = self._versions_by_api_group().get(name)
+        if versions is None:
             return None
         return json_response(
-            {"kind": "APIGroup", "apiVersion": "v1", **self._api_group_document(name)}
+            {"kind": "APIGroup", "apiVersion": "v1", **_api_group_document(name, versions)}
         )
 
     def _served_kinds(self, group: str, version: str) -> list[ResourceKind]:
         return [kind for kind in self._catalogue if (kind.group, kind.version) == (group, version)]
 
-    def _api_group_document(self, name: str) -> dict[str, Any]:
-        versions = [
-            {"groupVersion": f"{name}/{version}", "version": version}
-            for version in self._catalogue.versions_by_api_group()[name]
-        ]
-        return {"name": name, "versions": versions, "preferredVersion": versions[0]}
+    def _version_discovery(self, group: str, version: str) -> dict[str, Any]:
+        """Return the `APIVersionDiscovery` of a local or an aggregated group version."""
+        server = self._aggregator.servers.get(f"{group}/{version}")
+        if server is None:
+            resources = list(map(_aggregated_discovery_entry, self._served_kinds(group, version)))
+        else:
+            resources = _aggregated_discovery_entries_of_server(server)
+        is_current = server is None or server.is_discovery_current
+        freshness = "Current" if is_current else "Stale"
+        return {"version": version, "freshness": freshness, "resources": resources}
 
     def _resource_list_response(self, group: str, version: str) -> Response | None:
         kinds = self._served_kinds(group, version)
@@ -91,19 +129,9 @@ class DiscoveryHandler:
         items = [
             {
                 "metadata": {"name": group} if group else {},
-                "versions": [
-                    {
-                        "version": version,
-                        "freshness": "Current",
-                        "resources": [
-                            _aggregated_discovery_entry(kind)
-                            for kind in self._served_kinds(group, version)
-                        ],
-                    }
-                    for version in versions
-                ],
+                "versions": [self._version_discovery(group, version) for version in versions],
             }
-            for group, versions in self._catalogue.versions_by_api_group().items()
+            for group, versions in self._versions_by_api_group().items()
             if bool(group) is not is_core
         ]
         response = json_response(
@@ -115,6 +143,44 @@ class DiscoveryHandler:
             }
         )
         return Response(200, response.body, _AGGREGATED_CONTENT_TYPE)
+
+
+def _api_group_document(name: str, versions: list[str]) -> dict[str, Any]:
+    entries = [{"groupVersion": f"{name}/{version}", "version": version} for version in versions]
+    return {"name": name, "versions": entries, "preferredVersion": entries[0]}
+
+
+def _aggregated_discovery_entries_of_server(server: ExtensionServer) -> list[dict[str, Any]]:
+    """Convert a server's `APIResourceList`, like `ConvertGroupVersionIntoToDiscovery`."""
+
+    def kind_and_verbs(resource: ApiResource) -> dict[str, Any]:
+        group = resource.group if resource.version else server.group
+        version = resource.version or server.version
+        kind = {"group": group, "version": version, "kind": resource.kind}
+        return {"responseKind": kind, "verbs": resource.verbs or ()}
+
+    entries: dict[str, dict[str, Any]] = {}
+    for resource in server.resources or ():
+        name, _, subresource = resource.name.partition("/")
+        # The custom metrics API lists subresources without their parents.
+        parent = {
+            "resource": name,
+            "responseKind": {"group": "", "version": "", "kind": ""},
+            "scope": "Namespaced" if resource.namespaced else "Cluster",
+            "singularResource": "",
+            "verbs": (),
+            "subresources": [],
+        }
+        entry = entries.setdefault(name, parent)
+        if subresource:
+            entry["subresources"].append({"subresource": subresource, **kind_and_verbs(resource)})
+        else:
+            entry |= kind_and_verbs(resource) | {
+                "singularResource": resource.singular_name,
+                "shortNames": resource.short_names or (),
+                "categories": resource.categories or (),
+            }
+    return list(entries.values())
 
 
 def _aggregated_discovery_entry(kind: ResourceKind) -> dict[str, Any]:

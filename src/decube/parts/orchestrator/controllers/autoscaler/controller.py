@@ -6,7 +6,7 @@ as its first recommendation, so it does not scale down within the first stabiliz
 
 from __future__ import annotations
 
-from functools import partial
+import asyncio
 from typing import TYPE_CHECKING
 
 from typing_extensions import override
@@ -21,7 +21,10 @@ from decube.parts.orchestrator.controllers.autoscaler.decision import (
     ScaleTargetState,
     ScalingDecision,
 )
-from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import PodMetric
+from decube.parts.orchestrator.controllers.autoscaler.metrics_client import (
+    MetricsClient,
+    MetricScope,
+)
 from decube.parts.orchestrator.controllers.runtime.controller import (
     ControllerContext,
     ObjectController,
@@ -51,7 +54,6 @@ from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     key_of,
     labels_of,
-    name_of,
     namespace_of,
 )
 from decube.parts.orchestrator.model.pods import has_no_containers
@@ -62,11 +64,10 @@ if TYPE_CHECKING:
     from decube.model.selector import Selector
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
-    from decube.parts.orchestrator.usage.reports import ResourceUsageCache
 
 
 class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler]):
-    """Scales the target workload of an HPA by its pod metrics, like `reconcileAutoscaler`."""
+    """Scales the target workload of an HPA by its metrics, like `reconcileAutoscaler`."""
 
     name = "horizontal-pod-autoscaler-controller"
     event_source = "horizontal-pod-autoscaler"
@@ -76,8 +77,8 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
     resync_period_s = 15.0
     workers = 5
 
-    def __init__(self, usage: ResourceUsageCache) -> None:
-        self._usage = usage
+    def __init__(self, metrics: MetricsClient) -> None:
+        self._metrics = metrics
         self._histories: dict[ObjectKey, ScalingHistory] = {}
         self._selectors: dict[ObjectKey, Selector] = {}
 
@@ -134,9 +135,14 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         selected = snapshot.list_by_selector(PODS, namespace_of(autoscaler), selector)
         pods = [pod for pod in selected if not has_no_containers(pod)]
         selector_error = self._register_and_validate_pod_selector(key, selector, pods)
-        metrics = partial(self._resource_usage_by_pod, pods)
+        scope = MetricScope(namespace_of(autoscaler), str(selector), pods)
+        metrics = autoscaler["spec"].get("metrics", ()) if decision.needs_metrics(replicas) else ()
+        readings = await asyncio.gather(
+            *(self._metrics.read(metric, scope, snapshot.now) for metric in metrics)
+        )
+        running = scale["status"].get("replicas", 0)
         decision.decide_desired_replicas(
-            ScaleTargetState(replicas, pods, metrics, selector_error), history
+            ScaleTargetState(replicas, running, pods, readings, selector_error), history
         )
         if decision.recommendation is not None:
             history.add_recommendation(decision.now_s, decision.recommendation)
@@ -159,21 +165,6 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
                 message = f"pods by selector {selector} are controlled by more than one HPA"
                 return ConditionReasonAndMessage("AmbiguousSelector", f"{message} (e.g. [{names}])")
         return None
-
-    def _resource_usage_by_pod(
-        self, pods: list[Pod], resource: str, container: str
-    ) -> dict[str, PodMetric]:
-        """Return each pod's usage of a resource, in one container or (for "") in all of them."""
-        metrics = {}
-        for pod in pods:
-            usage = self._usage.pod_usage(pod["spec"].get("nodeName", ""), *key_of(pod))
-            if usage is None:
-                continue
-            containers = [sample for sample in usage.consumers if container in ("", sample.name)]
-            if containers:
-                total = sum(sample.milli_value_of_resource(resource) for sample in containers)
-                metrics[name_of(pod)] = PodMetric(total, usage.time, usage.window_s)
-        return metrics
 
 
 def _scale_target_kind_or_raise(
@@ -216,6 +207,7 @@ async def _rescale_target(
         return
     message = f"the HPA controller was able to update the target scale to {desired}"
     decision.set_condition("AbleToScale", "True", "SucceededRescale", message)
+    decision.set_scaled_to_zero(is_zero=desired == 0)
     decision.status["lastScaleTime"] = rfc3339(context.clock.now())
     decision.events.append(EventToRecord("SuccessfulRescale", summary))
     history.add_scale_event(context.clock.monotonic_s(), desired - current)

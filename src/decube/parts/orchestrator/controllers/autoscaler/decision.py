@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.autoscaler.behavior import (
@@ -10,45 +10,42 @@ from decube.parts.orchestrator.controllers.autoscaler.behavior import (
     ScalingHistory,
     stabilize_and_limit_replicas,
 )
+from decube.parts.orchestrator.controllers.autoscaler.metric_evaluation import (
+    Workload,
+    describe_metric_source,
+    evaluate_metric,
+)
 from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import (
     MetricError,
-    PodMetric,
-    ReplicaProposal,
-    ResourceMetricTarget,
-    calculate_replica_proposal,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import EventToRecord, warning_event
-from decube.parts.orchestrator.model.conditions import with_condition
-from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
+from decube.parts.orchestrator.model.conditions import is_condition_true, with_condition
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Sequence
     from datetime import datetime
 
+    from decube.parts.orchestrator.controllers.autoscaler.metrics_client import MetricReading
     from decube.parts.orchestrator.model.api import (
         HorizontalPodAutoscaler,
-        HorizontalPodAutoscalerBehavior,
         HorizontalPodAutoscalerCondition,
         MetricSpec,
         MetricStatus,
-        MetricValueStatus,
         Pod,
     )
 
-_NANO_PER_MILLI: Final = 10**6
-_DEFAULT_TOLERANCE: Final = "0.1"
-
 
 class ScaleTargetState(NamedTuple):
-    """The current replica count and the pods of the workload in `scaleTargetRef`.
+    """The desired and the existing replicas, and the pods, of the workload in `scaleTargetRef`.
 
-    `metrics` returns the usage by pod name, given a resource and a container name or "".
-    `selector_error` is set if the workload's selector is unfit for autoscaling.
+    `readings` has the value of each metric of the autoscaler. `selector_error` is set if the
+    workload's selector is unfit for autoscaling.
     """
 
     replicas: int
+    status_replicas: int
     pods: list[Pod]
-    metrics: Callable[[str, str], Mapping[str, PodMetric]]
+    readings: Sequence[MetricReading]
     selector_error: ConditionReasonAndMessage | None = None
 
 
@@ -82,6 +79,21 @@ class ScalingDecision:
         }
         self.status["conditions"] = with_condition(self.status.get("conditions"), condition)
 
+    def set_scaled_to_zero(self, *, is_zero: bool) -> None:
+        """Record whether the autoscaler, and not a user, has stopped the workload."""
+        if is_zero:
+            message = "the HPA controller scaled the workload to zero"
+            self.set_condition("ScaledToZero", "True", "ScaledToZero", message)
+        else:
+            message = "the HPA controller did not scale the workload to zero"
+            self.set_condition("ScaledToZero", "False", "NotScaledToZero", message)
+
+    def needs_metrics(self, replicas: int) -> bool:
+        """Return whether the metrics decide the size of a target, rather than the bounds."""
+        if replicas == 0:
+            return is_condition_true(self.status.get("conditions"), "ScaledToZero")
+        return self._spec.get("minReplicas", 1) <= replicas <= self._spec["maxReplicas"]
+
     def decide_desired_replicas(self, target: ScaleTargetState, history: ScalingHistory) -> None:
         """Compute the desired replica count from `minReplicas`, `maxReplicas` and the metrics."""
         message = "the HPA controller was able to get the target's current scale"
@@ -89,7 +101,7 @@ class ScalingDecision:
         self.status["currentReplicas"] = target.replicas
         self.status.pop("currentMetrics", None)
         min_replicas, max_replicas = self._spec.get("minReplicas", 1), self._spec["maxReplicas"]
-        if target.replicas == 0:
+        if target.replicas == 0 and not self.needs_metrics(0):
             message = "scaling is disabled since the replica count of the target is zero"
             self.set_condition("ScalingActive", "False", "ScalingDisabled", message)
             self.status["desiredReplicas"] = 0
@@ -123,17 +135,18 @@ class ScalingDecision:
         proposals: list[tuple[int, str]] = []
         failures: list[tuple[MetricSpec, MetricError]] = []
         statuses: list[MetricStatus] = []
-        for metric in metrics:
+        behavior = self._spec.get("behavior") or {}
+        workload = Workload(target.replicas, target.status_replicas, target.pods)
+        for metric, reading in zip(metrics, target.readings, strict=True):
             try:
-                goal = _parse_resource_target(metric, self._spec.get("behavior") or {})
-                proposal = _propose_replicas_for_metric(goal, target, self._now)
+                result = evaluate_metric(metric, reading, behavior, workload, self._now)
             except MetricError as error:
                 statuses.append({"type": ""})
                 failures.append((metric, error))
                 self.events.append(warning_event(_metric_failure_reason(metric), f"{error}"))
             else:
-                proposals.append((proposal.replicas, _describe_metric_target(goal)))
-                statuses.append(_new_metric_status(metric, goal, proposal))
+                proposals.append((result.replicas, result.description))
+                statuses.append(result.status)
         self.status["currentMetrics"] = statuses
         highest = max(proposals, key=lambda proposal: proposal[0], default=(0, ""))
         if not failures or (proposals and highest[0] >= target.replicas):
@@ -143,7 +156,7 @@ class ScalingDecision:
         self.set_condition("ScalingActive", "False", _metric_failure_reason(failed_metric), message)
         message = (
             f"invalid metrics ({len(failures)} invalid out of {len(metrics)}), first error is: "
-            f"failed to get {_describe_metric_source(failed_metric)} metric value: {cause}"
+            f"failed to get {describe_metric_source(failed_metric)} metric value: {cause}"
         )
         self.events.append(warning_event("FailedComputeMetricsReplicas", message))
         return None
@@ -170,74 +183,3 @@ class ScalingDecision:
 
 def _metric_failure_reason(metric: MetricSpec) -> str:
     return f"FailedGet{metric['type']}Metric"
-
-
-def _describe_metric_source(metric: MetricSpec) -> str:
-    if "containerResource" in metric:
-        return f"{metric['containerResource']['container']} container"
-    return f"{metric.get('resource', {}).get('name', '')} resource"
-
-
-def _parse_resource_target(
-    metric: MetricSpec, behavior: HorizontalPodAutoscalerBehavior
-) -> ResourceMetricTarget:
-    """Parse an HPA's `Resource` or `ContainerResource` metric, or else raise `MetricError`."""
-    source = metric.get("resource") or metric.get("containerResource")
-    if source is None:
-        custom = metric.get("pods") or metric.get("object") or metric.get("external")
-        name = custom["metric"]["name"] if custom else ""
-        raise MetricError(f"unable to get metric {name}: no custom metrics API is served")
-    is_utilization = "averageValue" not in source["target"]
-    if is_utilization:
-        value = source["target"].get("averageUtilization", 0)
-    else:
-        value = parse_quantity(source["target"]["averageValue"]).milli_value
-    if not value:
-        raise MetricError(
-            "invalid resource metric source: neither an average utilization target nor an average "
-            "value (usage) target was set"
-        )
-    tolerances = [
-        parse_quantity(f"{rules.get('tolerance', _DEFAULT_TOLERANCE)}").nano / 10**9
-        for rules in (behavior.get("scaleDown", {}), behavior.get("scaleUp", {}))
-    ]
-    container = metric.get("containerResource", {}).get("container", "")
-    return ResourceMetricTarget(source["name"], value, is_utilization, container, *tolerances)
-
-
-def _propose_replicas_for_metric(
-    goal: ResourceMetricTarget, target: ScaleTargetState, now: datetime
-) -> ReplicaProposal:
-    metrics = target.metrics(goal.resource, goal.container)
-    try:
-        return calculate_replica_proposal(target.pods, metrics, goal, target.replicas, now)
-    except MetricError as error:
-        measure = "utilization" if goal.is_utilization else "usage"
-        raise MetricError(f"failed to get {goal.resource} {measure}: {error}") from error
-
-
-def _describe_metric_target(goal: ResourceMetricTarget) -> str:
-    if not goal.is_utilization:
-        return f"{goal.resource} resource"
-    scope = " container" if goal.container else ""
-    return f"{goal.resource}{scope} resource utilization (percentage of request)"
-
-
-def _new_metric_status(
-    metric: MetricSpec, goal: ResourceMetricTarget, proposal: ReplicaProposal
-) -> MetricStatus:
-    nano = proposal.average_milli * _NANO_PER_MILLI
-    average = Quantity(nano, "binary" if goal.resource == "memory" else "decimal")
-    current: MetricValueStatus = {"averageValue": str(average)}
-    if proposal.utilization is not None:
-        current["averageUtilization"] = proposal.utilization
-    if not goal.container:
-        return {"type": metric["type"], "resource": {"name": goal.resource, "current": current}}
-    return {
-        "type": metric["type"],
-        "containerResource": {
-            "name": goal.resource,
-            "container": goal.container,
-            "current": current,
-        },
-    }

@@ -1,4 +1,4 @@
-"""Calculates the replica count for a resource metric, like upstream's `ReplicaCalculator`.
+"""Calculates the replica count for a metric of pods, like upstream's `ReplicaCalculator`.
 
 Pods that are unready or have no metrics must not cause a wrong decision. So they count as idle for
 a scale-up, and those without metrics count as fully loaded for a scale-down.

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
+from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
     classify_owners,
     plan_garbage_collection,
@@ -15,18 +16,27 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     ControllerContext,
     CustomQueueController,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import send_api_writes
+from decube.parts.orchestrator.controllers.runtime.plan import ApiWriteReport, Step, send_api_writes
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
+from decube.parts.orchestrator.model.kinds import API_SERVICES
+from decube.parts.orchestrator.registry.cache.aggregated_objects import is_aggregated_key
 from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from decube.objects.cache_storage import Entry
+    from decube.parts.orchestrator.aggregation.aggregator import Aggregator
+    from decube.parts.orchestrator.controllers.garbage_collector.aggregated import (
+        AggregatedObjectMonitor,
+    )
     from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
     from decube.reconcile.queue import WorkQueue
 
 _CONFLICT_RETRY_S: Final = 0.1
+_AGGREGATED_RETRY_S: Final = 1.0
 
 
 class GarbageCollectorController(CustomQueueController[bytes]):
@@ -35,8 +45,10 @@ class GarbageCollectorController(CustomQueueController[bytes]):
     name = "garbage-collector-controller"
     runs_on_full_store = True
 
-    def __init__(self, graph: OwnerGraph) -> None:
+    def __init__(self, graph: OwnerGraph, aggregator: Aggregator) -> None:
         self._graph = graph
+        self._aggregator = aggregator
+        self._aggregated: AggregatedObjectMonitor | None = None
         self._written_revisions: dict[bytes, int] = {}
 
     @override
@@ -49,9 +61,26 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         await self._graph.wait_for_revision(
             Revision(await context.registry.current_store_revision())
         )
+        await context.watch_cache_of_kind(API_SERVICES).wait_until_loaded()
         async with asyncio.TaskGroup() as tasks:
             for cache in self._graph.caches:
                 tasks.create_task(list_and_watch(cache, enqueue), name=f"{self.name}-graph")
+            await self._aggregator.wait_for_first_server()
+            await self._monitor_aggregated_objects(enqueue, context)
+
+    async def _monitor_aggregated_objects(
+        self,
+        enqueue: Callable[[Iterable[EntryChange[GraphNode]]], None],
+        context: ControllerContext,
+    ) -> None:
+        from decube.parts.orchestrator.controllers.garbage_collector import (  # noqa: PLC0415
+            aggregated,  # Most clusters have no extension server.
+        )
+
+        self._aggregated = aggregated.AggregatedObjectMonitor(
+            self._aggregator, self._graph, enqueue, context.clock
+        )
+        await self._aggregated.run()
 
     @override
     async def reconcile(self, key: bytes, context: ControllerContext) -> float | None:
@@ -60,17 +89,60 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         if entry is None or not self._graph.is_kind_of_key_served(key):
             return None
         # An owner is written before any reference to it. If it is missing now, it was deleted.
-        await self._graph.wait_for_revision(entry.row.mod_revision)
+        revision = entry.row.mod_revision or await context.registry.current_store_revision()
+        await self._graph.wait_for_revision(revision)
         entry = self._graph.get(key)
         if entry is None:
             return None
+        if self._may_have_unlisted_dependents(entry.view):
+            return _AGGREGATED_RETRY_S
         steps = plan_garbage_collection(entry, self._graph)
-        result = await send_api_writes(context.registry, steps)
+        if self._aggregated is None:
+            result = await send_api_writes(context.registry, steps)
+        else:
+            result = await _send_local_and_aggregated_writes(
+                self._aggregated, entry, steps, context
+            )
         if result.revisions:
             self._written_revisions[key] = max(result.revisions.values())
         result.raise_for_failure()
         # A conflicting write that leaves owners and finalizers unchanged does not enqueue the key.
-        return _CONFLICT_RETRY_S if len(result.succeeded) < len(steps) else None
+        retry_s = _CONFLICT_RETRY_S if self._aggregated is None else _AGGREGATED_RETRY_S
+        return retry_s if len(result.succeeded) < len(steps) else None
+
+    def _may_have_unlisted_dependents(self, node: GraphNode) -> bool:
+        """Return whether a deletion that must find all dependents has to wait for a server."""
+        if not node.is_terminating or {ORPHAN, FOREGROUND}.isdisjoint(node.finalizers):
+            return False
+        if self._aggregated is None:
+            return bool(self._aggregator.servers)
+        return self._aggregated.is_listing()
+
+
+async def _send_local_and_aggregated_writes(
+    monitor: AggregatedObjectMonitor,
+    entry: Entry[GraphNode],
+    steps: list[Step],
+    context: ControllerContext,
+) -> ApiWriteReport:
+    """Send the writes for an object, unless they rest on outdated aggregated owners."""
+    try:
+        depends_on_owners = bool(steps) and not entry.view.is_terminating
+        if depends_on_owners and not await monitor.are_owners_current(entry.view):
+            return ApiWriteReport()
+    except StatusError as error:
+        raise Unavailable(f"cannot read an owner: {error.message}") from error
+    remote = [step for step in steps if is_aggregated_key(step.kind.key_prefix.encode())]
+    local = [step for step in steps if not is_aggregated_key(step.kind.key_prefix.encode())]
+    result = await send_api_writes(context.registry, local)
+    for step in remote:
+        try:
+            await monitor.apply(step, entry.row.value.decode())
+        except StatusError as error:
+            result.add_api_error(step, error)
+        else:
+            result.succeeded.append((step, entry.view.uid))
+    return result
 
 
 def _keys_to_reconcile_after_change(

@@ -14,6 +14,7 @@ import msgspec
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.node_lifecycle.taints import with_condition_taints
+from decube.parts.orchestrator.controllers.pod_garbage_collector import plan_marking_pod_failed
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
@@ -97,7 +98,11 @@ class NodeLifecycleController(Controller[Node]):
         if is_out_of_service(node) and ready_condition_status(node) != "True":
             # No kubelet will confirm that these pods have stopped.
             plan.steps += [
-                plan_delete(pod, grace_period_s=0) for pod in bound_pods if is_terminating(pod)
+                plan_delete(pod, grace_period_s=0)
+                if is_terminal(pod) or pod["metadata"].get("deletionGracePeriodSeconds") != 0
+                else plan_marking_pod_failed(pod)  # Only finalizers keep it, such as a Job's.
+                for pod in bound_pods
+                if is_terminating(pod)
             ]
         if is_unreachable:
             plan.steps += _plan_marking_pods_not_ready(pods, state, now)

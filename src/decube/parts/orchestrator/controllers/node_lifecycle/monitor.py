@@ -10,6 +10,7 @@ from typing_extensions import override
 
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.controllers.node_lifecycle.health import NodeHealthTracker
+from decube.parts.orchestrator.controllers.pod_garbage_collector import plan_marking_pod_failed
 from decube.parts.orchestrator.controllers.runtime.controller import (
     ControllerContext,
     CustomQueueController,
@@ -19,10 +20,8 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     Step,
     is_object_deleted_in_storage,
     plan_delete,
-    plan_update,
     send_api_writes,
 )
-from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import LEASES, NODES, PODS
 from decube.parts.orchestrator.model.metadata import name_of
@@ -30,7 +29,7 @@ from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.api import Pod, PodCondition
+    from decube.parts.orchestrator.model.api import PodCondition
     from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.queue import WorkQueue
 
@@ -142,22 +141,16 @@ class OrphanedPodCollector:
                 cleanup = cleanups.setdefault(orphan.node_name, OrphanedPodCleanupPlan([], []))
                 cleanup.deletions.append(plan_delete(pod, grace_period_s=0))
                 if not is_terminal(pod):
-                    cleanup.status_updates.append(_plan_marking_pod_failed(pod, snapshot.timestamp))
+                    disruption = _node_deleted_condition(snapshot.timestamp)
+                    cleanup.status_updates.append(plan_marking_pod_failed(pod, disruption))
         return cleanups
 
 
-def _plan_marking_pod_failed(pod: Pod, now: str) -> Step:
-    disruption: PodCondition = {
+def _node_deleted_condition(now: str) -> PodCondition:
+    return {
         "type": "DisruptionTarget",
         "status": "True",
         "lastTransitionTime": now,
         "reason": "DeletionByPodGC",
         "message": "PodGC: node no longer exists",
     }
-
-    def mutate(current: Pod) -> Pod:
-        status = current.get("status", {})
-        conditions = with_condition(status.get("conditions"), disruption)
-        return {**current, "status": {**status, "phase": "Failed", "conditions": conditions}}
-
-    return plan_update(pod, mutate, "status")

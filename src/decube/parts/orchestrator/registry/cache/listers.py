@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.selection import IndexedFields
-    from decube.parts.orchestrator.registry.webhooks.client import PodTunnelDialer
+    from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
     from decube.store.protocol import Store
 
 _LISTS_MAX: Final = 10_000

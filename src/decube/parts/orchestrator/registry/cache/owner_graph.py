@@ -8,11 +8,16 @@ from __future__ import annotations
 
 import asyncio
 import sys
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.objects.cache import Cache
+from decube.parts.orchestrator.registry.cache.aggregated_objects import (
+    AggregatedObjects,
+    is_aggregated_key,
+)
 from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 from decube.parts.orchestrator.registry.storage.containerless_pods import POD_KEY_PREFIX
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
@@ -134,6 +139,8 @@ class OwnerGraph:
             _MetadataCache(store, KeyRange.prefix(prefix), view=graph_node_of, indexes=indexes)
             for prefix in (_KEY_PREFIX, _POD_KEY_PREFIX)
         )
+        self.aggregated: AggregatedObjects[GraphNode] = AggregatedObjects()
+        """The objects of extension API servers, which the garbage collector fills in."""
         self._catalogue = catalogue or KindCatalogue()
         self._is_running = False
 
@@ -155,18 +162,24 @@ class OwnerGraph:
 
     def is_kind_of_key_served(self, key: bytes) -> bool:
         """Return whether a storage key belongs to a kind that is currently served."""
-        return self._catalogue.find_by_storage_prefix(_kind_prefix_of_storage_key(key)) is not None
+        return self._find_kind_of_key(key) is not None
 
     def kind_of_storage_key(self, key: bytes) -> ResourceKind:
         """Return the kind of a storage key. Raises `KeyError` if it is not served."""
-        kind = self._catalogue.find_by_storage_prefix(_kind_prefix_of_storage_key(key))
+        kind = self._find_kind_of_key(key)
         if kind is None:
             raise KeyError(key)
         return kind
 
+    def _find_kind_of_key(self, key: bytes) -> ResourceKind | None:
+        if is_aggregated_key(key):
+            return self.aggregated.find_by_key(key)
+        return self._catalogue.find_by_storage_prefix(_kind_prefix_of_storage_key(key))
+
     def get(self, key: bytes) -> Entry[GraphNode] | None:
         """Return the metadata of the object with a storage key, None if it does not exist."""
-        return next((entry for cache in self.caches if (entry := cache.get(key))), None)
+        entries = (entry for cache in self.caches if (entry := cache.get(key)))
+        return next(entries, None) or self.aggregated.get(key)
 
     def dependents(self, uid: str) -> Iterator[Entry[GraphNode]]:
         """Yield the objects whose `ownerReferences` contain a uid."""
@@ -174,6 +187,13 @@ class OwnerGraph:
             for entry in cache.select("owner", uid):
                 if self.is_kind_of_key_served(entry.row.key):
                     yield entry
+        yield from self.aggregated.select("owner", uid)
+
+    def dependents_by_owner_kind(self, kind: str) -> Iterator[Entry[GraphNode]]:
+        """Yield the objects that have an owner of a kind, in any group, scanning all objects."""
+        for entry in chain(*(cache.entries() for cache in self.caches), self.aggregated):
+            if any(owner.kind == kind for owner in entry.view.owners):
+                yield entry
 
     def dependents_by_owner_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
         """Yield an owner's dependents by its storage key, not its uid, scanning all objects."""
@@ -193,7 +213,7 @@ class OwnerGraph:
                     yield entry.row.key
 
     def objects_in_namespace(self, namespace: str) -> Iterator[Entry[GraphNode]]:
-        """Yield the objects of all kinds in a namespace."""
+        """Yield the objects of all stored kinds in a namespace."""
         for cache in self.caches:
             for entry in cache.select("namespace", namespace):
                 if self.is_kind_of_key_served(entry.row.key):
@@ -210,7 +230,9 @@ class OwnerGraph:
     def storage_key_of_owner(self, owner: OwnerEdge, namespace: str) -> bytes | None:
         """Return an owner's storage key; None if its kind is unknown or has the wrong scope."""
         group = owner.api_version.rpartition("/")[0]
-        kind = self._catalogue.find_by_kind(group, owner.kind)
+        is_aggregated = owner.api_version in self.aggregated.api_versions
+        kinds = self.aggregated if is_aggregated else self._catalogue
+        kind = kinds.find_by_kind(group, owner.kind)
         if kind is None or (kind.is_namespaced and not namespace):
             return None
         return kind.key(namespace, owner.name)

@@ -24,7 +24,7 @@ class WatchCacheManager:
     """Creates and runs one watch cache per kind and version, like a `SharedInformerFactory`."""
 
     def __init__(self, store: Store) -> None:
-        self._store = store
+        self.store = store
         self.catalogue = KindCatalogue(USAGE_KINDS)
         self.owner_graph = OwnerGraph(store, self.catalogue)
         """Run by the controller manager, so it is only current on the leader."""
@@ -38,7 +38,7 @@ class WatchCacheManager:
         key = (kind.group_resource, kind.version, kind.kind, kind.is_namespaced)
         watch_cache = self._caches.get(key)
         if watch_cache is None:
-            watch_cache = self._caches[key] = WatchCache(self._store, kind)
+            watch_cache = self._caches[key] = WatchCache(self.store, kind)
             self._unstarted.put_nowait(watch_cache)
         watch_cache.kind = kind  # the definition of a custom kind can change
         return watch_cache

@@ -135,13 +135,13 @@ class CustomKindProvider:
             self._kinds = tuple(
                 sorted(
                     all_kinds,
-                    key=lambda kind: (kind.group, _version_sort_key(kind.version), kind.resource),
+                    key=lambda kind: (kind.group, version_sort_key(kind.version), kind.resource),
                 )
             )
         return self._kinds
 
 
-def _version_sort_key(version: str) -> tuple[Any, ...]:
+def version_sort_key(version: str) -> tuple[Any, ...]:
     """Return a sort key by `CompareKubeAwareVersionStrings`: GA before beta, newer before older."""
     match = _VERSION.fullmatch(version)
     if match is None:
@@ -198,8 +198,8 @@ def _successor_of_deprecated_version(spec: _CrdSpec, version: _CrdVersion) -> st
         for candidate in spec.versions
         if candidate.served and not candidate.deprecated
     ]
-    best = min(usable, key=_version_sort_key, default="")
-    return best if best and _version_sort_key(best) < _version_sort_key(version.name) else ""
+    best = min(usable, key=version_sort_key, default="")
+    return best if best and version_sort_key(best) < version_sort_key(version.name) else ""
 
 
 def _build_custom_resource_version(

@@ -1,10 +1,10 @@
-"""The group `apiregistration.k8s.io`. There is no aggregation layer: no request is proxied."""
+"""The group `apiregistration.k8s.io`: APIServices, which say who serves an API group version."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.api import APIService, APIServiceCondition, APIServiceStatus
+from decube.parts.orchestrator.model.api import APIService, APIServiceCondition, APIServiceSpec
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
 
@@ -12,16 +12,27 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
-    from decube.parts.orchestrator.model.metadata import Object
 
-_NOT_PROXIED: Final = (
-    "DeCube passes no requests on to the server of an APIService: only built-in kinds, "
-    "metrics.k8s.io and CustomResourceDefinitions are served"
-)
+
+class ApiPriority(NamedTuple):
+    """An APIService's `groupPriorityMinimum` and `versionPriority`, which order discovery."""
+
+    group: int
+    version: int
+
+
+BUILT_IN_PRIORITY: Final = ApiPriority(17000, 15)
+CUSTOM_PRIORITY: Final = ApiPriority(1000, 100)
+AUTOMANAGED_LABEL: Final = "kube-aggregator.kubernetes.io/automanaged"
+"""The label of the local APIServices that the server creates: "true" for those of CRDs."""
+_PRIORITIES_MAX: Final = {"groupPriorityMinimum": 20000, "versionPriority": 1000}
+_PORT_MAX: Final = 65535
+_CONDITION_STATUSES: Final = ("True", "False", "Unknown")
+_SKIP_VERIFY: Final = "spec.insecureSkipTLSVerify"
 
 
 class APIServiceStrategy(Strategy[APIService]):
-    """The strategy of APIServices. Marks an APIService that points to a Service as unavailable."""
+    """The strategy of APIServices."""
 
     requires_resource_version = True
     allows_plain_finalizers = True
@@ -34,56 +45,102 @@ class APIServiceStrategy(Strategy[APIService]):
             api_service["spec"]["service"].setdefault("port", 443)
 
     def prepare_for_create(self, api_service: APIService) -> None:
-        """Set the `Available` condition of a new APIService."""
-        api_service["status"] = _build_api_service_status(api_service)
-
-    def prepare_for_update(self, api_service: APIService, old: APIService) -> None:
-        """Keep an APIService's status, unless `spec.service` was added or removed."""
-        is_same = ("service" in api_service["spec"]) == ("service" in old["spec"])
-        api_service["status"] = (
-            old.get("status", {}) if is_same else _build_api_service_status(api_service)
-        )
+        """Reset the status. A local APIService is available at once."""
+        api_service["status"] = {}
+        if "service" not in api_service["spec"]:
+            now = api_service["metadata"]["creationTimestamp"]
+            api_service["status"] = {"conditions": [local_available_condition(now)]}
 
     def validate(self, api_service: APIService, errors: FieldErrorList) -> None:
-        """Validate that an APIService's name is `VERSION.GROUP`."""
+        """Validate the name, the priorities and the Service, like `ValidateAPIService`."""
         name, spec = api_service["metadata"].get("name", ""), api_service["spec"]
         expected = f"{spec.get('version', '')}.{spec.get('group', '')}"
         if name != expected:
             errors.invalid(
                 "metadata.name", name, f'must be `spec.version+"."+spec.group`: "{expected}"'
             )
+        _validate_group_version_and_priorities(spec, errors)
+        if "service" in spec:
+            _validate_remote_spec(spec, errors)
+        else:
+            _validate_local_spec(spec, errors)
 
-    def warnings_on_create(self, api_service: APIService) -> tuple[str, ...]:
-        """Warn that requests are not proxied to `spec.service`."""
-        return (_NOT_PROXIED,) if "service" in api_service["spec"] else ()
+    def validate_status_update(
+        self, api_service: APIService, _: APIService, errors: FieldErrorList
+    ) -> None:
+        """Validate the status of each condition."""
+        for index, condition in enumerate(api_service["status"].get("conditions") or ()):
+            if (status := condition.get("status", "")) not in _CONDITION_STATUSES:
+                path = f"status.conditions[{index}].status"
+                errors.unsupported(path, status, _CONDITION_STATUSES)
 
 
-def build_local_api_service(group: str, version: str, now: str) -> Object:
-    """Return the APIService of a built-in group version, in its stored form."""
-    spec = {
-        "group": group,
-        "version": version,
-        "groupPriorityMinimum": 17000,
-        "versionPriority": 15,
+def local_available_condition(now: str) -> APIServiceCondition:
+    """Return the condition `Available` of an APIService that this server serves itself."""
+    return {
+        "type": "Available",
+        "status": "True",
+        "lastTransitionTime": now,
+        "reason": "Local",
+        "message": "Local APIServices are always available",
     }
-    api_service = {
+
+
+def build_local_api_service(
+    group: str, version: str, priority: ApiPriority, automanaged: str
+) -> APIService:
+    """Return the APIService of a group version that this server serves itself."""
+    spec: APIServiceSpec = {
+        "version": version,
+        "groupPriorityMinimum": priority.group,
+        "versionPriority": priority.version,
+    }
+    return {
         "kind": "APIService",
         "apiVersion": "apiregistration.k8s.io/v1",
-        "metadata": {"name": f"{version}.{group}", "creationTimestamp": now},
-        "spec": {name: value for name, value in spec.items() if value},
+        "metadata": {"name": f"{version}.{group}", "labels": {AUTOMANAGED_LABEL: automanaged}},
+        "spec": {"group": group, **spec} if group else spec,
     }
-    return {**api_service, "status": _build_api_service_status(cast("APIService", api_service))}
 
 
-def _build_api_service_status(api_service: APIService) -> APIServiceStatus:
-    status, reason, message = "True", "Local", "Local APIServices are always available"
-    if "service" in api_service["spec"]:
-        status, reason, message = "False", "NotSupported", _NOT_PROXIED
-    condition: APIServiceCondition = {
-        "type": "Available",
-        "status": status,
-        "lastTransitionTime": api_service["metadata"]["creationTimestamp"],
-        "reason": reason,
-        "message": message,
-    }
-    return {"conditions": [condition]}
+def build_built_in_api_service(group: str, version: str, now: str) -> APIService:
+    """Return the APIService of a built-in group version, in its stored form."""
+    api_service = build_local_api_service(group, version, BUILT_IN_PRIORITY, "onstart")
+    api_service["metadata"]["creationTimestamp"] = now
+    return {**api_service, "status": {"conditions": [local_available_condition(now)]}}
+
+
+def _validate_group_version_and_priorities(spec: APIServiceSpec, errors: FieldErrorList) -> None:
+    group, version = spec.get("group", ""), spec.get("version", "")
+    if not group and version != "v1":
+        errors.required(
+            "spec.group", "only v1 may have an empty group and it better be legacy kube"
+        )
+    if group and (message := formats.subdomain(group)):
+        errors.invalid("spec.group", group, message)
+    if message := formats.dns_1035_label(version):
+        errors.invalid("spec.version", version, message)
+    priorities = spec.get("groupPriorityMinimum", 0), spec.get("versionPriority", 0)
+    for (field, maximum), priority in zip(_PRIORITIES_MAX.items(), priorities, strict=True):
+        if not 0 < priority <= maximum:
+            errors.invalid(f"spec.{field}", priority, f"must be positive and less than {maximum}")
+
+
+def _validate_local_spec(spec: APIServiceSpec, errors: FieldErrorList) -> None:
+    if bundle := spec.get("caBundle"):
+        size = f"{len(bundle.rstrip('=')) * 3 // 4} bytes"
+        errors.invalid("spec.caBundle", size, "local APIServices may not have a caBundle")
+    if skips := spec.get("insecureSkipTLSVerify"):
+        errors.invalid(_SKIP_VERIFY, skips, "local APIServices may not have insecureSkipTLSVerify")
+
+
+def _validate_remote_spec(spec: APIServiceSpec, errors: FieldErrorList) -> None:
+    service = spec["service"]
+    for field in ("namespace", "name"):
+        if not service.get(field):
+            errors.required(f"spec.service.{field}")
+    if not 0 < service["port"] <= _PORT_MAX:
+        detail = f"port is not valid: must be between 1 and {_PORT_MAX}, inclusive"
+        errors.invalid("spec.service.port", service["port"], detail)
+    if (skips := spec.get("insecureSkipTLSVerify")) and spec.get("caBundle"):
+        errors.invalid(_SKIP_VERIFY, skips, "may not be true if caBundle is present")

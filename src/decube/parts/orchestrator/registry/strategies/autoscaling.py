@@ -78,8 +78,8 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
         """Validate the replica bounds, `scaleTargetRef`, the metrics and the scaling behavior."""
         spec = autoscaler["spec"]
         min_replicas, max_replicas = spec["minReplicas"], spec.get("maxReplicas", 0)
-        if min_replicas < 1:
-            errors.invalid("spec.minReplicas", min_replicas, "must be greater than or equal to 1")
+        if min_replicas < 0:
+            errors.invalid("spec.minReplicas", min_replicas, "must be greater than or equal to 0")
         if not max_replicas:
             errors.required("spec.maxReplicas", "must be set and greater than 0")
         elif max_replicas < 0:
@@ -96,6 +96,12 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
             errors.invalid(path, target.get("apiVersion", ""), detail)
         for index, metric in enumerate(spec.get("metrics", ())):
             _validate_metric(metric, f"spec.metrics[{index}]", errors)
+        types = {metric.get("type") for metric in spec.get("metrics", ())}
+        if min_replicas == 0 and types.isdisjoint({"Object", "External"}):
+            detail = (
+                "must specify at least one Object or External metric to support scaling to zero"
+            )
+            errors.forbidden("spec.metrics", f"{detail} replicas")
         for direction, rules in cast("Object", spec.get("behavior", {})).items():
             _validate_scaling_rules(rules, f"spec.behavior.{direction}", errors)
 

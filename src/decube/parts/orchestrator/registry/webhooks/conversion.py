@@ -10,7 +10,6 @@ from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.webhooks.client import (
     WebhookFailed,
-    WebhookServiceBackend,
     pick_review_version,
     post_review_to_webhook,
 )
@@ -18,6 +17,7 @@ from decube.parts.orchestrator.registry.webhooks.client import (
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.webhooks.service_resolver import ServiceBackend
 
 _TIMEOUT_S: Final = 30
 
@@ -43,7 +43,7 @@ _DECODER: Final = msgspec.json.Decoder(_ConversionReview)
 class CustomResourceConverter:
     """Converts custom resources between versions, like `webhookConverter`."""
 
-    def __init__(self, listers: WebhookServiceBackend) -> None:
+    def __init__(self, listers: ServiceBackend) -> None:
         self._listers = listers
         self._ids = RandomIds()
 

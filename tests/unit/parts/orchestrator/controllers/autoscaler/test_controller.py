@@ -6,6 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
+from tests.support.orchestrator.controllers import new_aggregator
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
@@ -14,6 +15,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.autoscaler.controller import (
     HorizontalPodAutoscalerController,
 )
+from decube.parts.orchestrator.controllers.autoscaler.metrics_client import MetricsClient
 from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
 from decube.parts.orchestrator.controllers.runtime.runner import ObjectReconciler
 from decube.parts.orchestrator.model.kinds import (
@@ -47,7 +49,8 @@ class Scene:
         self.caches = caches
         self.clock = clock
         self.usage = ResourceUsageCache(clock)
-        self.reconciler = ObjectReconciler(HorizontalPodAutoscalerController(self.usage))
+        metrics = MetricsClient(self.usage, new_aggregator(caches), caches.catalogue)
+        self.reconciler = ObjectReconciler(HorizontalPodAutoscalerController(metrics))
         self.context = ControllerContext(registry, caches, clock, "horizontal-pod-autoscaler")
 
     async def create(self, kind: ResourceKind, name: str, **fields: object) -> None:
@@ -122,6 +125,7 @@ async def test_a_busy_deployment_grows_and_shrinks_later() -> None:
             "AbleToScale": ("True", "SucceededRescale"),
             "ScalingActive": ("True", "ValidMetricFound"),
             "ScalingLimited": ("False", "DesiredWithinRange"),
+            "ScaledToZero": ("False", "NotScaledToZero"),
         }
         assert found["status"]["currentMetrics"][0]["resource"]["current"] == {
             "averageUtilization": 240,

@@ -15,6 +15,7 @@ from tests.support.store.backends import embedded
 from tools.ports import free_port
 
 from decube.kit.clock import SystemClock
+from decube.kit.errors import Unavailable
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, built_in_kind
@@ -22,10 +23,7 @@ from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.webhooks.client import (
-    WebhookFailed,
-    first_allowed_webhook_ip,
-)
+from decube.parts.orchestrator.registry.webhooks.service_resolver import first_allowed_ip
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -158,10 +156,9 @@ async def test_internal_deletions_retain_no_warnings(webhooks: WebhookServer) ->
 
 
 def test_endpoints_of_services_are_not_on_this_machine() -> None:
-    url = "https://web.default.svc:443/"
-    assert first_allowed_webhook_ip(["127.0.0.1"], url, is_url=True) == "127.0.0.1"
-    with pytest.raises(WebhookFailed, match="is a loopback address"):
-        first_allowed_webhook_ip(["127.0.0.1"], url, is_url=False)
+    assert first_allowed_ip(["127.0.0.1"], allows_loopback=True) == "127.0.0.1"
+    with pytest.raises(Unavailable, match="is a loopback address"):
+        first_allowed_ip(["127.0.0.1"], allows_loopback=False)
 
 
 async def test_the_path_of_a_url_is_cleaned(webhooks: WebhookServer) -> None:

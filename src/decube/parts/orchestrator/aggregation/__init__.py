@@ -1,0 +1,1 @@
+"""The aggregation layer, like kube-aggregator: the extension API servers behind APIServices."""

@@ -1,0 +1,167 @@
+"""The extension API servers of a cluster, as its APIServices register them.
+
+Every server keeps its own connections and discovery documents. Only the leader checks availability,
+and all servers follow the condition `Available` that it writes.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING
+
+from decube.kit.supervision import run_supervised
+from decube.kit.tasks import cancel_and_wait
+from decube.parts.orchestrator.identity.front_proxy import request_header_settings
+from decube.parts.orchestrator.model.kinds import API_SERVICES, built_in_kinds
+from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.usage.kinds import METRICS_GROUP, NODE_REPORTS
+from decube.reconcile.informer import list_and_watch
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
+    from decube.parts.orchestrator.model.api import APIService
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
+    from decube.parts.orchestrator.registry.webhooks.service_resolver import ServiceBackend
+
+
+def is_built_in_api(api_service: APIService) -> bool:
+    """Return whether an APIService names a group version that no extension server can replace."""
+    spec = api_service["spec"]
+    named = spec.get("group", ""), spec.get("version", "")
+    return any(named == (kind.group, kind.version) for kind in (*built_in_kinds(), NODE_REPORTS))
+
+
+class Aggregator:
+    """Finds the extension server of an API group version, like `APIAggregator`."""
+
+    def __init__(
+        self, caches: WatchCacheManager, backend: ServiceBackend, secret: str, clock: Clock
+    ) -> None:
+        """`secret` is the identity secret of the cluster, from which the front proxy CA derives."""
+        self._cache = caches.for_kind(API_SERVICES).cache
+        self._aggregated_objects = caches.owner_graph.aggregated
+        self._backend = backend
+        self._secret = secret
+        self._clock = clock
+        self._changes = -1
+        self._servers: dict[str, ExtensionServer] = {}
+        self._serving: dict[str, ExtensionServer] = {}
+        self._has_changed = asyncio.Event()
+        self._has_had_server = asyncio.Event()
+        self._is_closed = False
+
+    @property
+    def servers(self) -> Mapping[str, ExtensionServer]:
+        """The extension servers that requests go to, available or not, by `GROUP/VERSION`."""
+        self._sync_with_cache()
+        return self._serving
+
+    @property
+    def servers_by_api_service(self) -> Mapping[str, ExtensionServer]:
+        """All extension servers, also a metrics-server that is not in use, by APIService name."""
+        self._sync_with_cache()
+        return self._servers
+
+    @property
+    def is_loaded(self) -> bool:
+        """Whether the APIServices have been read from the store."""
+        return self._cache.revision > 0
+
+    def server_for_path(self, path: str) -> ExtensionServer | None:
+        """Return the extension server that serves a URL, None if this server does."""
+        if not (servers := self.servers):
+            return None
+        match path.split("/", 6):
+            case ["", "apis", group, version, *_]:
+                return servers.get(f"{group}/{version}")
+            case ["", "openapi", "v3", "apis", group, version]:
+                return servers.get(f"{group}/{version}")
+        return None
+
+    def openapi_v3_hashes(self) -> dict[str, str]:
+        """Return the hashes of the servers' OpenAPI v3 documents, by `apis/GROUP/VERSION`."""
+        return {
+            f"apis/{api_version}": server.openapi_v3_hash
+            for api_version, server in self.servers.items()
+            if server.is_available and server.openapi_v3_hash is not None
+        }
+
+    def openapi_v2_documents(self) -> tuple[bytes, ...]:
+        """Return the last known OpenAPI v2 documents of all extension servers, as JSON."""
+        return tuple(filter(None, (server.openapi_v2 for server in self.servers.values())))
+
+    async def request_header_settings(self) -> dict[str, str]:
+        """Return how extension servers recognize this server and its users."""
+        return await asyncio.to_thread(request_header_settings, self._secret)
+
+    async def wait_for_first_server(self) -> None:
+        """Wait until the cluster has had an extension server."""
+        self._sync_with_cache()
+        await self._has_had_server.wait()
+
+    async def run(self) -> None:
+        """Keep the discovery and OpenAPI documents of all servers current, until cancelled."""
+        pollers: dict[ExtensionServer, asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as tasks:
+            informer = list_and_watch(self._cache, lambda _: self._sync_with_cache())
+            tasks.create_task(informer, name="api-services")
+            while True:
+                await self._has_changed.wait()
+                self._has_changed.clear()
+                current = set(self._servers.values())
+                for server in current - pollers.keys():
+                    pollers[server] = tasks.create_task(run_supervised(server), name=server.name)
+                await cancel_and_wait(*map(pollers.pop, pollers.keys() - current))
+
+    def close(self) -> None:
+        """End the watches and idle connections, whose tunnels would delay a shutdown."""
+        self._is_closed = True
+        for server in self._servers.values():
+            server.client.close()
+
+    def _sync_with_cache(self) -> None:
+        if self._changes == self._cache.changes:
+            return
+        self._changes = self._cache.changes
+        previous, self._servers = self._servers, {}
+        for entry in self._cache.entries():
+            if b'"service"' not in entry.row.value:
+                continue  # Most are local, and there is one for each version of each CRD group.
+            api_service = decode_stored_object(API_SERVICES, entry.row.value, 0)
+            if api_service["spec"].get("service") and not is_built_in_api(api_service):
+                name = api_service["metadata"]["name"]
+                self._servers[name] = self._updated_server(previous.pop(name, None), api_service)
+        for server in previous.values():
+            server.client.close()
+        self._serving = {
+            server.api_version: server
+            for server in self._servers.values()
+            # The built-in resource metrics stand in for a metrics-server that does not work.
+            if server.is_available or server.group != METRICS_GROUP
+        }
+        self._aggregated_objects.api_versions = frozenset(self._serving)
+        self._has_changed.set()
+
+    def _updated_server(
+        self, server: ExtensionServer | None, api_service: APIService
+    ) -> ExtensionServer:
+        # Most clusters have no extension server, and need none of this code.
+        from decube.parts.orchestrator.aggregation import (  # noqa: PLC0415
+            client,
+            extension_server,
+        )
+
+        target = client.ExtensionTarget.from_api_service(api_service)
+        if server is None or server.client.target != target:
+            if server is not None:
+                server.client.close()
+            new_client = client.ExtensionClient(target, self._backend, self._secret, self._clock)
+            server = extension_server.ExtensionServer(api_service, new_client, self._clock)
+            if self._is_closed:
+                new_client.close()
+        server.update(api_service)
+        self._has_had_server.set()
+        return server

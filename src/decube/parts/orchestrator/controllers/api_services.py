@@ -1,0 +1,241 @@
+"""The controllers of API aggregation: availability, local APIServices, and authentication."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from typing_extensions import override
+
+from decube.kit.errors import Unavailable
+from decube.kit.tasks import run_all
+from decube.parts.orchestrator.aggregation.aggregator import is_built_in_api
+from decube.parts.orchestrator.controllers.runtime.controller import (
+    ControllerContext,
+    CustomQueueController,
+    ObjectController,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    CreateStep,
+    Plan,
+    Step,
+    plan_delete,
+    plan_update,
+    send_api_writes,
+)
+from decube.parts.orchestrator.controllers.runtime.watches import Watch, map_slice_to_service
+from decube.parts.orchestrator.model.api import (
+    APIService,
+    APIServiceCondition,
+    ConfigMap,
+    Namespace,
+)
+from decube.parts.orchestrator.model.conditions import with_condition
+from decube.parts.orchestrator.model.kinds import (
+    API_SERVICES,
+    CONFIG_MAPS,
+    CUSTOM_RESOURCE_DEFINITIONS,
+    ENDPOINT_SLICES,
+    NAMESPACES,
+    SERVICES,
+)
+from decube.parts.orchestrator.model.metadata import ObjectKey, name_of
+from decube.parts.orchestrator.model.networks import SERVICE_NAME
+from decube.parts.orchestrator.registry.strategies.apiregistration import (
+    AUTOMANAGED_LABEL,
+    CUSTOM_PRIORITY,
+    build_local_api_service,
+    local_available_condition,
+)
+from decube.parts.orchestrator.registry.webhooks.service_resolver import (
+    name_of_service_port,
+    ready_endpoints,
+)
+from decube.reconcile.informer import list_and_watch
+from decube.store.types import Revision
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from decube.parts.orchestrator.aggregation.aggregator import Aggregator
+    from decube.parts.orchestrator.aggregation.client import ExtensionTarget
+    from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.reconcile.queue import WorkQueue
+
+_CHECK_S: Final = 30.0
+_RECHECK_S: Final = 2.0
+_ATTEMPTS: Final = 3
+"""Each goes to a random endpoint, and one success is enough."""
+_AUTHENTICATION: Final = ("kube-system", "extension-apiserver-authentication")
+
+
+class APIServiceAvailabilityController(ObjectController[APIService]):
+    """Sets the condition `Available` of APIServices, like `AvailableConditionController`."""
+
+    name = "apiservice-availability-controller"
+    field_manager = "kube-apiserver"
+    kind = API_SERVICES
+
+    def __init__(self, aggregator: Aggregator) -> None:
+        self._aggregator = aggregator
+        self.watches = (
+            Watch(SERVICES, lambda service, _: self._api_services_of([service.key])),
+            Watch(
+                ENDPOINT_SLICES,
+                lambda *change: self._api_services_of(map_slice_to_service(*change)),
+            ),
+        )
+
+    def _api_services_of(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
+        return [
+            ("", name)
+            for service in services
+            for name, server in self._aggregator.servers_by_api_service.items()
+            if service == (server.client.target.namespace, server.client.target.name)
+        ]
+
+    @override
+    async def reconcile(
+        self, api_service: APIService, snapshot: Snapshot, context: ControllerContext
+    ) -> Plan:
+        condition, requeue_after_s = local_available_condition(snapshot.timestamp), None
+        if server := self._aggregator.servers_by_api_service.get(name_of(api_service)):
+            failure = _check_service(server.client.target, snapshot) or await _probe(server)
+            reason, message = failure or ("Passed", "all checks passed")
+            condition |= {"status": str(not failure), "reason": reason, "message": message}
+            requeue_after_s = _RECHECK_S if reason == "FailedDiscoveryCheck" else _CHECK_S
+        elif "service" in api_service["spec"] and is_built_in_api(api_service):
+            message = "an extension server cannot replace a built-in API; remove spec.service"
+            condition |= {"status": "False", "reason": "BuiltInAPI", "message": message}
+        return Plan(_plan_condition_update(api_service, condition), requeue_after_s)
+
+
+def _check_service(target: ExtensionTarget, snapshot: Snapshot) -> tuple[str, str] | None:
+    """Return the reason and message if an APIService's Service has no ready endpoint."""
+    subject = f'service/{target.name} in "{target.namespace}"'
+    service = snapshot.get(SERVICES, target.namespace, target.name)
+    if service is None:
+        return "ServiceNotFound", f"{subject} is not present"
+    if service["spec"].get("type") == "ExternalName":
+        return None
+    port_name = name_of_service_port(service, target.port)
+    if port_name is None:
+        return "ServicePortError", f"{subject} is not listening on port {target.port}"
+    slices = [
+        snapshot.decode_full_object(cached)
+        for cached in snapshot.list_undecoded_objects(ENDPOINT_SLICES, target.namespace)
+        if cached.labels.get(SERVICE_NAME) == target.name
+    ]
+    if not slices:
+        return "EndpointsNotFound", f"cannot find endpointslices for {subject}"
+    if not any(ready_endpoints(slices, port_name)):
+        message = f'endpointslices for {subject} have no addresses with port name "{port_name}"'
+        return "MissingEndpoints", message
+    return None
+
+
+async def _probe(server: ExtensionServer) -> tuple[str, str] | None:
+    """Return the reason and message if an extension server does not serve its discovery."""
+    cause = ""
+    for _ in range(_ATTEMPTS):
+        try:
+            await server.refresh_discovery()
+        except Unavailable as error:
+            cause = error.message
+        else:
+            return None
+    return "FailedDiscoveryCheck", f"failing or missing response from {server.url}: {cause}"
+
+
+def _plan_condition_update(api_service: APIService, condition: APIServiceCondition) -> list[Step]:
+    def mutate(current: APIService) -> APIService:
+        conditions = with_condition(current.get("status", {}).get("conditions"), condition)
+        is_checked = current["spec"] == api_service["spec"]
+        return {**current, "status": {"conditions": conditions}} if is_checked else current
+
+    return (
+        [] if mutate(api_service) == api_service else [plan_update(api_service, mutate, "status")]
+    )
+
+
+class APIServiceRegistrationController(CustomQueueController[str]):
+    """Keeps a local APIService for each served version of a CRD, like `autoRegisterController`."""
+
+    name = "apiservice-registration-controller"
+    workers = 1
+
+    @override
+    async def watch(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
+        caches = map(context.watch_cache_of_kind, (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES))
+        await run_all(*(list_and_watch(cache, lambda _: queue.add("all")) for cache in caches))
+
+    @override
+    async def reconcile(self, key: str, context: ControllerContext) -> None:
+        for kind in (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES):
+            await context.watch_cache_of_kind(kind).wait_until_loaded()
+        custom_kinds, snapshot = (
+            context.caches.catalogue.custom_kinds(),
+            context.new_cache_snapshot(),
+        )
+        served = {f"{kind.version}.{kind.group}": kind for kind in custom_kinds}
+        existing = {cached.name: cached for cached in snapshot.list_undecoded_objects(API_SERVICES)}
+        steps: list[Step] = [
+            CreateStep(
+                API_SERVICES,
+                build_local_api_service(kind.group, kind.version, CUSTOM_PRIORITY, "true"),
+            )
+            for name, kind in served.items()
+            if name not in existing
+        ]
+        if not snapshot.unreadable_object_keys(CUSTOM_RESOURCE_DEFINITIONS):
+            obsolete = (
+                snapshot.decode_full_object(cached)
+                for name, cached in existing.items()
+                if name not in served and cached.labels.get(AUTOMANAGED_LABEL) == "true"
+            )
+            # One with a Service has been taken over by the manifest of an extension server.
+            steps += [plan_delete(item) for item in obsolete if "service" not in item["spec"]]
+        result = await send_api_writes(context.registry, steps, "kube-apiserver")
+        result.raise_for_failure()
+        for revision in result.revisions.values():
+            await context.watch_cache_of_kind(API_SERVICES).wait_until(Revision(revision))
+
+
+def _map_to_namespace_if_authentication(changed: CachedObject, _: Snapshot) -> list[ObjectKey]:
+    return [("", changed.namespace)] if changed.key == _AUTHENTICATION else []
+
+
+class AuthenticationTrustController(ObjectController[Namespace]):
+    """Publishes how extension servers authenticate users, like `clusterauthenticationtrust`.
+
+    Upstream keeps earlier CAs in the ConfigMap. Here they are dropped, so that discarding the
+    cluster's secret ends the trust in it.
+    """
+
+    name = "cluster-authentication-trust-controller"
+    field_manager = "kube-apiserver"
+    kind = NAMESPACES
+    watches = (Watch(CONFIG_MAPS, _map_to_namespace_if_authentication),)
+
+    def __init__(self, ca_certificate: str, aggregator: Aggregator) -> None:
+        self._ca_certificate = ca_certificate
+        self._aggregator = aggregator
+
+    @override
+    async def reconcile(
+        self, namespace: Namespace, snapshot: Snapshot, context: ControllerContext
+    ) -> Plan:
+        if name_of(namespace) != _AUTHENTICATION[0]:
+            return Plan()
+        settings = await self._aggregator.request_header_settings()
+        data = {"client-ca-file": self._ca_certificate, **settings}
+        config_map = snapshot.get(CONFIG_MAPS, *_AUTHENTICATION)
+        if config_map is None:
+            new: ConfigMap = {
+                "metadata": {"namespace": _AUTHENTICATION[0], "name": _AUTHENTICATION[1]},
+                "data": data,
+            }
+            return Plan([CreateStep(CONFIG_MAPS, new)])
+        if config_map.get("data") == data:
+            return Plan()
+        return Plan([plan_update(config_map, lambda current: {**current, "data": data})])

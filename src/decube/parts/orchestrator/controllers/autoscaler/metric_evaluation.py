@@ -1,0 +1,183 @@
+"""Turns the value of one metric into a replica count, like `computeReplicasForMetric`."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
+
+from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import (
+    MetricError,
+    PodMetric,
+    ResourceMetricTarget,
+    calculate_replica_proposal,
+)
+from decube.parts.orchestrator.model.pods import is_ready
+from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from datetime import datetime
+
+    from decube.parts.orchestrator.controllers.autoscaler.metrics_client import MetricReading
+    from decube.parts.orchestrator.model.api import (
+        HorizontalPodAutoscalerBehavior,
+        MetricSpec,
+        MetricStatus,
+        MetricValueStatus,
+        Pod,
+    )
+    from decube.parts.orchestrator.model.metadata import Object
+
+_NANO_PER_MILLI: Final = 10**6
+_DEFAULT_TOLERANCE: Final = "0.1"
+
+
+class Workload(NamedTuple):
+    """The replica counts in the spec and the status of an autoscaler's target, and its pods."""
+
+    replicas: int
+    status_replicas: int
+    pods: list[Pod]
+
+
+class MetricEvaluation(NamedTuple):
+    """The replica count that a metric asks for, its name in messages, and its current status."""
+
+    replicas: int
+    description: str
+    status: MetricStatus
+
+
+def evaluate_metric(
+    metric: MetricSpec,
+    reading: MetricReading,
+    behavior: HorizontalPodAutoscalerBehavior,
+    workload: Workload,
+    now: datetime,
+) -> MetricEvaluation:
+    """Compare a metric's current value with its target. Raises `MetricError`."""
+    field, source = _source_of(metric)
+    goal = _parse_target(metric, behavior)
+    try:
+        if isinstance(reading, MetricError):
+            raise reading
+        if isinstance(reading, int):
+            is_average = "averageValue" in source["target"]
+            propose = _propose_for_average_value if is_average else _propose_for_value
+            replicas, current = propose(reading, goal, workload)
+        else:
+            replicas, current = _propose_for_pods(reading, goal, workload, now)
+    except MetricError as error:
+        if not goal.resource:
+            raise
+        measure = "utilization" if goal.is_utilization else "usage"
+        raise MetricError(f"failed to get {goal.resource} {measure}: {error}") from error
+    identity = {name: value for name, value in source.items() if name != "target"}
+    status = cast("MetricStatus", {"type": metric["type"], field: {**identity, "current": current}})
+    return MetricEvaluation(replicas, _describe_metric(metric, goal), status)
+
+
+def describe_metric_source(metric: MetricSpec) -> str:
+    """Return how the message about a failed metric names it."""
+    field, source = _source_of(metric)
+    match field:
+        case "resource":
+            return f"{source['name']} resource"
+        case "containerResource":
+            return f"{source['container']} container"
+        case "external":
+            return f"{source['metric']['name']} external"
+    return field
+
+
+def _source_of(metric: MetricSpec) -> tuple[str, Object]:
+    """Return the name and the value of the field that a metric's `type` selects."""
+    field = metric["type"][:1].lower() + metric["type"][1:]
+    return field, cast("Object", metric)[field]
+
+
+def _describe_metric(metric: MetricSpec, goal: ResourceMetricTarget) -> str:
+    field, source = _source_of(metric)
+    if not goal.resource:
+        owner = source["describedObject"]["kind"] if field == "object" else field
+        return f"{owner} metric {source['metric']['name']}"
+    if not goal.is_utilization:
+        return f"{goal.resource} resource"
+    scope = " container" if goal.container else ""
+    return f"{goal.resource}{scope} resource utilization (percentage of request)"
+
+
+def _parse_target(
+    metric: MetricSpec, behavior: HorizontalPodAutoscalerBehavior
+) -> ResourceMetricTarget:
+    """Parse the target of a metric. Only resource metrics get a `resource`."""
+    field, source = _source_of(metric)
+    target, resource = source["target"], source.get("name", "")
+    quantity = target.get("averageValue") or (
+        target.get("value") if field in ("object", "external") else None
+    )
+    is_utilization = bool(resource) and not quantity
+    value = parse_quantity(quantity).milli_value if quantity else 0
+    if is_utilization:
+        value = target.get("averageUtilization", 0)
+    if not value and resource:
+        raise MetricError(
+            "invalid resource metric source: neither an average utilization target nor an average "
+            "value (usage) target was set"
+        )
+    if not value:
+        raise MetricError(
+            f"invalid {field} metric source: neither a value target nor an average value target "
+            "was set"
+        )
+    tolerances = [
+        parse_quantity(f"{rules.get('tolerance', _DEFAULT_TOLERANCE)}").nano / 10**9
+        for rules in (behavior.get("scaleDown", {}), behavior.get("scaleUp", {}))
+    ]
+    container = source.get("container", "")
+    return ResourceMetricTarget(resource, value, is_utilization, container, *tolerances)
+
+
+def _propose_for_pods(
+    metrics: Mapping[str, PodMetric], goal: ResourceMetricTarget, workload: Workload, now: datetime
+) -> tuple[int, MetricValueStatus]:
+    proposal = calculate_replica_proposal(workload.pods, metrics, goal, workload.replicas, now)
+    nano = proposal.average_milli * _NANO_PER_MILLI
+    average = Quantity(nano, "binary" if goal.resource == "memory" else "decimal")
+    current: MetricValueStatus = {"averageValue": str(average)}
+    if proposal.utilization is not None:
+        current["averageUtilization"] = proposal.utilization
+    return proposal.replicas, current
+
+
+def _propose_for_value(
+    milli: int, goal: ResourceMetricTarget, workload: Workload
+) -> tuple[int, MetricValueStatus]:
+    """Scale the ready pods by the ratio of value to target, like `getUsageRatioReplicaCount`."""
+    ratio = milli / goal.value
+    current: MetricValueStatus = {"value": str(Quantity(milli * _NANO_PER_MILLI))}
+    if not workload.replicas:
+        return max(math.ceil(ratio), 0), current
+    if goal.is_within_tolerance(ratio):
+        return workload.replicas, current
+    if not workload.pods:
+        raise MetricError(
+            "unable to calculate ready pods: no pods returned by selector while calculating "
+            "replica count"
+        )
+    ready = sum(
+        pod.get("status", {}).get("phase") == "Running" and is_ready(pod) for pod in workload.pods
+    )
+    return max(math.ceil(ratio * ready), 0), current
+
+
+def _propose_for_average_value(
+    milli: int, goal: ResourceMetricTarget, workload: Workload
+) -> tuple[int, MetricValueStatus]:
+    """Give each pod its target's share of a value, like `GetExternalPerPodMetricReplicas`."""
+    existing = workload.status_replicas
+    average = -(-milli // (existing or 1))
+    current: MetricValueStatus = {"averageValue": str(Quantity(average * _NANO_PER_MILLI))}
+    if existing and goal.is_within_tolerance(milli / (goal.value * existing)):
+        return existing, current
+    return max(-(-milli // goal.value), 0), current

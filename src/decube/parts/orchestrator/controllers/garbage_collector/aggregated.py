@@ -1,0 +1,298 @@
+"""Lets the garbage collector read and write the objects of extension API servers.
+
+An informer for each kind copies their metadata into the owner graph. It can lag behind without
+bound, so the absence of an owner is confirmed by a live read before anything is deleted for it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import aclosing, suppress
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from decube.client.http_client import split_lines
+from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.kit.tasks import cancel_and_wait
+from decube.objects.cache_storage import Entry
+from decube.parts.orchestrator.controllers.runtime.plan import DeleteStep, Step, UpdateStep
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.registry.cache.aggregated_objects import is_aggregated_key
+from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerEdge, OwnerGraph
+from decube.store.types import KeyValue, Revision
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncGenerator, Callable, Iterable
+
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.aggregation.aggregator import Aggregator
+    from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.reconcile.informer import EntryChange
+
+    ChangeHandler = Callable[[Iterable[EntryChange[GraphNode]]], None]
+
+_METADATA: Final = "application/json;as=PartialObjectMetadata{};g=meta.k8s.io;v=v1,application/json"
+_PAGE_SIZE: Final = "500"
+_WATCH_S: Final = 300
+_WATCH_SLACK_S: Final = 30
+_DISCOVERY_POLL_S: Final = 1.0
+_FIRST_LIST_S_MAX: Final = 20.0
+_RETRIES: Final = BackoffPolicy(initial_s=1.0, max_s=30.0)
+
+
+class ObjectMetadata(msgspec.Struct, rename="camel"):
+    """The metadata of an aggregated object, or of a list."""
+
+    name: str = ""
+    namespace: str = ""
+    uid: str = ""
+    resource_version: str = ""
+    owner_references: tuple[OwnerEdge, ...] | None = None
+    finalizers: tuple[str, ...] | None = None
+    deletion_timestamp: str | None = None
+    continue_token: str = msgspec.field(default="", name="continue")
+
+    def to_graph_node(self) -> GraphNode:
+        """Return the object as the owner graph has it."""
+        owners, finalizers = self.owner_references or (), self.finalizers or ()
+        return GraphNode(
+            self.uid, self.namespace, owners, finalizers, bool(self.deletion_timestamp)
+        )
+
+
+class _PartialObject(msgspec.Struct):
+    metadata: ObjectMetadata = msgspec.field(default_factory=ObjectMetadata)
+
+
+class _PartialList(_PartialObject):
+    items: list[_PartialObject] | None = None
+
+
+class _WatchEvent(msgspec.Struct):
+    type: str
+    object: _PartialObject
+
+
+class AggregatedKind(NamedTuple):
+    """A kind, and the extension server that has its objects. All methods raise `StatusError`."""
+
+    server: ExtensionServer
+    kind: ResourceKind
+
+    async def list_metadata(self, namespace: str = "") -> tuple[list[ObjectMetadata], str]:
+        """Return the objects in a namespace, or in all, and the list's `resourceVersion`."""
+        objects: list[ObjectMetadata] = []
+        query = {"limit": _PAGE_SIZE}
+        while True:
+            path = self.server.object_path(self.kind.resource, namespace, **query)
+            page = await self.server.call(
+                "GET", path, _PartialList, accept=_METADATA.format("List")
+            )
+            objects += (item.metadata for item in page.items or ())
+            if page.metadata.continue_token in ("", query.get("continue")):
+                return objects, page.metadata.resource_version
+            query["continue"] = page.metadata.continue_token
+
+    async def watch_metadata(self, resource_version: str) -> AsyncGenerator[_WatchEvent]:
+        """Yield the changes after a `resourceVersion`, for some minutes."""
+        query = {
+            "watch": "true",
+            "allowWatchBookmarks": "true",
+            "resourceVersion": resource_version,
+            "timeoutSeconds": str(_WATCH_S),
+        }
+        path = self.server.object_path(self.kind.resource, "", **query)
+        async with self.server.watch(path, _METADATA.format("")) as response:
+            async for lines in split_lines(response.chunks()):
+                for line in lines:
+                    yield msgspec.json.decode(line, type=_WatchEvent)
+
+    async def get_graph_node(self, namespace: str, name: str) -> GraphNode | None:
+        """Read an object live. Return None only if the server says that this object is missing."""
+        path = self.server.object_path(self.kind.resource, namespace, name)
+        try:
+            found = await self.server.call("GET", path, _PartialObject, accept=_METADATA.format(""))
+        except StatusError as error:
+            if error.reason == "NotFound" and error.details.get("name"):
+                return None
+            raise
+        return found.metadata.to_graph_node()
+
+    async def delete(
+        self, namespace: str, name: str, policy: str, preconditions: dict[str, str]
+    ) -> None:
+        """Delete an object. Empty preconditions are left out."""
+        options = {
+            "kind": "DeleteOptions",
+            "apiVersion": "v1",
+            "propagationPolicy": policy,
+            "preconditions": {field: value for field, value in preconditions.items() if value},
+        }
+        path = self.server.object_path(self.kind.resource, namespace, name)
+        await self.server.call("DELETE", path, msgspec.Raw, options)
+
+    async def update_metadata(self, step: UpdateStep[Object]) -> None:
+        """Apply a step that changes an object's owner references or finalizers."""
+        path = self.server.object_path(self.kind.resource, step.namespace, step.name)
+        current = await self.server.call("GET", path, Object, accept=_METADATA.format(""))
+        if (changed := step.mutate(current)) != current:
+            fields = ("resourceVersion", "ownerReferences", "finalizers")
+            patch = {"metadata": {field: changed["metadata"].get(field) for field in fields}}
+            await self.server.call("PATCH", path, msgspec.Raw, patch)
+
+
+def preferred_kinds(servers: Iterable[ExtensionServer], *verbs: str) -> dict[str, AggregatedKind]:
+    """Return the discovered kinds with some verbs by key prefix, each in its preferred version."""
+    ranked = sorted(servers, key=lambda server: (server.is_available, server.priority.version))
+    return {
+        kind.key_prefix: AggregatedKind(server, kind)
+        for server in ranked
+        for kind in server.kinds_with_verbs(*verbs)
+    }
+
+
+class AggregatedObjectMonitor:
+    """Runs an informer for each aggregated kind that can be deleted, like `GraphBuilder`."""
+
+    def __init__(
+        self, aggregator: Aggregator, graph: OwnerGraph, handle: ChangeHandler, clock: Clock
+    ) -> None:
+        self._aggregator = aggregator
+        self._graph = graph
+        self._handle = handle
+        self._clock = clock
+        self._kinds: dict[str, AggregatedKind] = {}
+        self._informers: dict[str, asyncio.Task[None]] = {}
+        self._listing_since_s: float | None = None
+
+    async def run(self) -> None:
+        """Start and stop informers as discovery changes, until cancelled."""
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                while True:
+                    await self._sync_informers(tasks)
+                    await self._clock.sleep(_DISCOVERY_POLL_S)
+        finally:
+            for prefix in list(self._graph.aggregated.kinds):
+                self._forget_kind(prefix)
+
+    def is_listing(self) -> bool:
+        """Return whether the first list of an available server is still to come.
+
+        A server that is too slow for that holds up deletions only for a while.
+        """
+        now_s = self._clock.monotonic_s()
+        if self._has_listed_available_servers():
+            self._listing_since_s = None
+            return False
+        if self._listing_since_s is None:
+            self._listing_since_s = now_s
+        return now_s - self._listing_since_s < _FIRST_LIST_S_MAX
+
+    async def are_owners_current(self, node: GraphNode) -> bool:
+        """Return whether the graph has an object's aggregated owners as their servers do now."""
+        for owner in node.owners:
+            key = self._graph.storage_key_of_owner(owner, node.namespace)
+            if key is not None and is_aggregated_key(key):
+                kind = self._graph.kind_of_storage_key(key)
+                live = await self._kinds[kind.key_prefix].get_graph_node(*kind.parse_key(key))
+                entry = self._graph.get(key)
+                if live != (entry and entry.view):
+                    return False
+        return True
+
+    async def apply(self, step: Step, resource_version: str) -> None:
+        """Send a write. A delete is conditional on `resource_version`. Raises `StatusError`."""
+        remote = self._kinds.get(step.kind.key_prefix)
+        if remote is None:
+            raise StatusError("NotFound", f"{step.kind.group_resource} is no longer served")
+        if isinstance(step, UpdateStep):
+            await remote.update_metadata(step)
+        elif isinstance(step, DeleteStep):
+            preconditions = {"uid": step.uid, "resourceVersion": resource_version}
+            await remote.delete(step.namespace, step.name, step.propagation_policy, preconditions)
+
+    def _collectable_kinds(self) -> dict[str, AggregatedKind]:
+        return preferred_kinds(self._aggregator.servers.values(), "get", "list", "watch", "delete")
+
+    def _has_listed_available_servers(self) -> bool:
+        available = (server for server in self._aggregator.servers.values() if server.is_available)
+        return all(server.resources is not None for server in available) and all(
+            prefix in self._graph.aggregated.kinds
+            for prefix, remote in self._collectable_kinds().items()
+            if remote.server.is_available
+        )
+
+    async def _sync_informers(self, tasks: asyncio.TaskGroup) -> None:
+        desired = self._collectable_kinds()
+        for prefix, running in list(self._kinds.items()):
+            if prefix not in desired or desired[prefix].server is not running.server:
+                await cancel_and_wait(self._informers.pop(prefix))
+                # With another server, the last known objects stay until it has listed them.
+                if prefix not in desired:
+                    self._forget_kind(prefix)
+                    del self._kinds[prefix]
+        for prefix in desired.keys() - self._informers.keys():
+            remote = self._kinds[prefix] = desired[prefix]
+            self._informers[prefix] = tasks.create_task(self._inform(remote), name=prefix)
+
+    def _forget_kind(self, prefix: str) -> None:
+        """Drop a kind. Its objects no longer block owners, and as owners count as existing."""
+        objects = self._graph.aggregated
+        objects.kinds.pop(prefix, None)
+        keys = [entry.row.key for entry in objects.select("kind", prefix)]
+        self._handle([(objects.remove(key), None) for key in keys])
+
+    async def _inform(self, remote: AggregatedKind) -> None:
+        backoff = Backoff(_RETRIES, clock=self._clock)
+        while True:
+            if not remote.server.is_available:
+                await self._clock.sleep(_DISCOVERY_POLL_S)
+                continue
+            with suppress(StatusError, TimeoutError):
+                objects, version = await remote.list_metadata()
+                self._replace_objects(remote.kind, objects)
+                while version := await self._watch_once(remote, version):
+                    backoff.reset()
+                    await self._clock.sleep(_RETRIES.initial_s)
+            await backoff.pause()
+
+    async def _watch_once(self, remote: AggregatedKind, version: str) -> str:
+        """Apply the events of one watch. Return where to continue, or "" if a list is needed."""
+        events = remote.watch_metadata(version)
+        async with asyncio.timeout(_WATCH_S + _WATCH_SLACK_S), aclosing(events):
+            async for event in events:
+                metadata = event.object.metadata
+                if event.type == "ERROR":
+                    return ""
+                if event.type == "DELETED":
+                    key = remote.kind.key(metadata.namespace, metadata.name)
+                    self._handle([(self._graph.aggregated.remove(key), None)])
+                elif event.type != "BOOKMARK":
+                    self._handle([self._put_object(remote.kind, metadata)])
+                version = metadata.resource_version
+        return version
+
+    def _replace_objects(self, kind: ResourceKind, listed: list[ObjectMetadata]) -> None:
+        objects = self._graph.aggregated
+        is_first_list = kind.key_prefix not in objects.kinds
+        objects.kinds[kind.key_prefix] = kind
+        gone = {entry.row.key for entry in objects.select("kind", kind.key_prefix)}
+        gone -= {kind.key(metadata.namespace, metadata.name) for metadata in listed}
+        changes = [self._put_object(kind, metadata) for metadata in listed]
+        changes += [(objects.remove(key), None) for key in gone]
+        if is_first_list:  # Until now, all owners of this kind counted as existing.
+            changes += [(None, entry) for entry in self._graph.dependents_by_owner_kind(kind.kind)]
+        self._handle(changes)
+
+    def _put_object(self, kind: ResourceKind, metadata: ObjectMetadata) -> EntryChange[GraphNode]:
+        key, node = kind.key(metadata.namespace, metadata.name), metadata.to_graph_node()
+        row = KeyValue(key, metadata.resource_version.encode(), Revision(0), Revision(0), 1)
+        indexed = [("kind", kind.key_prefix), ("namespace", node.namespace)]
+        indexed += (("owner", owner.uid) for owner in node.owners)
+        old, new = self._graph.aggregated.remove(key), Entry(row, node, tuple(indexed))
+        self._graph.aggregated.add(new)
+        return old, new

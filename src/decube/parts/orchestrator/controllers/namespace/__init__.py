@@ -1,0 +1,1 @@
+"""Namespace deletion: removes all objects of a terminating namespace, and then finalizes it."""

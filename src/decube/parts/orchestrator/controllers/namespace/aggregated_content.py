@@ -1,0 +1,72 @@
+"""Deletes the objects that a terminating namespace has on extension API servers.
+
+Only a live, empty list proves that nothing is left. So a server that cannot be asked holds up the
+deletion, as in Kubernetes: its objects would otherwise reappear in a new namespace of that name.
+Unlike in Kubernetes, a server that is known to store nothing in namespaces does not.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.controllers.garbage_collector.aggregated import (
+    AggregatedKind,
+    preferred_kinds,
+)
+from decube.parts.orchestrator.controllers.namespace.conditions import RemainingContent
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.usage.kinds import METRICS_API_GROUPS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
+
+_DELETIONS_PER_KIND_MAX: Final = 500
+
+
+async def delete_aggregated_content(
+    servers: Iterable[ExtensionServer], namespace: str
+) -> RemainingContent | None:
+    """Delete a namespace's aggregated objects, and return what is left. None if none can exist."""
+    storing = [server for server in servers if _may_store_namespaced_objects(server)]
+    if not storing:
+        return None
+    remaining = RemainingContent()
+    remaining.undiscovered = [server.name for server in storing if not server.is_discovery_current]
+    current = (server for server in storing if server.is_discovery_current)
+    kinds = preferred_kinds(current, "list", "delete").values()
+    await asyncio.gather(
+        *(_delete_kind(each, namespace, remaining) for each in kinds if each.kind.is_namespaced)
+    )
+    return remaining
+
+
+def _may_store_namespaced_objects(server: ExtensionServer) -> bool:
+    if server.resources is None:
+        return server.group not in METRICS_API_GROUPS
+    return any(kind.is_namespaced for kind in server.kinds_with_verbs("list", "delete"))
+
+
+async def _delete_kind(remote: AggregatedKind, namespace: str, remaining: RemainingContent) -> None:
+    try:
+        objects, _ = await remote.list_metadata(namespace)
+        live = [metadata for metadata in objects if not metadata.deletion_timestamp]
+        for metadata in live[:_DELETIONS_PER_KIND_MAX]:
+            await _delete_if_present(remote, namespace, metadata.name)
+        if live:
+            objects, _ = await remote.list_metadata(namespace)
+    except StatusError as error:
+        remaining.failures.append(f"{remote.kind.group_resource}: {error.message}")
+        return
+    for metadata in objects:
+        remaining.add(remote.kind, metadata.finalizers or ())
+
+
+async def _delete_if_present(remote: AggregatedKind, namespace: str, name: str) -> None:
+    try:
+        await remote.delete(namespace, name, "Background", {})
+    except StatusError as error:
+        if error.reason != "NotFound":
+            raise

@@ -1,0 +1,114 @@
+"""The namespace controller: empties a terminating namespace, and then finalizes it.
+
+Admission rejects new objects in a terminating namespace, so the content can only shrink.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan_cascading_delete
+from decube.parts.orchestrator.controllers.namespace.conditions import (
+    RemainingContent,
+    deletion_conditions,
+)
+from decube.parts.orchestrator.controllers.runtime.controller import (
+    ControllerContext,
+    ObjectController,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    Plan,
+    Step,
+    plan_status_update,
+    plan_update,
+)
+from decube.parts.orchestrator.model.api import Namespace
+from decube.parts.orchestrator.model.kinds import API_SERVICES, NAMESPACES, PODS
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
+from decube.store.types import Revision
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.aggregation.aggregator import Aggregator
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
+
+_DELETIONS_PER_PLAN_MAX: Final = 1000
+_DELETION_POLL_S: Final = 0.2
+_AGGREGATED_POLL_S: Final = 2.0
+_AGGREGATED_GRACE: Final = timedelta(seconds=5)
+"""How long extension servers get to learn that a namespace takes no new objects, as upstream."""
+
+
+class NamespaceController(ObjectController[Namespace]):
+    """Deletes all objects in a terminating namespace, pods first, like `deleteAllContent`."""
+
+    name = "namespace-controller"
+    kind = NAMESPACES
+    reads = (API_SERVICES,)
+    runs_on_full_store = True
+
+    def __init__(self, graph: OwnerGraph, aggregator: Aggregator) -> None:
+        self._graph = graph
+        self._aggregator = aggregator
+
+    @override
+    async def reconcile(
+        self, namespace: Namespace, snapshot: Snapshot, context: ControllerContext
+    ) -> Plan:
+        finalizers = namespace.get("spec", {}).get("finalizers", [])
+        if not is_terminating(namespace) or NAMESPACE_FINALIZER not in finalizers:
+            return Plan()
+        graph, name = self._graph, name_of(namespace)
+        # The graph then has all that was created before admission began to reject new objects.
+        await graph.wait_for_revision(Revision(int(namespace["metadata"]["resourceVersion"])))
+        content = list(graph.objects_in_namespace(name))
+        pods = [entry for entry in content if graph.kind_of_storage_key(entry.row.key) is PODS]
+        live = (entry for entry in pods or content if not entry.view.is_terminating)
+        steps: list[Step] = [
+            plan_cascading_delete(entry, graph) for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
+        ]
+        if steps:
+            return Plan(steps, _DELETION_POLL_S)
+        aggregated = None if pods else await self._delete_aggregated_content(name)
+        remaining = RemainingContent() if aggregated is None else aggregated
+        for entry in content:
+            remaining.add(graph.kind_of_storage_key(entry.row.key), entry.view.finalizers)
+        poll_s = _DELETION_POLL_S if aggregated is None else _AGGREGATED_POLL_S
+        if remaining:
+            return Plan(_plan_conditions_update(namespace, remaining, snapshot), poll_s)
+        deleted = datetime.fromisoformat(namespace["metadata"]["deletionTimestamp"])
+        if aggregated is not None and abs(snapshot.now - deleted) < _AGGREGATED_GRACE:
+            return Plan(requeue_after_s=poll_s)
+        return Plan([plan_update(namespace, _without_namespace_finalizer, "finalize")], poll_s)
+
+    async def _delete_aggregated_content(self, namespace: str) -> RemainingContent | None:
+        if not self._aggregator.servers:
+            return None
+        from decube.parts.orchestrator.controllers.namespace import (  # noqa: PLC0415
+            aggregated_content,  # Most clusters have no extension server.
+        )
+
+        servers = self._aggregator.servers.values()
+        return await aggregated_content.delete_aggregated_content(servers, namespace)
+
+
+def _plan_conditions_update(
+    namespace: Namespace, remaining: RemainingContent, snapshot: Snapshot
+) -> list[Step]:
+    old = namespace.get("status", {})
+    conditions = deletion_conditions(old, remaining, snapshot.timestamp)
+    if conditions == old.get("conditions"):
+        return []
+    return [plan_status_update(namespace, {**old, "conditions": conditions})]
+
+
+def _without_namespace_finalizer(namespace: Namespace) -> Namespace:
+    finalizers = [
+        name for name in namespace["spec"].get("finalizers", ()) if name != NAMESPACE_FINALIZER
+    ]
+    return {**namespace, "spec": {**namespace["spec"], "finalizers": finalizers}}

@@ -1,0 +1,68 @@
+"""The ranges of cluster IPs: the cluster's Service network, and those of its ServiceCIDRs."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from decube.kit.net.ip_families import ip_family_of
+from decube.parts.orchestrator.model.kinds import SERVICE_CIDRS
+from decube.parts.orchestrator.model.networks import AllocationRange, cluster_ip_range
+from decube.parts.orchestrator.registry.storage.transactions import mod_revision_condition
+from decube.store.pages import read_all
+from decube.store.types import Compare, KeyRange
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from decube.model.cluster_networks import ClusterNetworks
+    from decube.store.protocol import Store
+
+
+class _Metadata(msgspec.Struct, rename="camel"):
+    deletion_timestamp: str = ""
+
+
+class _Spec(msgspec.Struct):
+    cidrs: list[str]
+
+
+class _PartialServiceCidr(msgspec.Struct):
+    metadata: _Metadata
+    spec: _Spec
+
+
+class ClusterIpRanges:
+    """The ranges from which one write may allocate, the cluster's own network first."""
+
+    def __init__(self, networks: ClusterNetworks) -> None:
+        self._conditions: dict[str, Compare | None] = dict.fromkeys(networks.service_cidrs)
+        """For each CIDR, the condition that its ServiceCIDR is unchanged."""
+
+    async def read_service_cidrs(self, store: Store) -> None:
+        """Add the ranges of the ServiceCIDRs that are not being deleted."""
+        async for row in read_all(store, KeyRange.prefix(SERVICE_CIDRS.key_prefix.encode())):
+            with suppress(ValueError):  # An unreadable row offers no addresses.
+                item = msgspec.json.decode(row.value, type=_PartialServiceCidr)
+                for cidr in () if item.metadata.deletion_timestamp else item.spec.cidrs:
+                    if cluster_ip_range(cidr).size > 0:
+                        unchanged = mod_revision_condition(row.key, row.mod_revision)
+                        self._conditions.setdefault(cidr, unchanged)
+
+    def of_family(self, family: str) -> list[AllocationRange]:
+        """Return the ranges of an IP family."""
+        return [cluster_ip_range(cidr) for cidr in self._conditions if ip_family_of(cidr) == family]
+
+    def has_all(self, addresses: Iterable[str]) -> bool:
+        """Return whether each address is in a known range."""
+        return all(map(self._cidr_of, addresses))
+
+    def conditions_for(self, addresses: Iterable[str]) -> tuple[Compare, ...]:
+        """Return the conditions under which the ServiceCIDRs of new addresses still offer them."""
+        return tuple(filter(None, (self._conditions[self._cidr_of(ip)] for ip in addresses)))
+
+    def _cidr_of(self, address: str) -> str:
+        matches = (cidr for cidr in self._conditions if cluster_ip_range(cidr).contains(address))
+        return next(matches, "")
