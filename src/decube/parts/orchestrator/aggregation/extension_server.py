@@ -73,6 +73,10 @@ class _ApiResourceList(msgspec.Struct):
 class _OpenApiV3Link(msgspec.Struct):
     url: str = msgspec.field(name="serverRelativeURL")
 
+    @property
+    def hash(self) -> str:
+        return quote(parse_qs(urlsplit(self.url).query).get("hash", [""])[0], safe="")
+
 
 class _OpenApiV3Index(msgspec.Struct):
     paths: dict[str, _OpenApiV3Link] = {}
@@ -218,7 +222,7 @@ class ExtensionServer:
             self.openapi_v3_hash = None
         elif is_success(status):
             link = _decode_document(body, _OpenApiV3Index).paths.get(f"apis/{self.api_version}")
-            self.openapi_v3_hash = link and parse_qs(urlsplit(link.url).query).get("hash", [""])[0]
+            self.openapi_v3_hash = None if link is None else link.hash
 
     async def _refresh_openapi_v2(self) -> None:
         status, etag, body = await self._get_document("/openapi/v2", self._openapi_v2_etag)

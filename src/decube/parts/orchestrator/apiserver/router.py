@@ -281,7 +281,8 @@ class Router:
     async def _serve_openapi_v2(self, request: ApiRequest) -> Response:
         from decube.parts.orchestrator.apiserver.openapi import v2  # noqa: PLC0415 - rarely needed
 
-        return await v2.openapi_v2_response(request, self._catalogue)
+        aggregated = self._aggregator.openapi_v2_documents()
+        return await v2.openapi_v2_response(request, self._catalogue, aggregated)
 
     async def _serve_non_resource_url(self, request: ApiRequest) -> Response:
         """Serve metrics, discovery, OpenAPI, and the OpenID documents of the token issuer."""
@@ -297,7 +298,8 @@ class Router:
         path, accept = request.path, request.header(b"accept")
         response = self._discovery.handle(path, accept)
         encoding = request.header(b"accept-encoding")
-        response = response or openapi_response(path, encoding, self._catalogue)
+        aggregated = self._aggregator.openapi_v3_hashes()
+        response = response or openapi_response(path, encoding, self._catalogue, aggregated)
         if response is None:
             raise path_not_found_error()
         return response

@@ -49,4 +49,4 @@ def test_only_the_manager_starts_controllers() -> None:
 
     runner = "controllers/runtime/runner.py"
     assert users_of("ReconcileLoop") == {runner}
-    assert users_of("run_controller") == {runner, "controllers/manager.py"}
+    assert users_of("run_controller") == {runner}

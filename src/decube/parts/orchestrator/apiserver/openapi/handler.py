@@ -16,6 +16,8 @@ from decube.parts.orchestrator.apiserver.openapi.custom_resources import (
 from decube.parts.orchestrator.model import schema
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 _V3_PATH: Final = "/openapi/v3"
@@ -34,8 +36,13 @@ def _built_in_document_hashes() -> dict[str, str]:
     }
 
 
-def openapi_response(path: str, encoding: str, catalogue: KindCatalogue) -> Response | None:
-    """Return the OpenAPI document at a path, or None if there is none."""
+def openapi_response(
+    path: str, encoding: str, catalogue: KindCatalogue, aggregated: Mapping[str, str]
+) -> Response | None:
+    """Return the OpenAPI document at a path, or None if there is none.
+
+    `aggregated` has the hashes of the documents that extension servers serve, for the index.
+    """
     if not path.startswith(_V3_PATH):
         return None
     name = path.removeprefix(_V3_PATH).strip("/")
@@ -43,7 +50,9 @@ def openapi_response(path: str, encoding: str, catalogue: KindCatalogue) -> Resp
     if not name:
         paths = {
             name: {"serverRelativeURL": f"{_V3_PATH}/{name}?hash={digest}"}
-            for name, digest in sorted({**custom, **_built_in_document_hashes()}.items())
+            for name, digest in sorted(
+                {**custom, **aggregated, **_built_in_document_hashes()}.items()
+            )
         }
         return json_response({"paths": paths})
     if name not in _built_in_document_hashes():
