@@ -29,6 +29,7 @@ export UV_COMPILE_BYTECODE := 1
 
 .PHONY: help dev up build wheel dist check test test-slow bench fmt proto peers venv clean rust-test \
   python-test web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
+  conformance conformance-programs \
   kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools
 
 help: ## list these commands
@@ -103,7 +104,7 @@ rust-test: $(VENV)/.synced peers
 python-test: $(PYTHON_TEST_NEEDS)
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
 
-test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
+test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
@@ -278,8 +279,10 @@ tools/web/node_modules/.package-lock.json: tools/web/package.json tools/web/pack
 	@if command -v npm >/dev/null; then cd tools/web && npm ci --silent; \
 	else echo "web-tools: npm is not installed, so the web page is not checked for accessibility"; fi
 
-kubernetes-specs: build venv peers kubernetes tools/peers/bin/e2e.test ## run Kubernetes' conformance specs on a real control plane and on DeCube
-	$(BIN)/python -m tools.kubernetes_specs --page docs/kubernetes-specs.md
+conformance: build venv conformance-programs ## run all of Kubernetes' conformance specs on real nodes, as root; writes docs/conformance.md
+	$(BIN)/python -m tools.conformance run --page docs/conformance.md
+
+conformance-programs: peers kubernetes tools/peers/bin/e2e.test
 
 runtime-validation: build venv tools/peers/bin/critest ## run the CRI validation suite on containerd and on the simulated runtime
 	$(BIN)/python -m tools.runtime_validation --page docs/runtime-validation.md
@@ -325,13 +328,18 @@ tools/peers/bin/kine: tools/peers/kine/go.mod tools/peers/kine/go.sum
 	cd tools/peers/kine && mkdir -p ../bin && go build -o ../bin/ tool
 	@touch $@
 
-# All of Kubernetes' own tests, which take ten minutes of CPU time to build. `go vet` would
-# read all their dependencies again.
+# All of Kubernetes' own tests, which take ten minutes of CPU time to build, and the programs of their
+# images. Some specs need to know their version. `go vet` would read all dependencies again.
 tools/peers/bin/e2e.test: tools/peers/kubernetes_specs/go.mod tools/peers/kubernetes_specs/go.sum
-	cd tools/peers/kubernetes_specs && mkdir -p ../bin && \
-	  go build -o ../bin/ github.com/onsi/ginkgo/v2/ginkgo && \
-	  go test -c -vet=off -ldflags="-s -w" -o ../bin/e2e.test k8s.io/kubernetes/test/e2e
-	@touch $@
+	@if ! command -v go >/dev/null; then \
+	  echo "peers: go is not installed, so Kubernetes' specs will be skipped"; \
+	else cd tools/peers/kubernetes_specs && mkdir -p ../bin && \
+	  version=$$(go list -m -f '{{.Version}}' k8s.io/kubernetes) && minor=$${version#v1.} && \
+	  define="-X k8s.io/component-base/version" && \
+	  flags="-s -w $$define.gitVersion=$$version $$define.gitMajor=1 $$define.gitMinor=$${minor%.*}" && \
+	  go build -ldflags="$$flags" -o ../bin/ tool && \
+	  go test -c -vet=off -ldflags="$$flags" -o ../bin/e2e.test k8s.io/kubernetes/test/e2e && \
+	  touch ../bin/e2e.test; fi
 
 # controller-runtime's own suites, and a program that times envtest's start.
 tools/peers/bin/envtest-start: $(wildcard tools/peers/controller_runtime/*)

@@ -24,7 +24,7 @@ PROGRAMS: Final = ROOT / "tools" / "peers" / "kubernetes" / "bin"
 _TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a cluster that ends with the program
 # The address of the API server in the Service `default/kubernetes`, which cannot be on loopback. It
 # is from a range for examples, so no machine has it.
-ADVERTISED: Final = "192.0.2.1"
+_ADVERTISED: Final = "192.0.2.1"
 
 _UNLIMITED: Final = ("--kube-api-qps=5000", "--kube-api-burst=5000")
 """By default, they measure only how long these programs wait."""
@@ -49,7 +49,7 @@ class ControlPlane:
                 "kube-apiserver",
                 port,
                 f"--etcd-servers=http://{etcd.etcd_address}",
-                f"--advertise-address={ADVERTISED}",
+                f"--advertise-address={_ADVERTISED}",
                 f"--token-auth-file={directory}/tokens",
                 "--authorization-mode=RBAC",
                 "--allow-privileged",

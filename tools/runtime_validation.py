@@ -22,8 +22,9 @@ from typing import Any, Final
 from tests.support.nodes.containerd import Containerd, private_containerd
 from tests.support.nodes.simulated_runtime import SimulatedRuntime
 
-from tools.kubernetes_reports import Outcome, compare, page, read, summary
+from tools.ginkgo import Spec, read_report
 from tools.runtime_images import Mirror, build, listed
+from tools.runtime_reports import compare, page, summary
 from tools.servers import PEERS
 
 SUITE: Final = PEERS / "critest"
@@ -46,13 +47,6 @@ _HEAD: Final = """# The CRI validation suite
 `make runtime-validation` runs `critest` of Kubernetes, unchanged, on containerd and on the
 [simulated runtime](howto/nodes.md#test-an-agent-without-containers). Both have the same images.
 """
-_TITLES: Final = (
-    "Pass on both",
-    "Pass only on containerd",
-    "Pass only on the simulated runtime",
-    "Fail on both",
-    "Skipped on containerd",
-)
 
 
 class Mirrored(Containerd):
@@ -88,7 +82,7 @@ class Listed(SimulatedRuntime):
 KINDS: Final[dict[str, type[Containerd]]] = {"containerd": Mirrored, "simulated": Listed}
 
 
-def run(kind: str, directory: Path, focus: str) -> list[Outcome]:
+def run(kind: str, directory: Path, focus: str) -> list[Spec]:
     """Run the suite on a runtime. Its output is in `suite.log`."""
     directory.mkdir(parents=True, exist_ok=True)
     report = directory.absolute() / "report.json"
@@ -107,22 +101,22 @@ def run(kind: str, directory: Path, focus: str) -> list[Outcome]:
             subprocess.run(command, stdout=log, stderr=log, check=False, cwd=directory, env=own)
     if not report.exists():
         raise SystemExit(f"the suite did not run: see {directory}/suite.log")
-    return read(report.read_bytes(), "")
+    return read_report(report.read_bytes())
 
 
 def main() -> int:
     """Run the suite on both, and write the list."""
     options = _options()
-    found: dict[str, list[Outcome]] = {}
+    found: dict[str, list[Spec]] = {}
     for kind in options.runtimes:
         found[kind] = run(kind, options.directory / kind, options.focus)
         print(f"{kind}: {summary(found[kind])}", flush=True)
     if set(found) != set(KINDS):
-        failed = [spec for spec in found[kind] if spec.is_run and spec.reason]
+        failed = [spec for spec in found[kind] if not (spec.is_passed or spec.is_skipped)]
         print(*(f"{spec.name}\n    {spec.reason}" for spec in failed), sep="\n")
         return 0
-    result = compare([found["containerd"]], found["simulated"])
-    options.page.write_text(page(result, _HEAD, _TITLES))
+    result = compare(found["containerd"], found["simulated"])
+    options.page.write_text(page(result, _HEAD))
     print(*(f"{name}\n    {reason[:300]}" for name, reason in result.lost), sep="\n")
     return int(bool(result.lost))
 

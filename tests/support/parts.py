@@ -13,9 +13,10 @@ TESTS: Final = Path(__file__).resolve().parents[1]
 # `tests/integration` and so on. The names are matched without `test_` and `.py`.
 PARTS: Final = {
     "releases": "compatibility packaging installation tour deploy pb",
-    "nodes": "containers agent host_network dns service_proxy network_policies policies node_state",
+    "nodes": "containers agent host_network dns service_proxy network_policies policies node_state "
+    "runtime_reports",
     "apiserver": "conformance/orchestrator apiserver registry validation orchestrator/model",
-    "orchestrator": "orchestrator reconcile kubernetes_reports",
+    "orchestrator": "orchestrator reconcile conformance_lab",
     "jobs": "jobs executor",
     "etcd-clusters": "etcd_clusters growth",
     "web": "web",

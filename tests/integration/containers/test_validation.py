@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.peers import peer
-from tools.kubernetes_reports import compare
+from tools.runtime_reports import compare
 from tools.runtime_validation import run
 
 if TYPE_CHECKING:
@@ -18,6 +18,6 @@ if TYPE_CHECKING:
 def test_the_simulated_runtime_passes_where_containerd_does(tmp_path: Path) -> None:
     peer("critest")
     real, own = (run(kind, tmp_path / kind, "") for kind in ("containerd", "simulated"))
-    found = compare([real], own)
+    found = compare(real, own)
     assert found.both
     assert not found.lost

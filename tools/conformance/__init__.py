@@ -1,0 +1,1 @@
+"""Kubernetes' e2e specs on a cluster of real nodes: `make conformance`."""
