@@ -63,13 +63,6 @@ class CronJobStrategy(Strategy[CronJob]):
         limits = ("successfulJobsHistoryLimit", "failedJobsHistoryLimit")
         validate_non_negative(spec, limits, "spec", errors)
 
-    def validate_update(self, cron_job: CronJob, old: CronJob, errors: FieldErrorList) -> None:
-        """Validate an update. An unchanged schedule may have the syntax of an earlier release."""
-        spec = cron_job["spec"]
-        if spec.get("schedule") == old["spec"].get("schedule"):
-            cron_job = {**cron_job, "spec": {**spec, "schedule": "@daily"}}
-        self.validate(cron_job, errors)
-
     def validate_create(self, cron_job: CronJob, errors: FieldErrorList) -> None:
         """Validate a new CronJob, and that its name leaves room for its Jobs' name suffix."""
         self.validate(cron_job, errors)
