@@ -10,6 +10,11 @@ from typing import TYPE_CHECKING
 import pytest
 import schemathesis
 from hypothesis import HealthCheck, settings
+from schemathesis.generation.hypothesis.builder import (
+    HypothesisTestConfig,
+    HypothesisTestMode,
+    create_test,
+)
 from schemathesis.specs.openapi.checks import negative_data_rejection, positive_data_acceptance
 from tests.support.api import WAIT_S_MAX, rest_api
 from tests.support.effort import tries
@@ -22,7 +27,7 @@ from decube.serving.rest.streams import Drain
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from schemathesis import Case
+    from schemathesis import APIOperation, Case
 
 EXAMPLES_PER_OPERATION = tries(quick=10, slow=1200)
 FUZZED_PARTS = {
@@ -72,18 +77,29 @@ def _document() -> bytes:
     return openapi_json("0.1.0", list(filter(None, routes)))
 
 
-schema = schemathesis.openapi.from_dict(json.loads(_document()))
+SCHEMA = schemathesis.openapi.from_dict(json.loads(_document()))
+OPERATIONS = [result.ok() for result in SCHEMA.get_all_operations()]
 
 
 @pytest.mark.effort
-@schema.parametrize()
-@settings(
-    max_examples=EXAMPLES_PER_OPERATION,
-    deadline=None,
-    derandomize=True,
-    suppress_health_check=list(HealthCheck),
-)
-def test_every_response_is_described(case: Case, base_url: str) -> None:
+@pytest.mark.parametrize("operation", OPERATIONS, ids=lambda operation: operation.label)
+def test_every_response_is_described(operation: APIOperation, base_url: str) -> None:
+    """`SCHEMA.parametrize` would generate all cases during the collection, in each worker."""
+
+    @settings(
+        max_examples=EXAMPLES_PER_OPERATION,
+        deadline=None,
+        derandomize=True,
+        suppress_health_check=list(HealthCheck),
+    )
+    def check(case: Case) -> None:
+        _call_and_validate(case, base_url)
+
+    config = HypothesisTestConfig(project=SCHEMA.config, modes=list(HypothesisTestMode))
+    create_test(operation=operation, test_func=check, config=config)()
+
+
+def _call_and_validate(case: Case, base_url: str) -> None:
     excluded = [positive_data_acceptance] if _may_be_rejected(case) else []
     if isinstance(case.query, dict) and "watch" in case.query:
         del case.query["watch"]  # endless, with its own tests

@@ -134,14 +134,24 @@ ON_THE_STORE: Final = (
 )
 
 
-def methods_in_source() -> dict[str, str]:
-    """Return the paths of all RPCs of the port, by the names that calls have."""
+class Method(NamedTuple):
+    """The path of an RPC, and whether it has exactly one request and one response."""
+
+    path: str
+    is_unary: bool
+
+
+def methods_in_source() -> dict[str, Method]:
+    """Return all RPCs of the port, by the names that calls have."""
     source = (_ROOT / "crates/etcd-api/src/grpc/method.rs").read_text()
-    found = re.findall(r'"(?:unary|\w+_stream)" "([\w.]+)\.(\w+)" "(\w+)"', source)
-    return {f"{service}/{name}": f"/{package}.{service}/{name}" for package, service, name in found}
+    found = re.findall(r'"(unary|\w+_stream)" "([\w.]+)\.(\w+)" "(\w+)"', source)
+    return {
+        f"{service}/{name}": Method(f"/{package}.{service}/{name}", kind == "unary")
+        for kind, package, service, name in found
+    }
 
 
-_PATHS: Final = methods_in_source()
+_METHODS: Final = methods_in_source()
 
 
 def is_denied(
@@ -149,15 +159,19 @@ def is_denied(
 ) -> bool | None:
     """Make a call. Return whether the guard rejects it; None if this store lacks the RPC."""
     request = call.request(probe).SerializeToString() if call.request else b""
-    responses = channel.unary_stream(_PATHS[call.method])(request, metadata=metadata, timeout=60)
+    path, is_unary = _METHODS[call.method]
     try:
-        first = next(responses, None)
+        if is_unary:
+            first = channel.unary_unary(path)(request, metadata=metadata, timeout=60)
+        else:
+            responses = channel.unary_stream(path)(request, metadata=metadata, timeout=60)
+            first = next(responses, None)
+            responses.cancel()
     except grpc.RpcError as error:
         details = error.details() or ""
         if error.code() in (grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.UNAVAILABLE):
             raise
         return None if "not available with store.backend" in details else _DENIED in details
-    responses.cancel()
     # As in etcd, a denied observer gets an empty stream, and a denied watcher the reason.
     return (
         first is None if call.method == "Election/Observe" else _DENIED.encode() in (first or b"")
