@@ -152,15 +152,24 @@ etcd-3.4:
 promtool:
 	$(call unpack,promtool prometheus,promtool,promtool)
 
-# Debian's packages, unpacked like etcd's.
+# Unpacks all files of the Debian packages $(1) into the directory $(2).
+define unpack_all
+@test -d $(2) || { mkdir -p $(2).new; \
+  (cd $(2).new && apt-get download $(1) && \
+    for package in *.deb; do dpkg-deb -x $$package . && rm $$package; done) >/dev/null 2>&1 && \
+  mv $(2){.new,}; } || echo "$@: apt cannot download it, so what needs it will be skipped"
+endef
+
 redis:
-	@test -x tools/peers/redis/usr/bin/redis-server || { \
-	  unpacked=$$(mktemp -d); here=$$PWD; \
-	  (cd $$unpacked && apt-get download redis-server redis-tools liblzf1 libjemalloc2 && \
-	    for package in *.deb; do dpkg-deb -x $$package $$here/tools/peers/redis; done) \
-	    >/dev/null 2>&1 || \
-	    echo "redis: Debian's packages are not available, so its row is left out"; \
-	  rm -rf $$unpacked; }
+	$(call unpack_all,redis-server redis-tools liblzf1 libjemalloc2,tools/peers/redis)
+
+# The NFS server and `mount.nfs`, which run only in the emulated machine.
+nfs-tools:
+	$(call unpack_all,nfs-common nfs-kernel-server libtirpc3 libwrap0,tools/peers/bin/nfs-tools)
+
+# Installing them would change the firewall of this machine.
+firewalls:
+	$(call unpack_all,ufw firewalld python3-firewall python3-nftables docker.io,tools/peers/bin/firewalls)
 
 # Clients of the orchestrator, and the real programs to compare with. Most are conda-forge's builds.
 kubernetes: | $(UV)
@@ -201,23 +210,6 @@ debian-kernel:
 	      ! -regex '.*/drivers/(virtio|block|net|net/vxlan|net/wireguard)/[^/]*' -delete && \
 	    depmod --basedir . $${package#linux-image-}) >/dev/null 2>&1 && mv $$kernel{.new,}; } || \
 	  echo "debian-kernel: it needs apt and kmod, so tests in the emulated machine will be skipped"
-
-# The NFS server and `mount.nfs`, which run only in the emulated machine.
-nfs-tools:
-	@test -d tools/peers/bin/nfs-tools || { \
-	  tools=$$PWD/tools/peers/bin/nfs-tools; mkdir -p $$tools.new; \
-	  (cd $$tools.new && apt-get download nfs-common nfs-kernel-server libtirpc3 libwrap0 && \
-	    for package in *.deb; do dpkg-deb -x $$package . && rm $$package; done) >/dev/null 2>&1 && \
-	  mv $$tools{.new,}; } || echo "nfs-tools: it needs apt, so tests of NFS volumes will be skipped"
-
-# Only unpacked: installing them would change the firewall of this machine.
-firewalls:
-	@test -d tools/peers/bin/firewalls || { \
-	  root=$$PWD/tools/peers/bin/firewalls; mkdir -p $$root.new; \
-	  (cd $$root.new && apt-get download ufw firewalld python3-firewall python3-nftables && \
-	    for package in *.deb; do dpkg-deb -x $$package . && rm $$package; done) >/dev/null 2>&1 && \
-	  mv $$root{.new,}; } || \
-	  echo "firewalls: it needs apt, so tests with ufw and firewalld will be skipped"
 
 # Newer versions than the machine's, from other releases of Debian. apt's own lists stay as they are.
 containerd-versions:
