@@ -70,6 +70,27 @@ def test_a_node_rejects_a_pod_whose_port_is_taken(server: Orchestrator) -> None:
     server.kubectl("delete", "pod", "first", "second")
 
 
+@pytest.mark.slow
+def test_a_resize_waits_for_room(server: Orchestrator) -> None:
+    def spec(cpu: str) -> dict[str, object]:
+        container = {"name": "a", "image": "a", "resources": {"requests": {"cpu": cpu}}}
+        return {"nodeName": "simulated-1", "containers": [container]}
+
+    for name in ("grows", "leaves"):
+        item = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec("1")}
+        server.kubectl("create", "-f", "-", given=json.dumps(item))
+        server.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=50s")
+    cpus = server.kubectl("get", "node", "simulated-1", "-o=jsonpath={.status.allocatable.cpu}")
+    server.kubectl(
+        "patch", "pod", "grows", "--subresource=resize", "-p", json.dumps({"spec": spec(cpus)})
+    )
+    server.kubectl("wait", "--for=condition=PodResizePending", "pod/grows", "--timeout=50s")
+    server.kubectl("delete", "pod", "leaves")
+    resized = f"--for=jsonpath={{.status.containerStatuses[0].resources.requests.cpu}}={cpus}"
+    server.kubectl("wait", resized, "pod/grows", "--timeout=50s")
+    server.kubectl("delete", "pod", "grows")
+
+
 def test_a_stateful_set_gets_volumes(server: Orchestrator) -> None:
     """Claims waited forever, because nothing made volumes: most charts of databases hung."""
     container = {"name": "a", "image": "a", "volumeMounts": [{"name": "data", "mountPath": "/a"}]}

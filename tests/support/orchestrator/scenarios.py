@@ -311,10 +311,18 @@ class Scenario:
 
     async def compare_resize(self, path: str) -> None:
         """Compare the subresource `resize` of a pod."""
-        for cpu in ("150m", "300m"):
-            container = {"name": "web", "resources": {"requests": {"cpu": cpu}}}
-            patch = {"spec": {"containers": [container]}}
-            await self._write(f"resize to {cpu}", "PATCH", path, patch, _STRATEGIC)
+        for change in (
+            {"resources": {"requests": {"cpu": "150m"}}},
+            {"resources": {"requests": {"cpu": "300m"}}},
+            {"resources": {"requests": {"cpu": "200m"}}},
+            {"resources": {"limits": {"cpu": None}}},
+            {"resources": {"requests": {"ephemeral-storage": "1Mi"}}},
+            {"resizePolicy": [{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]},
+            {"name": "other", "image": "other"},
+            {"image": "other"},
+        ):
+            patch = {"spec": {"containers": [{"name": "web", **change}]}}
+            await self._write(f"resize with {change}", "PATCH", path, patch, _STRATEGIC)
 
     async def compare_token(self, path: str) -> None:
         """Compare the subresource `token` of a ServiceAccount."""

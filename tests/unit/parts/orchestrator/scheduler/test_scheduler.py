@@ -117,6 +117,29 @@ async def test_pods_get_nodes(cluster: Cluster) -> None:
     assert event["message"].startswith("Successfully assigned default/a to node-")
 
 
+async def test_a_pod_that_shrinks_makes_room_once_its_node_has_resized_it(cluster: Cluster) -> None:
+    async def write(subresource: str, change: Callable[[Object], Object]) -> None:
+        options = WriteOptions(subresource=subresource)
+        await cluster.registry.update(
+            PODS, ("default", "a"), lambda pod: pod | change(pod), options
+        )
+
+    async def report(cpu: str) -> None:
+        await write(
+            "status", lambda pod: {"status": pod["status"] | {"allocatedResources": {"cpu": cpu}}}
+        )
+
+    await cluster.node("node", cpu="1500m")
+    await cluster.pod("a", nodeName="node")
+    await report("1")
+    smaller = {"name": "main", "resources": {"requests": {"cpu": "500m"}}}
+    await write("resize", lambda pod: {"spec": pod["spec"] | {"containers": [smaller]}})
+    await cluster.pod("b")
+    await cluster.when(EVENTS, lambda event: "Insufficient cpu" in event["message"])
+    await report("500m")
+    assert await cluster.node_of("b") == "node"
+
+
 async def test_a_waiting_pod_says_why(cluster: Cluster) -> None:
     await cluster.node("small", cpu="500m")
     await cluster.pod("a")

@@ -15,7 +15,6 @@ from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import DecubeError, Unimplemented
 from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.agent.pods.preemption import select_pods_to_preempt
-from decube.parts.orchestrator.agent.pods.static_pods import static_pod_uid_of_mirror
 from decube.parts.orchestrator.agent.pods.worker import PodAdmission, PodWorker
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.kinds import NODES, PODS
@@ -96,13 +95,10 @@ class PodManager:
                         worker.wake()
 
     def pods_bound_to_node(self) -> list[Pod]:
-        """Return the pods that are bound to this node, without mirror pods."""
-        pods = self._informer.objects.values()
-        return [
-            pod
-            for pod in pods
-            if not has_no_containers(pod) and static_pod_uid_of_mirror(pod) is None
-        ]
+        """Return the node's pods with their allocated resources, without mirror pods."""
+        uids = map(uid_of, self._informer.objects.values())
+        workers = (self._workers[uid] for uid in uids if uid in self._workers)
+        return [worker.allocated_pod for worker in workers if not worker.is_static]
 
     def workers(self) -> list[PodWorker]:
         """Return the workers of all pods on this node, including static pods."""
