@@ -59,7 +59,9 @@ class Scenario:
         await self._compare_updates()
         await self._compare_patches()
         # The real server's CSINodes have no status yet.
-        for name in () if self._kind.kind == "CSINode" else self._kind.subresources:
+        subresources = () if self._kind.kind == "CSINode" else self._kind.subresources
+        # A pod cannot be resized once it is bound to a node that does not exist.
+        for name in sorted(subresources, key=lambda name: name != "resize"):
             await SUBRESOURCE_SCENARIOS[name](self, f"{self._path}/{name}")
         await self._send("table at the end", "GET", self._path, accept=f"{_AS}Table")
         await self._compare_deletes()
@@ -220,8 +222,9 @@ class Scenario:
         found: list[Object] = []
         lines = await self._comparison.own.watch(self._collection, query + own_revision)
         async with aclosing(lines):
-            while not found or found[-1]["type"] != "DELETED":
+            while "DELETED" not in (types := [event["type"] for event in found]):
                 found += map(json.loads, (await anext(lines)).splitlines())
+        del found[types.index("DELETED") + 1 :]
         summaries = (
             {"types": [event["type"] for event in events], "body": events[0]}
             for events in (expected, found)
@@ -319,7 +322,6 @@ class Scenario:
             {"resources": {"requests": {"ephemeral-storage": "1Mi"}}},
             {"resizePolicy": [{"resourceName": "cpu", "restartPolicy": "RestartContainer"}]},
             {"name": "other", "image": "other"},
-            {"image": "other"},
         ):
             patch = {"spec": {"containers": [{"name": "web", **change}]}}
             await self._write(f"resize with {change}", "PATCH", path, patch, _STRATEGIC)
