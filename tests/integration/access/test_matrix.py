@@ -145,7 +145,8 @@ def check_kubernetes(server: Orchestrator, principals: list[Principal]) -> None:
             for entry in (*entries_of("kubernetes"), *entries_of("path")):
                 body = BODIES.get(entry.operation, b"[]")
                 is_admitted = api.is_admitted(*requests[entry.operation], body)
-                if is_admitted != (known.has(entry.role) or entry.rule in (known.name, "all")):
+                is_listed = entry.rule == "all" or known.name in entry.rule.split(",")
+                if is_admitted != (known.has(entry.role) or is_listed):
                     wrong.append((principal.name, entry.operation, is_admitted))
     assert not wrong, "\n".join(map(str, wrong))
 
