@@ -90,7 +90,7 @@ async def connect_with_token(destination: Destination, token: str) -> tuple[Clie
         ca = (await http.send(Request("GET", _CA_PATH), token="", timeout_s=_TIMEOUT_S)).body
     finally:
         http.close()
-    if ca_fingerprint(ca.decode(errors="replace")) != fingerprint:
+    if ca_fingerprint(ca) != fingerprint:
         raise Denied(
             f"{destination.address} is not the server that created this token",
             hint="check the address, or create a new token with `decube nodes token create`",

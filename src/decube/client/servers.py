@@ -80,10 +80,11 @@ def select_available_server(client: RestClient) -> None:
         client.skip_current_server()
 
 
-def ca_fingerprint(ca_pem: str) -> str:
+def ca_fingerprint(ca_pem: str | bytes) -> str:
     """Return the SHA-256 of exactly one certificate in PEM, "" for anything else."""
+    text = ca_pem if isinstance(ca_pem, str) else ca_pem.decode(errors="replace")
     # `ssl.PEM_cert_to_DER_cert` ignores a second certificate, which TLS would then trust too.
-    if not (block := _CERTIFICATE.fullmatch(ca_pem.strip())):
+    if not (block := _CERTIFICATE.fullmatch(text.strip())):
         return ""
     try:
         certificate = base64.b64decode("".join(block[1].split()), validate=True)

@@ -72,7 +72,7 @@ class Credentials:
         certificates = [read_cluster(file)[1] for file in files if file.exists()]
         if self.layout.executor_ca.exists():
             certificates.append(self.layout.executor_ca.read_bytes())
-        return {ca_fingerprint(pem.decode(errors="replace")) for pem in certificates}
+        return {ca_fingerprint(pem) for pem in certificates}
 
     def are_complete(self) -> bool:
         """Return whether the machine has all of them, and no server rejects one."""

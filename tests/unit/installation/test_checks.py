@@ -3,14 +3,26 @@
 from __future__ import annotations
 
 import socket
+from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.installation.checks import Finding, check_networks, check_port, reject_problems
+from decube.installation.checks import (
+    Finding,
+    check_machine,
+    check_networks,
+    check_port,
+    reject_problems,
+)
+from decube.installation.layout import Installation, Layout
+from decube.installation.upgrade.record import Release, Upgrade, write_upgrade
 from decube.kit.errors import Conflict
 from decube.kit.net.addresses import Address
 from decube.model.cluster_networks import DEFAULT_NETWORKS
 from decube.parts.orchestrator.agent.network.overlaps import LocalNetwork
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 
 def test_only_an_attached_network_that_overlaps_is_a_problem() -> None:
@@ -37,3 +49,14 @@ def test_all_problems_are_reported_at_once() -> None:
     assert reject_problems([warning]) == [warning]
     with pytest.raises(Conflict, match=r"(?s)full.*delete.*busy.*stop"):
         reject_problems([Finding("full", "delete"), warning, Finding("busy", "stop")])
+
+
+def test_an_unfinished_upgrade_is_a_problem(tmp_path: Path) -> None:
+    layout = Layout(tmp_path)
+    layout.upgrade_record.parent.mkdir(parents=True)
+    old, new = (Release(id=name, version=name, units={}) for name in ("1", "2"))
+    write_upgrade(layout, Upgrade(origin=old, target=new, timeout_s=60))
+    installation = Installation(name="one", host="192.0.2.1", roles=("executor",))
+    findings = check_machine(layout, installation, None, None)
+    with pytest.raises(Conflict, match="the upgrade to 2 has not finished"):
+        reject_problems(findings)

@@ -56,7 +56,7 @@ async def join_cluster(server: str, token: str, name: str, file: Path, now: date
     """
     fingerprint = pinned_fingerprint(token)
     existing = _read_kubeconfig(file) if await asyncio.to_thread(file.exists) else None
-    known = ca_fingerprint(existing.ca.decode(errors="replace")) if existing else ""
+    known = ca_fingerprint(existing.ca) if existing else ""
     previous = existing.client if existing and known == fingerprint else None
     if previous and _is_valid(previous, now):
         return
