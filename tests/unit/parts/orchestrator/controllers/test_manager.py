@@ -13,6 +13,8 @@ from tests.support.store.backends import embedded
 
 from decube.parts import orchestrator
 from decube.parts.orchestrator import controllers
+from decube.parts.orchestrator.controllers import api_server
+from decube.parts.orchestrator.controllers.manager import controller_names
 from decube.parts.orchestrator.controllers.runtime.controller import BaseController
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 
@@ -34,12 +36,16 @@ async def test_each_controller_is_listed_once_under_its_own_name() -> None:
         listed = all_controllers(WatchCacheManager(store))
     assert {type(controller) for controller in listed} == defined_controllers()
     assert len({controller.name for controller in listed}) == len(listed)
+    optional = (
+        controller for controller in listed if type(controller) not in vars(api_server).values()
+    )
+    assert controller_names() == sorted(controller.name for controller in optional)
     for controller in listed:
         assert controller.name.endswith("-controller")
         assert type(controller).__name__.endswith("Controller")
 
 
-def test_only_the_manager_starts_controllers() -> None:
+def test_only_the_part_starts_controllers() -> None:
     """Four controllers had their own loops, and three were started outside the list."""
     root = Path(orchestrator.__path__[0])
     sources = {str(path.relative_to(root)): path.read_text() for path in root.rglob("*.py")}
@@ -50,3 +56,4 @@ def test_only_the_manager_starts_controllers() -> None:
     runner = "controllers/runtime/runner.py"
     assert users_of("ReconcileLoop") == {runner}
     assert users_of("run_controller") == {runner}
+    assert users_of("controller_task_factories") == {runner, "part.py"}
