@@ -110,7 +110,9 @@ def test_controllers_run_only_on_request_and_objects_survive_restarts(
         assert not request("POST /api/v1/nodes", {"metadata": {"name": "a"}})[1]["spec"]
         request("POST /api/v1/namespaces", {"metadata": {"name": "deleted"}})
         assert request("DELETE /api/v1/namespaces/deleted")[1]["status"]["phase"] == "Terminating"
-        assert names("/api/v1/configmaps") in ([], ["extension-apiserver-authentication"])
+        wait_until(lambda: names("/api/v1/configmaps"), "the client CA is published")
+        [trust] = request("GET /api/v1/configmaps")[1]["items"]
+        assert trust["data"]["client-ca-file"] == environment.ca.ca_file.read_text()
         assert request(f"GET {DEFAULT}/pods", group="developers")[0] == 403
     with environment.api_server("--controllers=namespace-controller"):
         wait_until(lambda: "deleted" not in names("/api/v1/namespaces"), "the namespace is gone")

@@ -63,9 +63,11 @@ async def serve_api(
     """Serve the API on a listening socket, from when it is ready. Raises `DecubeError`."""
     address = Address(*api_socket.getsockname()[:2])
     secret = await _ensure_secret(store)
-    options = _control_plane_options(flags)
-    signs_csrs = options.is_controller_enabled(_CSR_SIGNER)
-    certificate = _load_certificate(flags, derive_ca(secret).certificate if signs_csrs else b"")
+    certificate = _load_certificate(flags)
+    options = _control_plane_options(flags, certificate.material.ca_pem or b"")
+    if options.is_controller_enabled(_CSR_SIGNER):
+        signer_pem = derive_ca(secret).certificate.decode()
+        certificate.material.context.load_verify_locations(cadata=signer_pem)
     settings = AccessSettings(authentication_file=flags.authentication_config)
     access = AccessControl(store, store, UnreadableRows(), settings, _reject_audit_log)
     drain = Drain()
@@ -127,12 +129,13 @@ async def _ensure_networks(store: Store, service_range: str) -> ClusterNetworks:
     return networks
 
 
-def _control_plane_options(flags: ApiServerFlags) -> ControlPlaneOptions:
+def _control_plane_options(flags: ApiServerFlags, client_ca_pem: bytes) -> ControlPlaneOptions:
     validate_controller_selection(flags.controllers)
     return ControlPlaneOptions(
         controllers=flags.controllers,
         disabled_plugins=flags.disabled_plugins,
         token_key=_load_token_key(flags),
+        client_ca_pem=client_ca_pem.decode(errors="ignore"),
         has_dns=False,
     )
 
@@ -149,8 +152,7 @@ def _load_token_key(flags: ApiServerFlags) -> TokenSigningKey | None:
         raise Invalid(f"--service-account-signing-key-file: {file}: {reason}") from error
 
 
-def _load_certificate(flags: ApiServerFlags, own_client_ca: bytes) -> ServerCertificate:
-    """Load the serving certificate, which accepts the clients of the test's CA and of our own."""
+def _load_certificate(flags: ApiServerFlags) -> ServerCertificate:
     client_ca = flags.client_ca_file
     tls = ListenerTls(
         certificate=ConfiguredFile(Path(flags.tls_cert_file), "--tls-cert-file"),
@@ -158,11 +160,7 @@ def _load_certificate(flags: ApiServerFlags, own_client_ca: bytes) -> ServerCert
         ca=ConfiguredFile(Path(client_ca), "--client-ca-file") if client_ca else None,
         client_auth="request" if client_ca else "none",
     )
-    now = SystemClock().now()
-    certificate = ServerCertificate(tls, now)
-    if own_client_ca and client_ca:
-        certificate.material.context.load_verify_locations(cadata=own_client_ca.decode())
-    return certificate
+    return ServerCertificate(tls, SystemClock().now())
 
 
 def _reject_audit_log() -> NoReturn:

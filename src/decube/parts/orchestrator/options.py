@@ -28,6 +28,8 @@ class ControlPlaneOptions:
     """None derives the key from the cluster's secret."""
     terminal_pods_max: int = 12_500
     """Like `--terminated-pod-gc-threshold`."""
+    client_ca_pem: str = ""
+    """The CA of client certificates, for extension servers, if it is not the cluster's CA."""
     has_dns: bool = True
     """Whether there is the Service `kube-dns`, which agents serve."""
 

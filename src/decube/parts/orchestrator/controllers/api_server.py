@@ -29,7 +29,9 @@ def new_api_server_controllers(
     return [
         APIServiceAvailabilityController(config.aggregator),
         APIServiceRegistrationController(),
-        AuthenticationTrustController(config.ca_certificate, config.aggregator),
+        AuthenticationTrustController(
+            config.client_ca_certificate or config.ca_certificate, config.aggregator
+        ),
         CustomResourceDefinitionController(caches.owner_graph),
         KubernetesServiceController(config.api_servers, config.networks),
     ]

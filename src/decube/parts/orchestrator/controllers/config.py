@@ -24,6 +24,8 @@ class ControllerConfig:
 
     ca_certificate: str
     """The PEM certificate of the CA that signed the API server's certificate."""
+    client_ca_certificate: str = ""
+    """That of the CA of client certificates, if it is another one."""
     token_key: TokenSigningKey
     user_certificates: UserCertificateSigner
     api_servers: Callable[[], Sequence[ApiServerAddress]]
