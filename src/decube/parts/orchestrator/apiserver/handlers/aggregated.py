@@ -51,7 +51,9 @@ if TYPE_CHECKING:
 
 _RESPONSE_S_MAX: Final = 60.0
 _BUFFERED_BYTES_MAX: Final = 1 << 20
-_REQUESTS_MAX, _REQUESTS_PER_USER_MAX = 2000, 1000
+_REQUESTS_MAX: Final = 300
+_REQUESTS_PER_USER_MAX: Final = 100
+"""Each takes one of the 500 streams of an agent, which `exec`, logs and webhooks need too."""
 _HOP_BY_HOP: Final = frozenset(
     {"connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
 )
