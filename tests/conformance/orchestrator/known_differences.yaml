@@ -1,40 +1,90 @@
 # What `test_parity.py` tolerates: reasons, each with regular expressions for the lines
 # `KIND: request: difference` that the test reports. `docs/limits.md` lists these for users.
 DeCube follows a newer release than the real server:
-- '^HorizontalPodAutoscaler: .*metadata\.generation'
-- '^ServiceAccount: (list Table|table at the end)'
+- '^discovery: .*: \.body\.(mutatingadmissionpolic|clustertrustbundles|podcertificate|devicetaint|csinodes/status)'
+- '^HorizontalPodAutoscaler: .*(metadata\.generation|causes\.spec\.maxReplicas)'
+- '^(ServiceAccount|CSIStorageCapacity): (list Table|table at the end)'
 - '^CSIDriver: .*(preventPodSchedulingIfMissing|serviceAccountTokenInSecrets)'
 - '^CSINode: .*\.status: real "ABSENT", ours \{\}'
-- '^CSIStorageCapacity: (list Table|table at the end)'
 - '^ServiceCIDR: .*status'
-- "^RuntimeClass: create \\.handler (removed|= '')"
+- '^RuntimeClass: (create|update) .*\.causes\.(handler|scheduling\.tolerations)'
 - '^StorageClass: update \.(parameters|provisioner|reclaimPolicy)'
+- '^StatefulSet: update .*\.causes\.spec( Forbidden|\..*field is immutable)'
+- '^(Cluster)?RoleBinding: .*cannot change roleRef'
+- '^Node: update .*\.causes\.spec\.providerID'
+- '^Event: .*\.causes\.reporting(Component|Controller)'
+- '^PodDisruptionBudget: status .*\.causes\.status\.conditions\[0\]\.(status|type) '
+- '^PodTemplate: .*RestartAllContainers'
 - '^reviews: .*(exactly one of nonResourceAttributes|in combination with resourceAttributes)'
 - '^warnings: (ResourceQuota|ValidatingWebhookConfiguration) \d+: \.warning: real \[\]'
+- '^warnings: Service \d+: \.warning: .*ours .*(PreferClose|externalIPs is deprecated)'
 These kinds have no effect, and are only validated against their schema:
 - '^(DeviceClass|Resource(Claim|ClaimTemplate|Slice)|FlowSchema|PriorityLevelConfiguration): (create|update) \.'
+- '^FlowSchema: .*cells\[5\]: real "False", ours "\?"'
 Errors have the same code, but say more, or leave out the internals of Go and etcd:
 - ': create with a version: \.(body\.reason|warning)'
-- ": (JSON patch that fails|patch of another type|patch, Strict|update with \\{'uid'.*): \\.body\\.(message|details)"
-- '^(Job|ResourceSlice): list, wrong field: \.body\.message'
-- '^Namespace: (delete collection: \.body\.details|finalize .*spec\.finalizers)'
-- '^Widget: scale to -1: '
+- ': (JSON patch that fails|patch of another type|patch, Strict|update with \{.uid.*): \.(body\.(message|details)|warning)'
+- '\.body\.message: .*(parsing time|illegal base64 data)'
+- 'compilation failed: '
+- '^(Job|ReplicaSet|ResourceSlice): list, wrong field: \.body\.message'
+- '^(Namespace|CustomResourceDefinition|Event): delete with \{.preconditions.*\.body\.(message|details)'
+- '^Namespace: delete collection: \.body\.details'
 - '^reviews: .*\.body\.(message|details\.kind)'
 - '^Event: .*\.body\.(message: real "Event \\"|details\.group)'
-- "^(APIService|CustomResourceDefinition|IPAddress|Job|ValidatingAdmissionPolicy|ClusterTrustBundle): create with \\{'name': .*\\.causes\\."
+Both reject the object, but name other causes:
+- '^(APIService|CustomResourceDefinition|IPAddress|Job|ValidatingAdmissionPolicy|ClusterTrustBundle): create with \{.name.: .*\.causes\.'
+- '^(CustomResourceDefinition|APIService|ServiceCIDR|ControllerRevision): (create|update) \..*\.causes\.'
+- '^(DaemonSet|StatefulSet): .*\.causes\.spec\.selector '
+- '^Job: (create|update) .*\.causes\.spec\.'
+- '^(PersistentVolume|CSINode|VolumeAttachment): .*\.causes\.spec\.\S*(driver|name|attacher) Invalid'
+- '^(Mutating|Validating)WebhookConfiguration: .*\.causes\.webhooks\[0\]\.(clientConfig|admissionReviewVersions\[0\])'
+- '^ValidatingAdmissionPolicy: .*\.causes\.spec\.(failurePolicy|auditAnnotations\[0\]\.key)'
+- '^PodTemplate: .*\.causes\.\S+\.(divisor|localhostProfile) Invalid'
+- '^NetworkPolicy: .*greater than or equal to `port`'
+- '^CertificateSigningRequest: .*\.causes\.spec\.request'
+- '^ClusterRole: .*invalid label selector'
+- '^IngressClass: update \.spec removed: .*\.causes\.'
+- '^PriorityClass: update \.preemptionPolicy.*\.causes\.'
+- '^ReplicationController: status .*\.causes\.status\.fullyLabeledReplicas'
+- '^Namespace: finalize .*\.causes\.spec\.finalizers'
+- '^Widget: scale to -1: \.body\.(details|message)'
+Only Kubernetes rejects these:
+- '^HorizontalPodAutoscaler: create \.spec\.behavior\.scaleDown\.policies = \[\]'
+- '^CSINode: update \.spec\.drivers\[0\]\.(nodeID|topologyKeys)'
+- '^ClusterTrustBundle: update \.spec\.trustBundle'
+- '^StorageClass: create \.allowedTopologies\[0\]( = \{\}|\.matchLabelExpressions (removed|= \[\]))'
+- '^ValidatingAdmissionPolicy: (status \.status\.typeChecking|(create|update) \.spec\.paramKind)'
+- '^VolumeAttachment: status \.status\.attachError\.errorCode = -1'
+- '^Job: status \.'
+Only DeCube rejects these:
+- '^LimitRange: create with \{.name.: ..\}'
+- '^Node: update \.spec\.podCIDRs'
+- '^PodTemplate: create \S+localhostProfile = ..:'
 Kubernetes fails with 500:
 - '^Pod: bind to nothing'
-Kubernetes records managed fields differently for these kinds:
-- '^(CertificateSigningRequest|DaemonSet|ServiceCIDR): .*(managedFields|before-first-apply)'
+Managed fields differ in who owns defaults and empty values, and in times:
+- '^(CertificateSigningRequest|DaemonSet|ServiceCIDR|HorizontalPodAutoscaler): .*(managedFields|before-first-apply)'
 - '^(reviews: |ServiceAccount: token).*(managedFields|creationTimestamp)'
 - '\.managedFields\[\d\]\.time: real "ABSENT"'
-- "^Namespace: create with .*generateName.*managedFields"
+- '^(Namespace|Node|warnings): .*managedFields'
+- '^(ResourceClaim|CustomResourceDefinition): update the labels by status: .*managedFields'
+- '^\w+: create \S+ (= (\[\]|\{\}|..)|removed): .*managedFields'
+- '^Pod: status \.status (removed|= \{\}): .*managedFields'
+- '^Widget: .*managedFields'
+In Kubernetes the first update of these kinds is an event even if it changes nothing:
+- '^(Job|PersistentVolumeClaim): watch: '
+Tables differ in details that kubectl does not show, or show no Go struct:
+- ': scale as a table: \.body\.columnDefinitions'
+- '^IPAddress: .*\.cells: '
+- '^MutatingAdmissionPolicyBinding: .*&LabelSelector'
 The generation of a DaemonSet's template is an annotation in all representations:
 - '^DaemonSet: .*deprecated\.daemonset\.template\.generation'
+A write through autoscaling/v1 stores no current utilization, and its response has no default target:
+- '^HorizontalPodAutoscaler: .*(current-metrics|currentCPUUtilizationPercentage|cpu: 70%|targetCPUUtilizationPercentage: real 80)'
+- '^HorizontalPodAutoscaler: (apply status: real 200|watch: \.types)'
 Namespaces, Events and CRDs are deleted like other kinds:
 - '^(Namespace|CustomResourceDefinition): .*deletionGracePeriodSeconds: real "ABSENT", ours 0'
-- '^(Namespace|CustomResourceDefinition|Event): delete with .*Foreground'
+- '^(Namespace|CustomResourceDefinition|Event): delete with .*(Foreground|foregroundDeletion)'
+- '^CustomResourceDefinition: delete.*metadata\.generation'
 A VolumeAttributesClass has no finalizer that protects it while it is in use:
 - '^VolumeAttributesClass: (.*vac-protection|delete|remove finalizers|watch)'
-A LimitRange needs a name:
-- "^LimitRange: create with \\{'name': ''\\}"

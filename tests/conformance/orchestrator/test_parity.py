@@ -64,6 +64,7 @@ NEWER_FEATURES = (
     "ClusterTrustBundle",
     "ContainerRestartRules",
     "DeploymentReplicaSetTerminatingReplicas",
+    "EnvFiles",
     "HPAScaleToZero",
     "MaxUnavailableStatefulSet",
     "MutableCSINodeAllocatableCount",

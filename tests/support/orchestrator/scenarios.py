@@ -65,24 +65,24 @@ class Scenario:
             await SUBRESOURCE_SCENARIOS[name](self, f"{self._path}/{name}")
         await self._send("table at the end", "GET", self._path, accept=f"{_AS}Table")
         await self._compare_deletes()
-        if not self._is_reconciled:
-            await self._compare_delete_collection()
         if not (self._is_reconciled or self._comparison.is_beta_in_real_server):
             await self._compare_watch(*revisions)
+        if not self._is_reconciled:
+            await self._compare_delete_collection()
 
     async def compare_variants(self) -> None:
         """Compare dry runs of creates, updates and status updates in which one value differs."""
         for variation in unusual_variations(self._example.content):
             body = variation.apply(self._item)
-            await self._send(f"create {variation}", "POST", self._collection + _DRY, body)
+            await self._send_variant(f"create {variation}", "POST", self._collection, body)
         await self._create()
         for variation in plausible_variations(self._example.content):
-            await self._send(f"update {variation}", "PUT", self._path + _DRY, variation.apply)
+            await self._send_variant(f"update {variation}", "PUT", self._path, variation.apply)
         if self._example.status is not None:
             await self._write_status(f"{self._path}/status")
             for variation in unusual_variations({"status": self._example.status}):
-                path = f"{self._path}/status{_DRY}"
-                await self._send(f"status {variation}", "PUT", path, variation.apply)
+                path = f"{self._path}/status"
+                await self._send_variant(f"status {variation}", "PUT", path, variation.apply)
         await self._comparison.send(Request("DELETE", self._path))
         await self._remove_finalizers()
 
@@ -90,6 +90,13 @@ class Scenario:
         self, label: str, method: str, path: str, body: Body = None, **fields: str
     ) -> None:
         await self._comparison.compare(label, Request(method, path, body, **fields))
+
+    async def _send_variant(self, label: str, method: str, path: str, body: Body) -> None:
+        try:
+            await self._send(label, method, path + _DRY, body)
+        except ConnectionResetError:  # The real server panics for a few variants.
+            self._comparison.real.connection.close()
+            self._comparison.real.require_alive()
 
     async def _write(
         self, label: str, method: str, path: str, body: Body, media_type: str = "application/json"

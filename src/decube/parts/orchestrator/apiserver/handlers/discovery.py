@@ -217,8 +217,8 @@ def _legacy_discovery_entries(kind: ResourceKind) -> Iterable[dict[str, Any]]:
         "namespaced": kind.is_namespaced,
         "kind": kind.kind,
         "verbs": kind.verbs,
-        "shortNames": kind.short_names,
-        "categories": kind.categories,
+        **({"shortNames": kind.short_names} if kind.short_names else {}),
+        **({"categories": kind.categories} if kind.categories else {}),
     }
     for subresource in kind.subresources.values():
         group, version = _split_api_version(subresource.api_version)

@@ -78,6 +78,11 @@ def _format_policy_binding_param_ref(binding: Object, _: datetime) -> str:
     )
 
 
+def _format_token_audiences(driver: Object, _: datetime) -> str:
+    requests = driver["spec"].get("tokenRequests")
+    return ",".join(request["audience"] for request in requests) if requests else _UNSET
+
+
 def _format_dangling_condition(schema: Object, _: datetime) -> str:
     return find_condition(schema["status"].get("conditions"), "Dangling").get("status", "?")
 
@@ -172,6 +177,12 @@ EXTENSION_COLUMNS: Final = {
         ),
         Column(
             "StorageCapacity", field_cell_renderer("spec.storageCapacity", default=False), "boolean"
+        ),
+        Column("TokenRequests", _format_token_audiences),
+        Column(
+            "RequiresRepublish",
+            field_cell_renderer("spec.requiresRepublish", default=False),
+            "boolean",
         ),
         Column("Modes", lambda obj, _: ",".join(obj["spec"].get("volumeLifecycleModes") or ())),
         AGE,

@@ -96,10 +96,16 @@ def _format_ingress_hosts(ingress: Ingress, _: datetime) -> str:
     return join_first_three_values(hosts) if hosts else "*"
 
 
+def _format_claim_capacity(claim: Object, _: datetime) -> str:
+    capacity: str = claim.get("status", {}).get("capacity", {}).get("storage", "0")
+    return capacity if claim["spec"].get("volumeName") else ""
+
+
 def _format_access_modes(obj: Object, _: datetime) -> str:
-    modes = obj.get("status", {}).get("accessModes") or obj["spec"].get("accessModes") or ()
-    if obj["kind"] == "PersistentVolumeClaim" and not obj["spec"].get("volumeName"):
+    is_claim = obj["kind"] == "PersistentVolumeClaim"
+    if is_claim and not obj["spec"].get("volumeName"):
         return ""
+    modes = obj.get("status" if is_claim else "spec", {}).get("accessModes") or ()
     return ",".join(short for mode, short in _ACCESS_MODE_ABBREVIATIONS.items() if mode in modes)
 
 
@@ -184,7 +190,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         NAME,
         Column("Status", _format_volume_phase),
         Column("Volume", field_cell_renderer("spec.volumeName")),
-        Column("Capacity", field_cell_renderer("status.capacity.storage")),
+        Column("Capacity", _format_claim_capacity),
         Column("Access Modes", _format_access_modes),
         *_CLASSES,
         AGE,

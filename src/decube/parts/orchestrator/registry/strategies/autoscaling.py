@@ -94,6 +94,10 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
         if "/" not in target.get("apiVersion", "") and target["kind"] != "ReplicationController":
             detail, path = "apiVersion must specify API group", "spec.scaleTargetRef.apiVersion"
             errors.invalid(path, target.get("apiVersion", ""), detail)
+        # `autoscaling/v1` has this field instead of metrics.
+        if (percent := cast("Object", spec).get("targetCPUUtilizationPercentage", 1)) < 1:
+            path = "spec.metrics[0].resource.target.averageUtilization"
+            errors.invalid(path, percent, "must be greater than 0")
         for index, metric in enumerate(spec.get("metrics", ())):
             _validate_metric(metric, f"spec.metrics[{index}]", errors)
         types = {metric.get("type") for metric in spec.get("metrics", ())}

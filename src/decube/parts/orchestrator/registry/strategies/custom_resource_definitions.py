@@ -238,6 +238,8 @@ def _validate_crd_version(
     if "deprecationWarning" in version and not version.get("deprecated"):
         detail = "can only be set for deprecated versions"
         errors.invalid(f"{path}.deprecationWarning", version["deprecationWarning"], detail)
+    elif version.get("deprecationWarning") == "":
+        errors.invalid(f"{path}.deprecationWarning", "", "must not be an empty string")
     validate_selectable_fields(version, f"{path}.selectableFields", errors)
     schema = version.get("schema", {}).get("openAPIV3Schema")
     subresources = version.get("subresources", {})

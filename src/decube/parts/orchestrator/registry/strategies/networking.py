@@ -52,7 +52,7 @@ _INVALID_WILDCARD: Final = (
     "character (e.g. '*.example.com', regex used for validation is "
     r"'\*\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
 )
-_POLICY_TYPES: Final = frozenset({"Ingress", "Egress"})
+_POLICY_TYPES: Final = ("Ingress", "Egress")
 _PEER_FIELDS: Final = {"ingress": "from", "egress": "to"}
 _PARENT_REF: Final = "spec.parentRef"
 _CIDRS: Final = "spec.cidrs"

@@ -8,6 +8,7 @@ from decube.parts.orchestrator.model.api import PriorityClass
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.pods import SYSTEM_CRITICAL_PRIORITY
 from decube.parts.orchestrator.registry.strategies.base import Strategy
+from decube.parts.orchestrator.validation.values import validate_enum
 
 SYSTEM_PRIORITIES: Final = {
     "system-node-critical": SYSTEM_CRITICAL_PRIORITY + 1000,
@@ -16,7 +17,7 @@ SYSTEM_PRIORITIES: Final = {
 """The values of the built-in classes, by name."""
 _SYSTEM_PREFIX: Final = "system-"
 _USER_PRIORITY_MAX: Final = 1_000_000_000
-_PREEMPTION_POLICIES: Final = frozenset({"Never", "PreemptLowerPriority"})
+_PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
 
 
 class PriorityClassStrategy(Strategy[PriorityClass]):
@@ -36,10 +37,8 @@ class PriorityClassStrategy(Strategy[PriorityClass]):
         elif value > _USER_PRIORITY_MAX:
             detail = f"maximum allowed value of a user defined priority is {_USER_PRIORITY_MAX}"
             errors.forbidden("value", detail)
-        if priority_class["preemptionPolicy"] not in _PREEMPTION_POLICIES:
-            errors.unsupported(
-                "preemptionPolicy", priority_class["preemptionPolicy"], _PREEMPTION_POLICIES
-            )
+        policy = priority_class["preemptionPolicy"]
+        validate_enum(policy, _PREEMPTION_POLICIES, "preemptionPolicy", errors)
 
     def validate_against_old_object(
         self, priority_class: PriorityClass, old: PriorityClass, errors: FieldErrorList

@@ -14,6 +14,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
     copy_missing_fields,
     copy_or_remove_field,
 )
+from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.pod_annotations import validate_pod_annotations_update
 from decube.parts.orchestrator.validation.pod_level_resources import (
     set_default_pod_level_resources,
@@ -137,6 +138,13 @@ class PodStrategy(CoreGroupStrategy[Pod]):
                 validate_ip(address, f"{path}[{index}]", errors)
             validate_one_per_ip_family(addresses, "IP", path, errors)
         validate_pod_annotations_update(pod, old, errors)
+        for index, condition in enumerate(pod["status"].get("conditions", ())):
+            if problem := formats.qualified_name_error(condition["type"]):
+                errors.invalid(f"status.conditions[{index}].Type", condition["type"], problem)
+        if (generation := pod["status"].get("observedGeneration", 0)) < 0:
+            errors.invalid(
+                "status.observedGeneration", generation, "must be a non-negative integer"
+            )
         qos = pod.get("status", {}).get("qosClass")
         if qos != old.get("status", {}).get("qosClass"):
             errors.invalid("status.qosClass", qos, IMMUTABLE)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from decube.parts.orchestrator.model.api import LimitRange, ResourceQuota
@@ -37,6 +38,7 @@ _RESOURCES_BY_SCOPE: Final = {
 }
 _CONFLICTING_SCOPES: Final = (("BestEffort", "NotBestEffort"), ("Terminating", "NotTerminating"))
 _SCOPES_WITH_VALUES: Final = ("PriorityClass", "VolumeAttributesClass")
+_MILLI: Final = 1000
 _LIMIT_TYPES: Final = ("Pod", "Container", "PersistentVolumeClaim")
 _LimitField: TypeAlias = Literal["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"]
 _LIMIT_FIELDS: Final[tuple[_LimitField, ...]] = (
@@ -238,7 +240,20 @@ def _validate_limit_range_item(limit: Mapping[str, Any], path: str, errors: Fiel
                 errors.invalid(
                     f"{path}.{reported_path}[{resource}]", limit[reported_value][resource], detail
                 )
-    for resource, ratio in limit.get("maxLimitRequestRatio", {}).items():
-        if parse_quantity(ratio).milli_value < 1000:  # noqa: PLR2004 - one
-            field_path = f"{path}.maxLimitRequestRatio[{resource}]"
-            errors.invalid(field_path, ratio, f"ratio {ratio} is less than 1")
+    _validate_limit_request_ratios(limit, f"{path}.maxLimitRequestRatio", errors)
+
+
+def _validate_limit_request_ratios(
+    limit: Mapping[str, Any], path: str, errors: FieldErrorList
+) -> None:
+    """Validate that each ratio is between 1 and `max` divided by `min`."""
+    for resource, text in limit.get("maxLimitRequestRatio", {}).items():
+        ratio = parse_quantity(text).milli_value
+        if ratio < _MILLI:
+            errors.invalid(f"{path}[{resource}]", text, f"ratio {text} is less than 1")
+        low, high = (
+            parse_quantity(limit.get(bound, {}).get(resource, "0")).nano for bound in ("min", "max")
+        )
+        if low > 0 and high > 0 and ratio * low > high * _MILLI:
+            detail = f"ratio {text} is greater than max/min = {Decimal(high) / low:.6f}"
+            errors.invalid(f"{path}[{resource}]", text, detail)

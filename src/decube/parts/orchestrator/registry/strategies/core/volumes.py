@@ -145,6 +145,9 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
             errors.forbidden("spec.persistentvolumesource", detail)
         if spec["volumeMode"] != old_spec["volumeMode"]:
             errors.invalid("volumeMode", spec["volumeMode"], IMMUTABLE)
+        if "volumeAttributesClassName" in old_spec.keys() - spec.keys():
+            detail = "update from non-nil value to nil is forbidden"
+            errors.forbidden("spec.volumeAttributesClassName", detail)
         if "nodeAffinity" in old_spec and spec.get("nodeAffinity") != old_spec["nodeAffinity"]:
             detail = f"{IMMUTABLE}, except for updating from beta label to GA"
             errors.invalid("nodeAffinity", spec.get("nodeAffinity"), detail)
