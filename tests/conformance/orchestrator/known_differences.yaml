@@ -69,10 +69,10 @@ Managed fields differ in who owns defaults and empty values, and in times:
 - '^(Namespace|Node|warnings): .*managedFields'
 - '^(ResourceClaim|CustomResourceDefinition): update the labels by status: .*managedFields'
 - '^\w+: create \S+ (= (\[\]|\{\}|..)|removed): .*managedFields'
-- '^Pod: status \.status (removed|= \{\}): .*managedFields'
+- '^Pod: status \.status( |\.observedGeneration ).*managedFields'
 - '^Widget: .*managedFields'
 In Kubernetes the first update of these kinds is an event even if it changes nothing:
-- '^(Job|PersistentVolumeClaim): watch: '
+- '^(Job|Pod|PersistentVolumeClaim): watch: '
 Tables differ in details that kubectl does not show, or show no Go struct:
 - ': scale as a table: \.body\.columnDefinitions'
 - '^IPAddress: .*\.cells: '

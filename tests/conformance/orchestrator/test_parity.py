@@ -112,7 +112,7 @@ async def compared(real: RealApiServer, subject: str) -> AsyncIterator[tuple[Api
 
 
 def is_known(difference: str) -> bool:
-    return any(
+    return "ours 500" not in difference and any(
         re.search(pattern, difference)
         for patterns in KNOWN_DIFFERENCES.values()
         for pattern in patterns

@@ -94,10 +94,7 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
         if "/" not in target.get("apiVersion", "") and target["kind"] != "ReplicationController":
             detail, path = "apiVersion must specify API group", "spec.scaleTargetRef.apiVersion"
             errors.invalid(path, target.get("apiVersion", ""), detail)
-        # `autoscaling/v1` has this field instead of metrics.
-        if (percent := cast("Object", spec).get("targetCPUUtilizationPercentage", 1)) < 1:
-            path = "spec.metrics[0].resource.target.averageUtilization"
-            errors.invalid(path, percent, "must be greater than 0")
+        _validate_v1_cpu_target(spec, errors)
         for index, metric in enumerate(spec.get("metrics", ())):
             _validate_metric(metric, f"spec.metrics[{index}]", errors)
         types = {metric.get("type") for metric in spec.get("metrics", ())}
@@ -118,6 +115,13 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
         """Validate that the counts of replicas are not negative."""
         counts = ("currentReplicas", "desiredReplicas")
         validate_non_negative(autoscaler["status"], counts, "status", errors)
+
+
+def _validate_v1_cpu_target(spec: Mapping[str, Any], errors: FieldErrorList) -> None:
+    """Validate the field that `autoscaling/v1` has instead of metrics, under its path in `v2`."""
+    if (percent := spec.get("targetCPUUtilizationPercentage", 1)) < 1:
+        path = "spec.metrics[0].resource.target.averageUtilization"
+        errors.invalid(path, percent, "must be greater than 0")
 
 
 def _validate_metric(metric: Mapping[str, Any], path: str, errors: FieldErrorList) -> None:

@@ -264,7 +264,8 @@ def _old_pod_template_with_allowed_changes(job: Job, old: Job) -> PodTemplateSpe
     for name in _SCHEDULING_FIELDS:
         copy_or_remove_field(allowed["spec"], template["spec"], name)
     for field in CONTAINER_LISTS:
-        pairs = zip(template["spec"].get(field, ()), allowed["spec"].get(field, ()), strict=False)
+        containers = template["spec"].get(field) or ()
+        pairs = zip(containers, allowed["spec"].get(field, ()), strict=False)
         for container, allowed_container in pairs:
             copy_or_remove_field(allowed_container, container, "resources")
     return allowed
