@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.cli import Cli
-from tests.support.network.websocket import CLOSE, PING, PONG, TEXT, websocket_to
+from tests.support.network.websocket import BINARY, CLOSE, PING, PONG, TEXT, websocket_to
 from tests.support.orchestrator.kubernetes_requests import response_of
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import WAIT_S_MAX, wait_until
@@ -115,6 +115,14 @@ async def test_a_websocket_watch_has_a_message_per_event_until_its_token_ends(
         server.revoke(erin)
         assert json.loads((await watch.read()).payload)["object"]["code"] == 401
         assert await watch.read() == (CLOSE, (1000).to_bytes(2, "big"))
+
+
+async def test_a_watch_of_the_web_page_is_framed_only_by_the_rest_port(server: Server) -> None:
+    url = f"http://{server.rest_address}/kubernetes/api/v1/namespaces?watch=1"
+    headers = {"Sec-WebSocket-Protocol": "decube.stream", "Authorization": f"Bearer {server.admin}"}
+    async with websocket_to(url, **headers) as watch:
+        opcode, events = await watch.read()
+    assert (opcode, json.loads(events.splitlines()[0])["type"]) == (BINARY, "ADDED")
 
 
 def test_a_watch_ends_with_its_permission(server: Server) -> None:

@@ -65,9 +65,9 @@ def handshake(path: str, host: str, **headers: str) -> bytes:
 
 @asynccontextmanager
 async def websocket_to(url: str, **headers: str) -> AsyncIterator[WebSocketClient]:
-    """Open a WebSocket to an `https` URL, without verifying the certificate."""
+    """Open a WebSocket to an `http` or `https` URL, without verifying a certificate."""
     parts = urlsplit(url)
-    tls = insecure_tls_context()
+    tls = insecure_tls_context() if parts.scheme == "https" else None
     connection = Connection(*await asyncio.open_connection(parts.hostname, parts.port, ssl=tls))
     try:
         await connection.send(handshake(f"{parts.path}?{parts.query}", parts.netloc, **headers))
