@@ -6,13 +6,12 @@ import base64
 import socket
 from typing import TYPE_CHECKING, Any
 
-import httpx2
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from tests.support.network.websocket import BINARY, CLOSE, TEXT, websocket_to
 from tests.support.nodes.agent import Agent, Cluster
 from tests.support.nodes.containerd import IMAGE, Containerd
-from tests.support.nodes.monitoring import grant_to_account, run_monitored_pod
+from tests.support.nodes.monitoring import client_of, grant_to_account, run_monitored_pod
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.kit.crypto.trust import client_context
@@ -20,7 +19,10 @@ from decube.kit.crypto.trust import client_context
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-KUBELET = "https://127.0.0.1:10250"
+    import httpx2
+
+pytestmark = pytest.mark.slow
+
 NODE = "/api/v1/nodes/one/proxy"
 POD = "/api/v1/namespaces/default/pods/web"
 WEB = {"namespace": "default", "pod": "web"}
@@ -39,16 +41,6 @@ def cluster(containerd: Containerd, tmp_path_factory: pytest.TempPathFactory) ->
             running.delete_pods("web")
         finally:
             agent.stop()
-
-
-def client_of(cluster: Cluster, token: str) -> httpx2.Client:
-    """Return a client of the API that trusts only the cluster's CA."""
-    return httpx2.Client(
-        base_url=f"https://{cluster.kubernetes_address}",
-        verify=client_context(ca_file=cluster.kubeconfig.with_name("ca.crt")),
-        headers={"Authorization": f"Bearer {token}"},
-        timeout=WAIT_S_MAX,
-    )
 
 
 @pytest.fixture(scope="module")
@@ -116,22 +108,6 @@ def test_the_node_describes_its_pods(admin: httpx2.Client) -> None:
     assert get("/allocatedPods/default/web")["status"] == {}
     assert get("/configz")["kubeletconfig"]["clusterDomain"] == "cluster.local"
     assert admin.get(f"{NODE}/exec/default/web/main").status_code == 404
-
-
-def test_the_port_serves_only_what_a_client_may_read(cluster: Cluster) -> None:
-    rule = {"apiGroups": [""], "resources": ["nodes/metrics", "nodes/healthz"], "verbs": ["get"]}
-    with client_of(cluster, grant_to_account(cluster, "scraper", rule)) as scraper:
-        wait_until(lambda: scraper.get(f"{KUBELET}/healthz").text == "ok", "the role applies")
-        assert "node_cpu_usage_seconds_total" in scraper.get(f"{KUBELET}/metrics/resource").text
-        for path in ("/pods", "/stats/summary", "/logs/", "/configz", "/other"):
-            assert scraper.get(KUBELET + path).status_code == 403
-        assert scraper.get(f"{NODE}/metrics").status_code == 403
-        assert scraper.get("http://127.0.0.1:10250/pods").status_code == 404
-        for authorization in ("", "Bearer wrong"):
-            headers = {"Authorization": authorization}
-            assert scraper.get(f"{KUBELET}/healthz", headers=headers).status_code == 401
-    options = (f"--server={KUBELET}", "get", "--raw", "/pods")
-    assert "PodList" in cluster.kubectl(*options), "kubectl has a client certificate"
 
 
 def test_a_proxy_passes_all_methods_and_keeps_links_below_itself(admin: httpx2.Client) -> None:

@@ -11,6 +11,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.nodes.agent import Agent, Cluster
+from tests.support.nodes.monitoring import client_of, grant_to_account
+from tests.support.waiting import wait_until
 
 from decube.client.kubernetes.kubeconfig import (
     load_client_config,
@@ -162,3 +164,20 @@ def test_an_agent_reports_its_health() -> None:
 
     assert get("/healthz") == {"status": "ok"}
     assert get("/status").items() >= {"node": "one", "capacity": 110}.items()
+
+
+def test_the_kubelet_port_serves_only_what_a_client_may_read(cluster: Cluster) -> None:
+    kubelet = "https://127.0.0.1:10250"
+    rule = {"apiGroups": [""], "resources": ["nodes/metrics", "nodes/healthz"], "verbs": ["get"]}
+    with client_of(cluster, grant_to_account(cluster, "scraper", rule)) as scraper:
+        wait_until(lambda: scraper.get(f"{kubelet}/healthz").text == "ok", "the role applies")
+        assert "node_cpu_usage_seconds_total" in scraper.get(f"{kubelet}/metrics/resource").text
+        for path in ("/pods", "/stats/summary", "/logs/", "/configz", "/other"):
+            assert scraper.get(kubelet + path).status_code == 403
+        assert scraper.get("/api/v1/nodes/one/proxy/metrics").status_code == 403
+        assert scraper.get("http://127.0.0.1:10250/pods").status_code == 404
+        for authorization in ("", "Bearer wrong"):
+            headers = {"Authorization": authorization}
+            assert scraper.get(f"{kubelet}/healthz", headers=headers).status_code == 401
+    options = (f"--server={kubelet}", "get", "--raw", "/pods")
+    assert "PodList" in cluster.kubectl(*options), "kubectl has a client certificate"

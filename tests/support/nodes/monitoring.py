@@ -5,7 +5,11 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
+import httpx2
 from tests.support.nodes.containerd import IMAGE
+from tests.support.waiting import WAIT_S_MAX
+
+from decube.kit.crypto.trust import client_context
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -66,3 +70,13 @@ def grant_to_account(cluster: Cluster, name: str, *rules: Mapping[str, object]) 
     given = json.dumps({"apiVersion": "v1", "kind": "List", "items": items})
     cluster.kubectl("create", "--validate=false", "-f", "-", given=given)
     return cluster.kubectl("create", "token", name).strip()
+
+
+def client_of(cluster: Cluster, token: str) -> httpx2.Client:
+    """Return a client of the API that trusts only the cluster's CA."""
+    return httpx2.Client(
+        base_url=f"https://{cluster.kubernetes_address}",
+        verify=client_context(ca_file=cluster.kubeconfig.with_name("ca.crt")),
+        headers={"Authorization": f"Bearer {token}"},
+        timeout=WAIT_S_MAX,
+    )
