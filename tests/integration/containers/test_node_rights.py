@@ -157,6 +157,7 @@ def test_a_certificate_from_a_wrong_clock_gives_way_to_the_previous(
         assert read_client_certificate(file) == expected
 
 
+@pytest.mark.usefixtures("cluster")
 def test_an_agent_reports_its_health() -> None:
     def get(path: str) -> Any:  # noqa: ANN401 - JSON
         with urllib.request.urlopen(f"http://127.0.0.1:10250{path}", timeout=10) as response:
