@@ -71,7 +71,7 @@ Managed fields differ in who owns defaults and empty values, and in times:
 - '^\w+: create \S+ (= (\[\]|\{\}|..)|removed): .*managedFields'
 - '^Pod: status \.status( |\.observedGeneration ).*managedFields'
 - '^Widget: .*managedFields'
-In Kubernetes the first update of these kinds is an event even if it changes nothing:
+Kubernetes sends one more MODIFIED event, for a first update without changes or before the removal of a pod:
 - '^(Job|Pod|PersistentVolumeClaim): watch: '
 Tables differ in details that kubectl does not show, or show no Go struct:
 - ': scale as a table: \.body\.columnDefinitions'

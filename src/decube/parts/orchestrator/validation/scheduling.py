@@ -90,8 +90,11 @@ def validate_only_narrowed_node_affinity(
         return
     for index, (term, old_term) in enumerate(zip(terms, old_terms, strict=False)):
         if (term and not old_term) or any(
-            term.get(name, [])[: len(old_term.get(name, []))] != old_term.get(name, [])
-            for name in ("matchExpressions", "matchFields")
+            requirements[: len(old_requirements)] != old_requirements
+            for requirements, old_requirements in (
+                (term.get("matchExpressions", []), old_term.get("matchExpressions", [])),
+                (term.get("matchFields", []), old_term.get("matchFields", [])),
+            )
         ):
             detail = "only additions are allowed (no mutations or deletions)"
             errors.invalid(f"{path}[{index}]", term, detail)

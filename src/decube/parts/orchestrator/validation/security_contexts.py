@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.validation.values import (
     validate_enum,
@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.api import PodSecurityContext, PodSpec, SecurityContext
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
+    from decube.parts.orchestrator.model.metadata import Object
 
 _PROFILE_TYPES: Final = ("Localhost", "RuntimeDefault", "Unconfined")
 _PROC_MOUNTS: Final = ("Default", "Unmasked")
@@ -60,7 +61,7 @@ def validate_fields_of_other_os_are_unset(spec: PodSpec, path: str, errors: Fiel
     is_linux = spec["os"]["name"] == "linux"
     contexts: list[tuple[str, Mapping[str, Any]]] = [(path, spec.get("securityContext", {}))]
     for field in ("initContainers", "containers"):
-        for index, container in enumerate(spec.get(field) or ()):
+        for index, container in enumerate(cast("Object", spec).get(field) or ()):
             contexts.append((f"{path}.{field}[{index}]", container.get("securityContext", {})))
     for parent, context in contexts:
         for name in context:

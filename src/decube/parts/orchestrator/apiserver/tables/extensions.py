@@ -84,7 +84,7 @@ def _format_token_audiences(driver: Object, _: datetime) -> str:
 
 
 def _format_dangling_condition(schema: Object, _: datetime) -> str:
-    return find_condition(schema["status"].get("conditions"), "Dangling").get("status", "?")
+    return str(find_condition(schema["status"].get("conditions"), "Dangling").get("status", "?"))
 
 
 def _format_ip_address_parent_ref(address: Object, _: datetime) -> str:
