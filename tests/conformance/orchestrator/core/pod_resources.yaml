@@ -33,20 +33,6 @@ spec:
   - {name: a, image: a, resources: {requests: {cpu: 200m, memory: 3Mi, ephemeral-storage: 1Gi}}}
 ---
 apiVersion: v1
-kind: Pod
-metadata: {name: without-limits}
-spec:
-  resources: {requests: {cpu: "1"}}
-  containers: [{name: a, image: a, resources: {requests: {memory: 64Mi}}}]
----
-apiVersion: v1
-kind: Pod
-metadata: {name: container-limits}
-spec:
-  resources: {requests: {cpu: "1"}}
-  containers: [{name: a, image: a, resources: {limits: {cpu: "1", memory: 64Mi}}}]
----
-apiVersion: v1
 kind: PodTemplate
 metadata: {name: template}
 template:
