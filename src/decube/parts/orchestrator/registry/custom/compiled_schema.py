@@ -13,7 +13,7 @@ from decube.kit.documents.limits import TooLarge
 from decube.kit.offload import HUGE
 from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
-from decube.parts.orchestrator.registry.custom.schema.string_formats import regex_program_size
+from decube.parts.orchestrator.validation.string_formats import regex_program_size
 from decube.parts.orchestrator.registry.custom.schema.structural import (
     StructuralSchema,
     prune_and_default_object,

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.registry.custom.schema.cel_rules import (
     validate_cel_rule_definitions,
 )
 from decube.parts.orchestrator.registry.custom.schema.object_validation import SchemaValidator
-from decube.parts.orchestrator.registry.custom.schema.string_formats import (
+from decube.parts.orchestrator.validation.string_formats import (
     UNSUPPORTED_FORMATS,
     compile_search_function,
     normalized_format,

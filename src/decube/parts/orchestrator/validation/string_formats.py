@@ -5,12 +5,12 @@ from __future__ import annotations
 import re
 from datetime import date, datetime
 from email.utils import parseaddr
-from functools import lru_cache
 from ipaddress import IPv4Address, IPv6Address, ip_interface
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from decube.kit.documents.go_base64 import decode_base64
+from decube.kit.patterns import compile_pattern
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.formats import predicate_from_parser
 
@@ -37,8 +37,6 @@ UNSUPPORTED_FORMATS: Final = frozenset(
     {"bsonobjectid", "creditcard", "isbn", "isbn10", "isbn13", "rgbcolor", "ssn"}
 )
 """Formats that Kubernetes validates and DeCube does not. CRDs that use them are rejected."""
-_PATTERNS_MAX: Final = 1024
-_MEMORY_BYTES_MAX: Final = 1024 * 1024
 
 
 def _regex_matcher(text: str) -> FormatCheck:
@@ -110,25 +108,10 @@ def normalized_format(name: str) -> str:
 
 def compile_search_function(pattern: str) -> Callable[[str], object]:
     """Compile a schema's `pattern` and return its search function. Raises `ValueError`."""
-    search: Callable[[str], object] = _compile_re2_pattern(pattern).search
+    search: Callable[[str], object] = compile_pattern(pattern).search
     return search
 
 
 def regex_program_size(pattern: str) -> int:
     """Return the size of a compiled regex, a measure of matching cost. Raises `ValueError`."""
-    return int(_compile_re2_pattern(pattern).programsize)
-
-
-@lru_cache(_PATTERNS_MAX)
-def _compile_re2_pattern(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
-    import re2  # noqa: PLC0415 - only kinds with patterns need it
-
-    options = re2.Options()
-    options.log_errors = False
-    options.max_mem = _MEMORY_BYTES_MAX
-    try:
-        return re2.compile(pattern, options)
-    except re2.error as error:
-        reason = error.args[0]
-        message = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
-        raise ValueError(message) from error
+    return int(compile_pattern(pattern).programsize)

@@ -1,0 +1,28 @@
+"""Compiles the regular expressions of users with RE2, which matches in linear time."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import Any, Final, TypeAlias
+
+Pattern: TypeAlias = Any
+"""A compiled pattern. RE2's module has no types."""
+_PATTERNS_MAX: Final = 1024
+_MEMORY_BYTES_MAX: Final = 1024 * 1024
+
+
+@lru_cache(_PATTERNS_MAX)
+def compile_pattern(pattern: str) -> Pattern:
+    """Return a compiled regular expression. Raises `ValueError` with RE2's message."""
+    import re2  # noqa: PLC0415 - only users with patterns need it
+
+    options = re2.Options()
+    options.log_errors = False
+    options.never_capture = True
+    options.max_mem = _MEMORY_BYTES_MAX
+    try:
+        return re2.compile(pattern, options)
+    except re2.error as error:
+        reason = error.args[0]
+        message = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
+        raise ValueError(message) from error

@@ -1,0 +1,43 @@
+"""Runs compilations and evaluations on the event loop if they are short, and else in a thread.
+
+How long an expression takes is not known in advance. But it has no effects, so it can be started on
+the loop, interrupted after a few milliseconds' worth of steps, and repeated in a thread.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from decube.kit.offload import HUGE, LARGE, offload
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, limit_steps
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+T = TypeVar("T")
+_INLINE_STEPS: Final = 30_000
+_LARGE_STEPS: Final = 2_000_000
+STEPS_MAX: Final = 50_000_000
+"""The limit for all rules of an object or a CRD, or for the expressions of a policy."""
+
+
+class _Interrupted(Exception):
+    """The work needs more steps than its thread should spend."""
+
+
+async def run_metered(work: Callable[[], T], *, is_large: bool = False) -> T:
+    """Call a function without effects that compiles or evaluates CEL, maybe up to three times.
+
+    With `is_large` it starts in a thread. Beyond `STEPS_MAX`, `spend` raises `CostLimitExceeded`.
+    """
+    attempts = ((0, _INLINE_STEPS), (LARGE, _LARGE_STEPS))
+    for weight, steps in attempts[is_large:]:
+        with suppress(_Interrupted):
+            return await offload(weight, _call_with_limit, work, steps, _Interrupted)
+    return await offload(HUGE, _call_with_limit, work, STEPS_MAX, CostLimitExceeded)
+
+
+def _call_with_limit(work: Callable[[], T], steps: int, error: type[Exception]) -> T:
+    with limit_steps(steps, error):
+        return work()

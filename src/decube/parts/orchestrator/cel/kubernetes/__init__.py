@@ -1,0 +1,1 @@
+"""Kubernetes' CEL libraries, and the types and values of objects with an OpenAPI schema."""

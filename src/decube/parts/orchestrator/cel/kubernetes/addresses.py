@@ -1,0 +1,193 @@
+"""Kubernetes' libraries for IP addresses and CIDRs: `cidr('10.0.0.0/8').containsIP(self)`."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from dataclasses import dataclass
+from functools import partial
+from ipaddress import IPv4Address, IPv6Address, ip_address
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.cel.kubernetes.parsing import declare_parser
+from decube.parts.orchestrator.cel.language.costs import TRAVERSAL_FACTOR, Estimate, scale, traversal_cost
+from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, Type
+from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, EvaluationError, OpaqueValue
+from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    from decube.parts.orchestrator.cel.language.costs import Operand
+
+IP: Final = Type("opaque", "net.IP")
+CIDR: Final = Type("opaque", "net.CIDR")
+_PREFIX_LENGTH: Final = re.compile(r"0|[1-9][0-9]{0,8}")
+_ADDRESS_BYTES_MAX: Final = 16
+_CIDR_ERROR: Final = "network address parse error during conversion from string"
+_BROADCAST: Final = IPv4Address("255.255.255.255")
+_quoted: Final = partial(json.dumps, ensure_ascii=False)
+
+
+@dataclass(frozen=True, slots=True)
+class IpValue(OpaqueValue):
+    """An IP address."""
+
+    cel_type = IP
+    address: IPv4Address | IPv6Address
+
+
+@dataclass(frozen=True, slots=True)
+class CidrValue(OpaqueValue):
+    """An IP address with the length of its network's prefix."""
+
+    cel_type = CIDR
+    address: IPv4Address | IPv6Address
+    prefix_length: int
+
+    def prefix_of(self, address: IPv4Address | IPv6Address) -> int:
+        """Return an address of the same family without the bits after this prefix length."""
+        host_bits = address.max_prefixlen - self.prefix_length
+        return int(address) >> host_bits << host_bits
+
+
+def _parse_address(text: str) -> IPv4Address | IPv6Address:
+    """Parse an address, like `netip.ParseAddr`. Raises `ValueError`."""
+    try:
+        return ip_address(text)
+    except ValueError:
+        has_family = "." in text or ":" in text
+        problem = "invalid IP address" if has_family else "unable to parse IP"
+        raise ValueError(f"ParseAddr({_quoted(text)}): {problem}") from None
+
+
+def _parse_ip(text: str) -> IpValue:
+    try:
+        address = _parse_address(text)
+    except ValueError as error:
+        problem = f"parse error during conversion from string: {error}"
+        raise EvaluationError(f"IP Address {_quoted(text)} {problem}") from None
+    if "%" in text:
+        raise EvaluationError(f"IP address {_quoted(text)} with zone value is not allowed")
+    if isinstance(address, IPv6Address) and address.ipv4_mapped:
+        raise EvaluationError(f"IPv4-mapped IPv6 address {_quoted(text)} is not allowed")
+    return IpValue(address)
+
+
+def _parse_cidr(text: str) -> CidrValue:
+    try:
+        cidr = _parse_prefix(text)
+    except ValueError as error:
+        problem = f"netip.ParsePrefix({_quoted(text)}): {error}"
+        raise EvaluationError(f"{_CIDR_ERROR}: {_CIDR_ERROR}: {problem}") from None
+    if isinstance(cidr.address, IPv6Address) and cidr.address.ipv4_mapped:
+        problem = f"IPv4-mapped IPv6 address {_quoted(text)} is not allowed"
+        raise EvaluationError(f"{_CIDR_ERROR}: {problem}")
+    return cidr
+
+
+def _parse_prefix(text: str) -> CidrValue:
+    """Parse a CIDR, like `netip.ParsePrefix`. Raises `ValueError`."""
+    address_text, slash, length = text.rpartition("/")
+    if not slash:
+        raise ValueError("no '/'")
+    address = _parse_address(address_text)
+    if "%" in address_text:
+        raise ValueError("IPv6 zones cannot be present in a prefix")
+    if not _PREFIX_LENGTH.fullmatch(length):
+        raise ValueError(f"bad bits after slash: {_quoted(length)}")
+    if int(length) > address.max_prefixlen:
+        raise ValueError("prefix length out of range")
+    return CidrValue(address, int(length))
+
+
+def _format_ip(value: IpValue | CidrValue) -> str:
+    spend(PARSING_STEPS)
+    return str(value.address)
+
+
+def _is_link_local_multicast(address: IPv4Address | IPv6Address) -> bool:
+    packed = address.packed
+    if isinstance(address, IPv4Address):
+        return packed.startswith(b"\xe0\0\0")
+    return (packed[0], packed[1] & 0x0F) == (0xFF, 0x02)
+
+
+def _is_global_unicast(address: IPv4Address | IPv6Address) -> bool:
+    is_special = address.is_unspecified or address.is_loopback or address.is_link_local
+    return not (is_special or address.is_multicast or address == _BROADCAST)
+
+
+def _contains_ip(cidr: CidrValue, operand: IpValue | CidrValue | str) -> bool:
+    spend(2 * PARSING_STEPS)
+    try:
+        address = (_parse_ip(operand) if isinstance(operand, str) else operand).address
+    except EvaluationError:
+        raise EvaluationError(NO_SUCH_OVERLOAD) from None
+    is_same_family = address.version == cidr.address.version
+    return is_same_family and cidr.prefix_of(address) == cidr.prefix_of(cidr.address)
+
+
+def _contains_cidr(cidr: CidrValue, operand: CidrValue | str) -> bool:
+    other = _parse_cidr(operand) if isinstance(operand, str) else operand
+    return _contains_ip(cidr, other) and cidr.prefix_length <= other.prefix_length
+
+
+def _mask(cidr: CidrValue) -> CidrValue:
+    return CidrValue(type(cidr.address)(cidr.prefix_of(cidr.address)), cidr.prefix_length)
+
+
+def _containment(function: str, test: Callable[..., bool], operand: Type) -> Iterator[Overload]:
+    def cost_of_comparing(prefix_bytes: int) -> int:
+        masking_cost = traversal_cost(prefix_bytes) + 1 if operand == CIDR else 0
+        return traversal_cost(2 * prefix_bytes) + masking_cost
+
+    def cost(cidr: CidrValue, other: object) -> int:
+        parsing_cost = traversal_cost(len(other)) if isinstance(other, str) else 0
+        return cost_of_comparing(math.ceil(cidr.prefix_length / 8)) + parsing_cost
+
+    def estimate(is_text: int, operands: Sequence[Operand]) -> Estimate:
+        parsing_cost = is_text * traversal_cost(operands[1].size.max)
+        return Estimate(cost_of_comparing(_ADDRESS_BYTES_MAX) + parsing_cost)
+
+    for other in (STRING, operand):
+        yield MemberOverload(
+            function, [CIDR, other], BOOL, test, cost=cost, estimate=partial(estimate, other == STRING), is_always_charged=True
+        )
+
+
+def _address_test(function: str, test: Callable[[IPv4Address | IPv6Address], bool]) -> Overload:
+    return MemberOverload(function, [IP], BOOL, lambda ip: test(ip.address))
+
+
+_ADDRESS_TESTS: Final[Mapping[str, Callable[[IPv4Address | IPv6Address], bool]]] = {
+    "isUnspecified": lambda address: address.is_unspecified,
+    "isLoopback": lambda address: address.is_loopback,
+    "isLinkLocalMulticast": _is_link_local_multicast,
+    "isLinkLocalUnicast": lambda address: address.is_link_local,
+    "isGlobalUnicast": _is_global_unicast,
+}
+OVERLOADS: Final = (
+    *declare_parser("ip", "isIP", IP, _parse_ip),
+    *declare_parser("cidr", "isCIDR", CIDR, _parse_cidr),
+    Overload(
+        "ip.isCanonical",
+        [STRING],
+        BOOL,
+        lambda text: _format_ip(_parse_ip(text)) == text,
+        cost=lambda text: scale(len(text), 2 * TRAVERSAL_FACTOR),
+        estimate=lambda operands: Estimate(scale(operands[0].size.max, 2 * TRAVERSAL_FACTOR)),
+    ),
+    Overload("string", [IP], STRING, _format_ip),
+    Overload("string", [CIDR], STRING, lambda cidr: f"{_format_ip(cidr)}/{cidr.prefix_length}"),
+    MemberOverload("family", [IP], INT, lambda ip: ip.address.version),
+    *(_address_test(function, test) for function, test in _ADDRESS_TESTS.items()),
+    MemberOverload("ip", [CIDR], IP, lambda cidr: IpValue(cidr.address)),
+    MemberOverload("prefixLength", [CIDR], INT, lambda cidr: cidr.prefix_length),
+    MemberOverload("masked", [CIDR], CIDR, _mask),
+    *_containment("containsIP", _contains_ip, IP),
+    *_containment("containsCIDR", _contains_cidr, CIDR),
+)

@@ -1,0 +1,94 @@
+"""Kubernetes' functions of lists: `isSorted`, `sum`, `min`, `max`, `indexOf` and `lastIndexOf`."""
+
+from __future__ import annotations
+
+from functools import partial
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.cel.language.costs import Estimate, estimate_reading_first, traversal_cost
+from decube.parts.orchestrator.cel.language.declarations import MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.types import BOOL, BYTES, DOUBLE, DURATION, INT, ORDERED, STRING, UINT, A, list_of
+from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, NUMBER_CLASSES, Duration, EvaluationError, Uint, equals, type_of
+from decube.parts.orchestrator.cel.libraries.standard import checked_int, checked_uint
+from decube.parts.orchestrator.cel.libraries.strings import cost_of_search
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Sequence
+
+    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.values import Value
+
+_ZEROS: Final = {INT: 0, UINT: Uint(0), DOUBLE: 0.0, DURATION: Duration(0)}
+_STEPS_PER_ITEM: Final = 5
+
+
+def _require_comparable(function: str, items: list[Value]) -> list[Value]:
+    classes = set(map(type, items))
+    if items and type_of(items[0]) not in ORDERED:
+        raise EvaluationError(f"{NO_SUCH_OVERLOAD}: {function}(list)")
+    if len(classes) > 1 and not classes <= NUMBER_CLASSES:
+        raise EvaluationError(NO_SUCH_OVERLOAD)
+    return items
+
+
+def _is_sorted(items: list[Value]) -> bool:
+    return not any(left > right for left, right in pairwise(_require_comparable("isSorted", items)))
+
+
+def _extreme(choose: Callable[[list[Value]], Value], items: list[Value]) -> Value:
+    if not items:
+        raise EvaluationError(f"{choose.__name__} called on empty list")
+    return choose(_require_comparable(choose.__name__, items))
+
+
+def _sum(zero: Value, items: list[Value]) -> Value:
+    if not items:
+        return zero
+    if (item_type := type_of(items[0])) not in _ZEROS:
+        raise EvaluationError(f"{NO_SUCH_OVERLOAD}: sum(list)")
+    if len(set(map(type, items))) > 1:
+        raise EvaluationError(NO_SUCH_OVERLOAD)
+    if item_type == DURATION:
+        return Duration(checked_int(sum(item.nanoseconds for item in items)))
+    if item_type == DOUBLE:
+        return sum(items)
+    return checked_int(sum(items)) if item_type == INT else checked_uint(sum(items))
+
+
+def _find_index(order: Callable[[range], Iterable[int]], items: list[Value], value: Value) -> int:
+    return next((index for index in order(range(len(items))) if equals(items[index], value)), -1)
+
+
+def _cost_of_traversal(value: Value, *_: Value) -> int:
+    """Return the cost of reading all of a value, like `traversalCost`."""
+    if isinstance(value, (str, bytes)):
+        spend(cost := cost_of_search(value))
+        return cost
+    if not isinstance(value, (list, dict)):
+        return 1
+    spend(_STEPS_PER_ITEM * len(value))
+    cost = sum(map(_cost_of_traversal, value))
+    return cost + sum(_cost_of_traversal(value[key]) for key in value if isinstance(value, dict))
+
+
+def _estimate_traversal(operands: Sequence[Operand]) -> Estimate:
+    items = operands[0]
+    if not items.node.type.parameters:
+        return estimate_reading_first(operands)
+    has_text = items.node.type.parameters[0] in (STRING, BYTES)
+    return Estimate(items.size.max * (1 + has_text * traversal_cost(items.item_size().max)))
+
+
+_declare: Final = partial(
+    MemberOverload, cost=_cost_of_traversal, estimate=_estimate_traversal, is_always_charged=True
+)
+OVERLOADS: Final = (
+    *(_declare("isSorted", [list_of(item)], BOOL, _is_sorted) for item in ORDERED),
+    *(_declare("sum", [list_of(item)], item, partial(_sum, zero)) for item, zero in _ZEROS.items()),
+    *(_declare("min", [list_of(item)], item, partial(_extreme, min)) for item in ORDERED),
+    *(_declare("max", [list_of(item)], item, partial(_extreme, max)) for item in ORDERED),
+    _declare("indexOf", [list_of(A), A], INT, partial(_find_index, iter)),
+    _declare("lastIndexOf", [list_of(A), A], INT, partial(_find_index, reversed)),
+)

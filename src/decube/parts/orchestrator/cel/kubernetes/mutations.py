@@ -1,0 +1,84 @@
+"""The literals `Object{…}` and `JSONPatch{…}` of MutatingAdmissionPolicies, and their JSON."""
+
+from __future__ import annotations
+
+import base64
+import math
+from dataclasses import replace
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.cel.language.costs import cost_of_reading_first, estimate_copying_first
+from decube.parts.orchestrator.cel.language.declarations import Environment, Overload
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.types import DYN, STRING, Type, struct
+from decube.parts.orchestrator.cel.language.values import Duration, EvaluationError, StructValue, Timestamp, Uint, type_of
+from decube.parts.orchestrator.cel.libraries.times import format_duration, format_timestamp
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from decube.parts.orchestrator.cel.language.values import Value
+    from decube.parts.orchestrator.model.metadata import JsonValue
+
+OBJECT: Final = struct("Object", lambda _: DYN)
+JSON_PATCH: Final = struct("JSONPatch", {"op": STRING, "path": STRING, "from": STRING, "value": DYN}.get)
+_STEPS_PER_VALUE: Final = 100
+"""High enough that a result cannot be much larger than an object may be."""
+_STEPS_PER_CHARACTER: Final = 4
+_ENCODERS: Final[Mapping[type, Callable[[Value], JsonValue]]] = {
+    bytes: lambda data: base64.b64encode(data).decode(),
+    Duration: format_duration,
+    Timestamp: format_timestamp,
+    Uint: int,
+}
+_ESCAPE_KEY: Final = Overload(
+    "jsonpatch.escapeKey",
+    [STRING],
+    STRING,
+    lambda key: key.replace("~", "~0").replace("/", "~1"),
+    cost=cost_of_reading_first,
+    estimate=estimate_copying_first,
+)
+
+
+def with_patch_types(environment: Environment) -> Environment:
+    """Return an environment with the literals of mutations, and `jsonpatch.escapeKey`."""
+    return replace(environment.with_functions([_ESCAPE_KEY]), find_struct=_find_struct)
+
+
+def _find_struct(name: str) -> Type | None:
+    if name.partition(".")[0] == OBJECT.name:
+        return struct(name, OBJECT.find_field)
+    return JSON_PATCH if name == JSON_PATCH.name else None
+
+
+def to_json(value: Value, type_name: str = "") -> JsonValue:
+    """Convert the result of a mutation to JSON. Raises `EvaluationError`.
+
+    Inside an `Object{…}`, the name of each literal must be its path: `Object.spec` for the field
+    `spec`, and `Object.spec.containers` for the items of the list in that.
+    """
+    spend(_STEPS_PER_VALUE)
+    if isinstance(value, StructValue):
+        name = value.cel_type.name
+        if type_name and name != type_name:
+            raise EvaluationError(
+                f'type mismatch: unexpected type name "{name}", expected "{type_name}", which '
+                "matches field name path from root Object type"
+            )
+        is_patch = value.cel_type == JSON_PATCH
+        return {key: to_json(value[key], "" if is_patch else f"{name}.{key}") for key in value}
+    if isinstance(value, dict):
+        if any(type(key) is not str for key in value):
+            raise EvaluationError("the keys of a map in an object must be strings")
+        return {to_json(key): to_json(value[key], type_name) for key in value}
+    if isinstance(value, list):
+        return [to_json(item, type_name) for item in value]
+    spend(_STEPS_PER_CHARACTER * len(value) if type(value) in (str, bytes) else 0)
+    if type(value) is float and math.isfinite(value):
+        return int(value) if value.is_integer() else value
+    if value is None or type(value) in (str, int, bool):
+        return value
+    if type(value) not in _ENCODERS:
+        raise EvaluationError(f"a value of type {type_of(value).name} has no form in JSON")
+    return _ENCODERS[type(value)](value)

@@ -1,0 +1,224 @@
+"""Converts JSON to CEL's values by its schema, like `UnstructuredToVal`.
+
+Strings with a `format` become timestamps, durations or bytes. Lists of the types `set` and `map`
+are equal in any order. An object converts each field when it is first read, and a field that is
+null counts as absent.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.documents.go_base64 import decode_base64
+from decube.parts.orchestrator.cel.kubernetes.schema_types import SchemaNode, escape_field_name, unescape_field_name
+from decube.parts.orchestrator.cel.language import types
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.values import KEY_CLASSES, MISSING, CustomList, CustomMap, Duration, EvaluationError, describe_value, equals, find_entry, list_contains
+from decube.parts.orchestrator.cel.libraries.times import SECOND, UNITS, parse_duration, parse_timestamp
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+
+    from decube.parts.orchestrator.cel.language.values import Value
+    from decube.parts.orchestrator.model.metadata import JsonValue, Object
+
+_STEPS_PER_VALUE: Final = 10
+_CLASSES: Final[Mapping[str, tuple[tuple[type, ...], str]]] = {
+    "array": ((list,), "an array for the provided schema with type=array"),
+    "object": ((dict,), "a map for the provided schema with type=object"),
+    "string": ((str,), "string, got {}"),
+    "number": ((int, float), "float, got {}"),
+    "integer": ((int,), "int, got {}"),
+    "boolean": ((bool,), "bool, got {}"),
+}
+_GO_TYPES: Final = {
+    str: "string", int: "int64", float: "float64", bool: "bool", list: "[]interface {}",
+    dict: "map[string]interface {}",
+}  # fmt: skip
+_WORDY_TERM: Final = re.compile(r"(?<!\d)(\d{1,18})\s*+([A-Za-zµ]++)")
+_DAY: Final = 24 * 3600 * SECOND
+_SHORT_UNITS: Final = {**UNITS, "hr": UNITS["h"], "d": _DAY, "w": 7 * _DAY, "wk": 7 * _DAY}
+_UNIT_PREFIXES: Final = {
+    "nano": "ns", "micro": "us", "milli": "ms", "sec": "s", "min": "m", "hour": "h", "day": "d",
+    "week": "w",
+}  # fmt: skip
+
+
+def to_cel_value(value: JsonValue, schema: SchemaNode, *, shows_unknown: bool = False) -> Value:
+    """Return a JSON value as CEL sees it. Raises `EvaluationError` if its type is wrong.
+
+    With `shows_unknown`, the fields that `x-kubernetes-preserve-unknown-fields` keeps are visible.
+    """
+    source = schema.source
+    if value is None or source.get("type") not in _CLASSES:
+        return value
+    classes, expected = _CLASSES[source["type"]]
+    if type(value) not in classes:
+        raise EvaluationError(f"invalid data, expected {expected.format(_GO_TYPES[type(value)])}")
+    if type(value) is str:
+        return value if schema.type is types.STRING else _parse_formatted(value, source["format"])
+    if schema.element is not None:
+        return _to_collection(value, schema, schema.element, shows_unknown=shows_unknown)
+    if type(value) is dict:
+        return _ObjectValue(value, schema, shows_unknown=shows_unknown)
+    return float(value) if schema.type is types.DOUBLE else value
+
+
+def _to_collection(value: JsonValue, schema: SchemaNode, element: SchemaNode, *, shows_unknown: bool) -> Value:
+    spend(_STEPS_PER_VALUE * len(value))
+    if isinstance(value, dict):
+        return {key: to_cel_value(item, element, shows_unknown=shows_unknown) for key, item in value.items()}
+    items = [to_cel_value(item, element, shows_unknown=shows_unknown) for item in value]
+    list_type = schema.source.get("x-kubernetes-list-type")
+    if list_type == "map":
+        return _MapList(items, schema.source.get("x-kubernetes-list-map-keys") or [])
+    return _SetList(items) if list_type == "set" else items
+
+
+def _parse_formatted(text: str, format_name: str) -> Value:
+    try:
+        return _FORMAT_PARSERS[format_name](text)
+    except (EvaluationError, ValueError) as error:
+        problem = f"{format_name} formatted string {describe_value(text)}: {error}"
+        raise EvaluationError(f"Invalid {problem}") from None
+
+
+def _parse_wordy_duration(text: str) -> Duration:
+    """Parse a duration that may also be like `1d` or `3 weeks`, like `strfmt.ParseDuration`."""
+    try:
+        return parse_duration(text)
+    except EvaluationError:
+        terms = [(int(count), _unit_nanoseconds(unit.lower())) for count, unit in _WORDY_TERM.findall(text)]
+        if not any(unit for _, unit in terms):
+            raise
+        return Duration(sum(count * unit for count, unit in terms))
+
+
+def _unit_nanoseconds(unit: str) -> int:
+    short = next((short for word, short in _UNIT_PREFIXES.items() if unit.startswith(word)), unit)
+    return _SHORT_UNITS.get(short, 0)
+
+
+def _decode_bytes(text: str) -> bytes:
+    spend(len(text) // _STEPS_PER_VALUE)
+    return decode_base64(text)
+
+
+_FORMAT_PARSERS: Final[Mapping[str, Callable[[str], Value]]] = {
+    "byte": _decode_bytes,
+    "date": lambda text: parse_timestamp(f"{text}T00:00:00Z"),
+    "date-time": lambda text: parse_timestamp(text.upper()),
+    "duration": _parse_wordy_duration,
+}
+
+
+class _ObjectValue(CustomMap):
+    """An object with `properties`. The dictionary itself only caches the fields read so far."""
+
+    __slots__ = ("_json", "_schema", "_shows_unknown")
+
+    def __init__(self, fields: Object, schema: SchemaNode, *, shows_unknown: bool) -> None:
+        self._json = fields
+        self._schema = schema
+        self._shows_unknown = shows_unknown
+
+    def __missing__(self, identifier: Value) -> Value:
+        value = self.field(unescape_field_name(identifier)) if type(identifier) is str else MISSING
+        if value is MISSING:
+            raise KeyError(identifier)
+        self[identifier] = value
+        return value
+
+    def __len__(self) -> int:
+        return len(self._json)
+
+    def __iter__(self) -> Iterator[str]:
+        spend(_STEPS_PER_VALUE * len(self._json))
+        for name, value in self._json.items():
+            if name in self._schema.properties and value is not None:
+                yield escape_field_name(name)
+            elif self._is_visible_without_schema and value is not None:
+                yield name
+
+    @property
+    def _is_visible_without_schema(self) -> bool:
+        source = self._schema.source
+        keeps_unknown = source.get("x-kubernetes-preserve-unknown-fields") or source.get("additionalProperties")
+        return self._shows_unknown and bool(keeps_unknown)
+
+    def field(self, name: str) -> Value:
+        """Return the value of a field by its name in JSON, or `MISSING`."""
+        value = self._json.get(name)
+        if value is None:
+            return MISSING
+        if (schema := self._schema.find_property(name)) is not None:
+            return to_cel_value(value, schema, shows_unknown=self._shows_unknown)
+        return value if self._is_visible_without_schema else MISSING
+
+    def equals(self, other: dict[Value, Value]) -> bool:
+        """Compare the known fields as CEL values, and the unknown ones as JSON."""
+        if not isinstance(other, _ObjectValue):
+            return super().equals(other)
+        spend(_STEPS_PER_VALUE * len(self))
+        return all(
+            equals(self.field(name), other.field(name))
+            if name in self._schema.properties
+            else equals(value, other._json.get(name, MISSING))
+            for name, value in self._json.items()
+        )
+
+
+class _SetList(CustomList):
+    """A list with `x-kubernetes-list-type: set`. `+` is the union."""
+
+    __slots__ = ()
+
+    def equals(self, other: list[Value]) -> bool:
+        """Compare the items in any order."""
+        if _are_hashable(self, other):
+            return set(self) == set(other)
+        return all(list_contains(other, item) for item in self)
+
+    def concatenate(self, other: list[Value]) -> list[Value]:
+        """Append the items that this list does not have."""
+        if _are_hashable(self, other):
+            return _SetList(dict.fromkeys([*self, *other]))
+        union = _SetList(self)
+        for item in other:
+            if not list_contains(union, item):
+                union.append(item)
+        return union
+
+
+def _are_hashable(*lists: list[Value]) -> bool:
+    return all(type(item) in KEY_CLASSES for items in lists for item in items)
+
+
+class _MapList(CustomList):
+    """A list with `x-kubernetes-list-type: map`. `+` replaces the items with the same keys."""
+
+    __slots__ = ("_keys",)
+
+    def __init__(self, items: list[Value], keys: list[str]) -> None:
+        super().__init__(items)
+        self._keys = keys
+
+    def _index(self, items: list[Value]) -> dict[tuple[Value, ...], Value]:
+        spend(_STEPS_PER_VALUE * len(items) * len(self._keys))
+        names = [escape_field_name(key) for key in self._keys]
+        return {tuple(_scalar_field(item, name) for name in names): item for item in items}
+
+    def equals(self, other: list[Value]) -> bool:
+        """Compare the items that have the same keys."""
+        own, others = self._index(self), self._index(other)
+        return own.keys() == others.keys() and all(equals(own[key], others[key]) for key in own)
+
+    def concatenate(self, other: list[Value]) -> list[Value]:
+        """Merge the lists by their keys."""
+        return _MapList(list(self._index([*self, *other]).values()), self._keys)
+
+
+def _scalar_field(item: Value, name: str) -> Value:
+    value = find_entry(item, name) if isinstance(item, dict) else MISSING
+    return MISSING if isinstance(value, (list, dict)) else value

@@ -1,0 +1,145 @@
+"""Kubernetes' library for URLs, which are parsed like Go's `net/url`: `url(self).getHost()`."""
+
+from __future__ import annotations
+
+import json
+import re
+from dataclasses import dataclass, field, replace
+from typing import Final
+from urllib.parse import quote, unquote, unquote_plus, unquote_to_bytes
+
+from decube.parts.orchestrator.cel.kubernetes.parsing import declare_parser
+from decube.parts.orchestrator.cel.language.costs import estimate_copying_first
+from decube.parts.orchestrator.cel.language.declarations import MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.types import STRING, list_of, map_of, struct
+from decube.parts.orchestrator.cel.language.values import EvaluationError, OpaqueValue
+
+URL: Final = struct("kubernetes.URL")
+_CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x1f\x7f]")
+_SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*+):")
+_BAD_ESCAPE: Final = re.compile(r"%(?![0-9A-Fa-f]{2}).{0,2}")
+_ESCAPED_ASCII: Final = re.compile(r"%(?!25)[0-7][0-9A-Fa-f]")
+_USER: Final = re.compile(r"[A-Za-z0-9._:~!$&'()*+,;=%@-]*")
+_BAD_HOST_CHARACTER: Final = re.compile(r"[ #/?@\\^`{|}]")
+_PORT: Final = re.compile(r"(?::[0-9]*)?")
+_ESCAPED_PATH: Final = re.compile(r"[A-Za-z0-9._~!$&'()*+,;=:@\[\]%/-]*")
+
+
+@dataclass(frozen=True, slots=True)
+class UrlValue(OpaqueValue):
+    """A URL. It equals those that are written alike, except for the case of the scheme."""
+
+    cel_type = URL
+    scheme: str
+    rest: str
+    host: str = field(default="", compare=False)
+    path: str = field(default="", compare=False)
+    query: str = field(default="", compare=False)
+
+
+def request_uri_error(text: str) -> str:
+    """Return the error of Go's `url.ParseRequestURI`, or ""."""
+    try:
+        _split(text)
+    except ValueError as error:
+        return f"parse {_quoted(text)}: {error}"
+    return ""
+
+
+def _parse(text: str) -> UrlValue:
+    if problem := request_uri_error(text):
+        raise EvaluationError(f"URL parse error during conversion from string: {problem}")
+    without_fragment, mark, fragment = text.partition("#")
+    try:
+        url = _split(without_fragment, may_omit_scheme=True)
+        return replace(url, rest=f"{url.rest}{mark}{fragment}" if fragment else url.rest)
+    except ValueError as error:
+        problem = f"parse {_quoted(without_fragment)}: {error}"
+        raise EvaluationError(f"URL parse error during conversion from string: {problem}") from None
+
+
+def _split(text: str, *, may_omit_scheme: bool = False) -> UrlValue:
+    """Split an absolute URL or path. With `may_omit_scheme`, `//a/b` has a host."""
+    if _CONTROL_CHARACTER.search(text):
+        raise ValueError("net/url: invalid control character in URL")
+    if not text or text.startswith(":"):
+        raise ValueError("missing protocol scheme" if text else "empty url")
+    scheme = match[1].lower() if (match := _SCHEME.match(text)) else ""
+    rest = text[match.end() :] if match else text
+    (path, _, query), host = rest.partition("?"), ""
+    if not path.startswith("/") and text != "*":
+        if not scheme:
+            raise ValueError("invalid URI for request")
+        return UrlValue(scheme, rest, query=query)
+    if path.startswith("//") and (scheme or (may_omit_scheme and not path.startswith("///"))):
+        authority, slash, path = path[2:].partition("/")
+        host, path = _parse_authority(authority), slash + path
+    _require_valid_escapes(path)
+    return UrlValue(scheme, rest, host, path, query)
+
+
+def _parse_authority(authority: str) -> str:
+    """Return the host and port of `user@host:port`. Raises `ValueError`."""
+    user, _, host = authority.rpartition("@")
+    if host.startswith("[") and "]" not in host:
+        raise ValueError("missing ']' in host")
+    port = host[host.rfind(":") :] if ":" in host else ""
+    if not _PORT.fullmatch(port := host.rpartition("]")[2] if host.startswith("[") else port):
+        raise ValueError(f"invalid port {_quoted(port)} after host")
+    _require_valid_escapes(host)
+    if match := _ESCAPED_ASCII.search(host):
+        raise ValueError(f"invalid URL escape {_quoted(match[0])}")
+    if match := _BAD_HOST_CHARACTER.search(host):
+        raise ValueError(f"invalid character {_quoted(match[0])} in host name")
+    if not _USER.fullmatch(user):
+        raise ValueError("net/url: invalid userinfo")
+    _require_valid_escapes(user)
+    return unquote(host)
+
+
+def _require_valid_escapes(text: str) -> None:
+    if match := _BAD_ESCAPE.search(text):
+        raise ValueError(f"invalid URL escape {_quoted(match[0])}")
+
+
+def _quoted(text: str) -> str:
+    return json.dumps(text, ensure_ascii=False)
+
+
+def _hostname_and_port(url: UrlValue) -> tuple[str, str]:
+    spend(len(url.host))
+    hostname, colon, port = url.host.rpartition(":")
+    if not colon or not _PORT.fullmatch(f":{port}"):
+        hostname, port = url.host, ""
+    return hostname[1:-1] if hostname.startswith("[") and hostname.endswith("]") else hostname, port
+
+
+def _escaped_path(url: UrlValue) -> str:
+    spend(len(url.path))
+    if _ESCAPED_PATH.fullmatch(url.path):
+        return url.path
+    return quote(unquote_to_bytes(url.path), safe="$&+,/:;=@")
+
+
+def _parse_query(url: UrlValue) -> dict[str, list[str]]:
+    spend(5 * len(url.query))
+    values: dict[str, list[str]] = {}
+    for pair in url.query.split("&"):
+        if pair and ";" not in pair and not _BAD_ESCAPE.search(pair):
+            key, _, value = pair.partition("=")
+            values.setdefault(unquote_plus(key), []).append(unquote_plus(value))
+    return values
+
+
+_URL, _IS_URL = declare_parser("url", "isURL", URL, _parse)
+OVERLOADS: Final = (
+    replace(_URL, estimate=estimate_copying_first),
+    replace(_IS_URL, cost=None, estimate=None),
+    MemberOverload("getScheme", [URL], STRING, lambda url: url.scheme),
+    MemberOverload("getHost", [URL], STRING, lambda url: url.host),
+    MemberOverload("getHostname", [URL], STRING, lambda url: _hostname_and_port(url)[0]),
+    MemberOverload("getPort", [URL], STRING, lambda url: _hostname_and_port(url)[1]),
+    MemberOverload("getEscapedPath", [URL], STRING, _escaped_path),
+    MemberOverload("getQuery", [URL], map_of(STRING, list_of(STRING)), _parse_query),
+)

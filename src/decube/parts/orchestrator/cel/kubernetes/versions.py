@@ -1,0 +1,92 @@
+"""Kubernetes' library for semantic versions: `semver('1.2.3').isLessThan(semver('1.10.0'))`."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from typing import Final
+
+from decube.parts.orchestrator.cel.kubernetes.parsing import declare_comparisons, declare_parser
+from decube.parts.orchestrator.cel.language.declarations import MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.types import BOOL, INT, struct
+from decube.parts.orchestrator.cel.language.values import INT_MAX, EvaluationError, OpaqueValue
+
+SEMVER: Final = struct("kubernetes.Semver")
+_NUMBER_NAMES: Final = ("major", "minor", "patch")
+_DIGITS: Final = re.compile(r"[0-9]*")
+_IDENTIFIER: Final = re.compile(r"[0-9A-Za-z-]+")
+_LEADING_ZEROS: Final = re.compile(r"^0+(?=[0-9])")
+
+
+@dataclass(frozen=True, slots=True)
+class SemverValue(OpaqueValue):
+    """A semantic version without its build metadata. Numeric identifiers sort before others."""
+
+    cel_type = SEMVER
+    numbers: tuple[int, ...]
+    prerelease: tuple[tuple[int, int, str], ...]
+
+
+def _parse(text: str, should_normalize: bool = False) -> SemverValue:  # noqa: FBT001, FBT002 - an operand
+    """Parse a version with the errors of `blang/semver`. Normalized, `v1.02` is `1.2.0`."""
+    if should_normalize:
+        text = _normalize(text)
+    if not text:
+        raise EvaluationError("Version string empty")
+    parts = text.split(".", 2)
+    if len(parts) < len(_NUMBER_NAMES):
+        raise EvaluationError("No Major.Minor.Patch elements found")
+    rest, plus, build = parts[2].partition("+")
+    parts[2], dash, prerelease = rest.partition("-")
+    numbers = tuple(map(_parse_number, _NUMBER_NAMES, parts))
+    identifiers = tuple(map(_parse_identifier, prerelease.split(".") if dash else ()))
+    for part in build.split(".") if plus else ():
+        if not _IDENTIFIER.fullmatch(part):
+            problem = f'Invalid character(s) found in build meta data "{part}"'
+            raise EvaluationError(problem if part else "Build meta data is empty")
+    return SemverValue(numbers, identifiers)
+
+
+def _normalize(text: str) -> str:
+    parts = [_LEADING_ZEROS.sub("", part) for part in text.removeprefix("v").split(".", 2)]
+    if len(parts) < len(_NUMBER_NAMES) and ("+" in parts[-1] or "-" in parts[-1]):
+        raise EvaluationError("short version cannot contain PreRelease/Build meta data")
+    return ".".join([*parts, "0", "0"][:3])
+
+
+def _parse_number(name: str, text: str) -> int:
+    if not _DIGITS.fullmatch(text):
+        raise EvaluationError(f'Invalid character(s) found in {name} number "{text}"')
+    if _LEADING_ZEROS.match(text):
+        raise EvaluationError(f'{name.title()} number must not contain leading zeroes "{text}"')
+    if not text or len(text) > len(str(INT_MAX)) or int(text) > INT_MAX:
+        problem = "value out of range" if text else "invalid syntax"
+        raise EvaluationError(f'strconv.ParseUint: parsing "{text}": {problem}')
+    return int(text)
+
+
+def _parse_identifier(text: str) -> tuple[int, int, str]:
+    if not _IDENTIFIER.fullmatch(text):
+        problem = f'Invalid character(s) found in prerelease "{text}"'
+        raise EvaluationError(problem if text else "Prerelease is empty")
+    if not text.isdigit():
+        return 1, 0, text
+    if _LEADING_ZEROS.match(text):
+        raise EvaluationError(f'Numeric PreRelease version must not contain leading zeroes "{text}"')
+    return 0, _parse_number("prerelease", text), ""
+
+
+def _sort_key(version: SemverValue) -> tuple[object, ...]:
+    spend(len(version.prerelease))
+    return version.numbers, not version.prerelease, version.prerelease
+
+
+OVERLOADS: Final = (
+    *declare_parser("semver", "isSemver", SEMVER, _parse),
+    *declare_parser("semver", "isSemver", SEMVER, _parse, BOOL),
+    *declare_comparisons(SEMVER, _sort_key),
+    MemberOverload("major", [SEMVER], INT, lambda version: version.numbers[0]),
+    MemberOverload("minor", [SEMVER], INT, lambda version: version.numbers[1]),
+    MemberOverload("patch", [SEMVER], INT, lambda version: version.numbers[2]),
+)

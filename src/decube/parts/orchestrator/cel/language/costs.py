@@ -1,0 +1,104 @@
+"""The units in which functions declare their cost, with cel-go's factors and rounding.
+
+A function has an *actual* cost for given values, and an *estimate* for the largest values that a
+schema allows. Only the upper end of an estimate decides anything, so it is a single number.
+"""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.parts.orchestrator.cel.language.syntax import Constant
+from decube.parts.orchestrator.cel.language.values import UINT_MAX
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from decube.parts.orchestrator.cel.language.syntax import Node
+    from decube.parts.orchestrator.cel.language.values import Value
+
+UNBOUNDED: Final = UINT_MAX
+"""The number at which sizes and costs saturate."""
+LITERAL_COSTS: Final = {"list": 10, "map": 30, "struct": 40}
+TRAVERSAL_FACTOR: Final = 0.1
+"""The cost of reading one character."""
+_PATTERN_FACTOR: Final = 0.25
+
+
+class Size(NamedTuple):
+    """The possible lengths of a string, list or map."""
+
+    min: int
+    max: int
+
+    def plus(self, other: Size) -> Size:
+        """Return the size of two values after each other."""
+        return Size(min(self.min + other.min, UNBOUNDED), min(self.max + other.max, UNBOUNDED))
+
+    def times(self, other: Size) -> Size:
+        """Return the size of `other` values of this size."""
+        return Size(min(self.min * other.min, UNBOUNDED), min(self.max * other.max, UNBOUNDED))
+
+    def union(self, other: Size) -> Size:
+        """Return the size of a value that has this size or the other."""
+        return Size(min(self.min, other.min), max(self.max, other.max))
+
+
+UNKNOWN_SIZE: Final = Size(0, UNBOUNDED)
+
+
+class Operand(NamedTuple):
+    """What the estimator knows about an operand of a call."""
+
+    node: Node
+    known_size: Size | None
+    item_size: Callable[[], Size]
+
+    @property
+    def size(self) -> Size:
+        """The size of the operand, unbounded if it is unknown."""
+        return self.known_size or UNKNOWN_SIZE
+
+    def constant_or(self, default: int, if_negative: int = 0) -> int:
+        """Return the operand if it is an integer literal, and else a default."""
+        if not isinstance(self.node, Constant) or type(self.node.value) is not int:
+            return default
+        return self.node.value if self.node.value >= 0 else if_negative
+
+
+class Estimate(NamedTuple):
+    """The highest cost of a call without its operands, and the size of its result if known."""
+
+    cost: int
+    size: Size | None = None
+
+
+def scale(size: int, factor: float) -> int:
+    """Multiply a size by a factor and round up, like `MultiplyByCostFactor`."""
+    return min(math.ceil(size * factor), UNBOUNDED)
+
+
+def traversal_cost(length: int) -> int:
+    """Return the cost of reading a string of a length once."""
+    return math.ceil(length * TRAVERSAL_FACTOR)
+
+
+def pattern_cost(text_length: int, pattern_length: int) -> int:
+    """Return the cost of matching a string with a regular expression."""
+    return traversal_cost(text_length + 1) * scale(pattern_length, _PATTERN_FACTOR)
+
+
+def cost_of_reading_first(text: Value, *_: Value) -> int:
+    """Return the actual cost of a function that reads its first operand once."""
+    return traversal_cost(len(text))
+
+
+def estimate_reading_first(operands: Sequence[Operand]) -> Estimate:
+    """Estimate a function that reads its first operand once."""
+    return Estimate(traversal_cost(operands[0].size.max))
+
+
+def estimate_copying_first(operands: Sequence[Operand]) -> Estimate:
+    """Estimate a function that reads its first operand once, and returns at most as much."""
+    return Estimate(traversal_cost(operands[0].size.max), operands[0].size)

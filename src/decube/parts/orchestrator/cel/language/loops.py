@@ -1,0 +1,168 @@
+"""Plans comprehensions as Python loops, with the cost that their expansions have in cel-go."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.parts.orchestrator.cel.language.costs import LITERAL_COSTS
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, spend
+from decube.parts.orchestrator.cel.language.plans import Frame, Plan, plan_constant
+from decube.parts.orchestrator.cel.language.values import (
+    MISSING,
+    NO_SUCH_OVERLOAD,
+    EvaluationError,
+    describe_value,
+    require_key,
+    type_of,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator
+
+    from decube.parts.orchestrator.cel.language.syntax import LoopKind
+    from decube.parts.orchestrator.cel.language.values import Value
+
+_STEPS_PER_BATCH: Final = 256
+_TRUE: Final = plan_constant(value=True)
+
+
+class Loop(NamedTuple):
+    """The planned parts of a comprehension. `slots` are those of its one or two variables."""
+
+    kind: LoopKind
+    range: Plan
+    slots: tuple[int, ...]
+    predicate: Plan | None
+    transform: Plan | None
+    steps_per_iteration: int
+
+
+def plan_loop(loop: Loop) -> Plan:
+    """Plan a comprehension."""
+    if loop.kind in ("all", "exists"):
+        return Plan(_quantifier_closure(loop), loop.range.cost + 1)
+    if loop.kind == "exists_one":
+        count = _collector_closure(loop, _TRUE, 2)
+        return Plan(lambda frame: len(count(frame)) == 1, loop.range.cost + 2)
+    transform = loop.transform or _TRUE
+    if loop.kind == "list":
+        literal_cost = LITERAL_COSTS["list"] if transform.constant is MISSING else 0
+        return Plan(_collector_closure(loop, transform, 2 + literal_cost), loop.range.cost + 1)
+    if loop.kind == "map":
+        key_slot, run_value = loop.slots[0], transform.run
+        transform = Plan(
+            lambda frame: {require_key(frame.locals[key_slot]): run_value(frame)},
+            transform.cost + 1,
+        )
+    collect = _collector_closure(loop, transform, 2)
+    return Plan(lambda frame: _merge_maps(collect(frame)), loop.range.cost + 1)
+
+
+def _quantifier_closure(loop: Loop) -> Callable[[Frame], bool]:
+    """Return the loop of `all` or `exists`. A decisive item wins over errors in others."""
+    predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
+    decisive = loop.kind == "exists"
+    neutral, condition_cost = not decisive, 3 if decisive else 2
+    run_predicate, iteration_cost = predicate.run, condition_cost + 1 + predicate.cost
+
+    def run(frame: Frame) -> bool:
+        failure, variables = None, frame.locals
+        items = iter(_iterate(loop, frame))
+        for variables[slot] in items:
+            frame.cost += iteration_cost
+            if frame.cost > frame.cost_limit:
+                raise CostLimitExceeded
+            try:
+                value = run_predicate(frame)
+            except EvaluationError as error:
+                failure = failure or str(error)
+                continue
+            if value is decisive:
+                # cel-go notices the end at the next item.
+                frame.cost += 0 if next(items, MISSING) is MISSING else condition_cost
+                return decisive
+            if value is not neutral:
+                failure = failure or NO_SUCH_OVERLOAD
+        if failure is not None:
+            raise EvaluationError(failure)
+        return neutral
+
+    return run
+
+
+def _collector_closure(
+    loop: Loop, transform: Plan, step_cost: int
+) -> Callable[[Frame], list[Value]]:
+    """Return a loop that lists the transformed items for which the predicate is true."""
+    predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
+    run_predicate, predicate_cost = predicate.run, predicate.cost
+    run_transform, transform_cost = transform.run, step_cost + transform.cost
+
+    def run(frame: Frame) -> list[Value]:
+        results, failure, variables = [], None, frame.locals
+        for variables[slot] in _iterate(loop, frame):
+            frame.cost += predicate_cost
+            if frame.cost > frame.cost_limit:
+                raise CostLimitExceeded
+            is_selected = None
+            try:
+                is_selected = run_predicate(frame)
+                if is_selected is True:
+                    frame.cost += transform_cost
+                    results.append(run_transform(frame))
+                elif is_selected is not False:
+                    failure = NO_SUCH_OVERLOAD
+            except EvaluationError as error:
+                # As in the expansion, the error of a predicate replaces an earlier one.
+                failure = failure if is_selected and failure else str(error)
+        if failure is not None:
+            raise EvaluationError(failure)
+        return results
+
+    return run
+
+
+def _iterate(loop: Loop, frame: Frame) -> Iterable[Value]:
+    """Return the values of a loop's last variable. Iterating them sets the other one."""
+    container = loop.range.run(frame)
+    if not isinstance(container, (list, dict)):
+        raise EvaluationError(f"got '{type_of(container).name}', expected iterable type")
+    items: Iterable[Value] = container
+    if len(loop.slots) > 1:
+        items = _values_and_set_keys(container, frame.locals, loop.slots[0])
+    steps = len(container) * loop.steps_per_iteration
+    if steps > _STEPS_PER_BATCH:
+        return _metered(items, loop.steps_per_iteration)
+    spend(steps)
+    return items
+
+
+def _values_and_set_keys(
+    container: list[Value] | dict[Value, Value], variables: list[Value], key_slot: int
+) -> Iterator[Value]:
+    for key in range(len(container)) if isinstance(container, list) else container:
+        variables[key_slot] = key
+        yield container[key]
+
+
+def _metered(items: Iterable[Value], steps_per_item: int) -> Iterator[Value]:
+    """Yield items, and spend their steps in batches, because the loop may end early."""
+    iterator, batch_size = iter(items), 1 + _STEPS_PER_BATCH // steps_per_item
+    for first in iterator:
+        spend(batch_size * steps_per_item)
+        yield first
+        yield from islice(iterator, batch_size - 1)
+
+
+def _merge_maps(maps: list[Value]) -> dict[Value, Value]:
+    merged: dict[Value, Value] = {}
+    for entries in maps:
+        if not isinstance(entries, dict):
+            raise EvaluationError(f"{NO_SUCH_OVERLOAD}: cel.@mapInsert(map, {type_of(entries).name})")
+        spend(len(entries))
+        for key in entries:
+            if key in merged:
+                raise EvaluationError(f"insert failed: key {describe_value(key)} already exists")
+            merged[key] = entries[key]
+    return merged

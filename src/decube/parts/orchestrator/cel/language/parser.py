@@ -1,0 +1,245 @@
+"""Parses an expression into a syntax tree, by recursive descent. It stops at the first error."""
+
+from __future__ import annotations
+
+import math
+from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
+
+from decube.parts.orchestrator.cel.language import syntax
+from decube.parts.orchestrator.cel.language.lexer import END, Token, decode_string_literal, tokenize
+from decube.parts.orchestrator.cel.language.macros import MacroError, expand_macro
+from decube.parts.orchestrator.cel.language.syntax import (
+    Aggregate,
+    Call,
+    CompileError,
+    Constant,
+    Entry,
+    Issue,
+    Name,
+    Node,
+    Select,
+)
+from decube.parts.orchestrator.cel.language.values import INT_MAX, INT_MIN, UINT_MAX, Uint
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+T = TypeVar("T")
+RESERVED_WORDS: Final = frozenset(
+    {
+        "true", "false", "null", "in", "as", "break", "const", "continue", "else", "for",
+        "function", "if", "import", "let", "loop", "package", "namespace", "return", "var",
+        "void", "while",
+    }
+)  # fmt: skip
+_LENGTH_MAX: Final = 100_000
+_DIGITS_MAX: Final = 100
+_PRECEDENCE: Final = {
+    "||": 1,
+    "&&": 2,
+    **dict.fromkeys(("<", "<=", ">", ">=", "==", "!=", "in"), 3),
+    **dict.fromkeys("+-", 4),
+    **dict.fromkeys("*/%", 5),
+}
+_KEYWORD_VALUES: Final = {"true": True, "false": False, "null": None}
+_EXPRESSION_STARTS: Final = (
+    "{'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, "
+    "BYTES, IDENTIFIER}"
+)
+
+
+def parse(source: str) -> Node:
+    """Return the syntax tree of an expression, with its macros expanded. Raises `CompileError`."""
+    if len(source) > _LENGTH_MAX:
+        message = (
+            f"expression code point size exceeds limit: size: {len(source)}, limit {_LENGTH_MAX}"
+        )
+        raise CompileError(source, Issue(-1, message))
+    try:
+        return _Parser(source).parse_all()
+    except MacroError as error:
+        raise CompileError(source, error.issue) from error
+
+
+class _Parser:
+    """Parses one expression. Each method parses a rule of the grammar `CEL.g4`."""
+
+    def __init__(self, source: str) -> None:
+        self._source = source
+        self._tokens = tokenize(source)
+        self._position = 0
+        self._next = self._tokens[0]
+
+    def parse_all(self) -> Node:
+        node = self._parse_expression()
+        self._expect(END)
+        return node
+
+    def _parse_expression(self) -> Node:
+        condition = self._parse_binary(1)
+        if self._next.kind != "?":
+            return condition
+        offset, if_true = self._advance().offset, self._parse_binary(1)
+        self._expect(":")
+        return Call(offset, syntax.CONDITIONAL, [condition, if_true, self._parse_expression()])
+
+    def _parse_binary(self, precedence_min: int) -> Node:
+        """Parse operators of at least a precedence. A chain of `&&` or `||` becomes one call."""
+        node = self._parse_unary()
+        while (precedence := _PRECEDENCE.get(self._next.kind, 0)) >= precedence_min:
+            operator = self._advance()
+            function = syntax.IN if operator.kind == "in" else f"_{operator.kind}_"
+            operands = [node, self._parse_binary(precedence + 1)]
+            while function in (syntax.AND, syntax.OR) and self._accept(operator.kind):
+                operands.append(self._parse_binary(precedence + 1))
+            node = Call(operator.offset, function, operands)
+        return node
+
+    def _parse_unary(self) -> Node:
+        operator, count = self._next, 0
+        is_sign = operator.kind == "-" and self._peek(1).kind in ("int", "double")
+        while operator.kind in ("!", "-") and not is_sign and self._accept(operator.kind):
+            count += 1
+        node = self._parse_primary()
+        while self._next.kind in (".", "["):
+            node = self._parse_selection(node) if self._next.kind == "." else self._parse_index(node)
+        return Call(operator.offset, f"{operator.kind}_", [node]) if count % 2 else node
+
+    def _parse_selection(self, operand: Node) -> Node:
+        dot, is_optional = self._advance(), self._accept("?")
+        if self._next.kind not in ("name", "quoted_name"):
+            text = "" if self._next.kind == END else self._next.text
+            self._fail(self._next, f"Syntax error: no viable alternative at input '.{text}'")
+        name = self._advance()
+        if is_optional:
+            field = Constant(name.offset, name.text.strip("`"))
+            return Call(dot.offset, syntax.OPTIONAL_SELECT, [operand, field])
+        if self._next.kind != "(" or name.kind != "name":
+            return Select(dot.offset, operand, name.text.strip("`"))
+        offset = self._advance().offset
+        operands = [operand, *self._parse_items(self._parse_expression, ")")]
+        return expand_macro(Call(offset, name.text, operands, is_member=True))
+
+    def _parse_index(self, operand: Node) -> Node:
+        offset = self._advance().offset
+        function = syntax.OPTIONAL_INDEX if self._accept("?") else syntax.INDEX
+        index = self._parse_expression()
+        self._expect("]")
+        return Call(offset, function, [operand, index])
+
+    def _parse_primary(self) -> Node:
+        if self._next.kind in ("name", "."):
+            return self._parse_named()
+        token = self._advance()
+        if token.kind == "(":
+            node = self._parse_expression()
+            self._expect(")")
+            return node
+        if token.kind == "[":
+            return Aggregate(token.offset, "list", self._parse_items(self._parse_list_item, "]"))
+        if token.kind == "{":
+            return Aggregate(token.offset, "map", self._parse_items(self._parse_map_entry, "}"))
+        try:
+            return Constant(token.offset, self._parse_literal(token))
+        except ValueError as error:
+            self._fail(token, str(error))
+
+    def _parse_literal(self, token: Token) -> object:
+        if token.kind in _KEYWORD_VALUES:
+            return _KEYWORD_VALUES[token.kind]
+        if token.kind == "string":
+            return decode_string_literal(token.text)
+        if token.kind == "-" and self._next.kind in ("int", "double"):
+            return _decode_number(self._advance(), -1)
+        if token.kind in ("int", "uint", "double"):
+            return _decode_number(token, 1)
+        message = f"Syntax error: mismatched input '{token.text}' expecting {_EXPRESSION_STARTS}"
+        raise ValueError(message)
+
+    def _parse_named(self) -> Node:
+        """Parse an identifier, a call of a global function, or a struct literal."""
+        prefix = "." if self._accept(".") else ""
+        first, length = self._next, 1
+        while self._peek(length).kind == "." and self._peek(length + 1).kind == "name":
+            length += 2
+        if first.kind == "name" and self._peek(length).kind == "{":
+            name = "".join(self._advance().text for _ in range(length))
+            offset = self._advance().offset
+            return Aggregate(offset, "struct", self._parse_items(self._parse_field, "}"), name)
+        if self._expect("name").text in RESERVED_WORDS:
+            self._fail(first, f"reserved identifier: {first.text}")
+        if self._next.kind != "(":
+            return Name(first.offset, prefix + first.text)
+        offset = self._advance().offset
+        return expand_macro(Call(offset, first.text, self._parse_items(self._parse_expression, ")")))
+
+    def _parse_items(self, parse_item: Callable[[], T], closer: str) -> list[T]:
+        """Parse items between commas. A literal may have a comma after the last one."""
+        items: list[T] = []
+        if self._next.kind not in (closer, ","):
+            items.append(parse_item())
+            while self._next.kind == "," and (closer == ")" or self._peek(1).kind != closer):
+                self._advance()
+                items.append(parse_item())
+        if closer != ")":
+            self._accept(",")
+        self._expect(closer)
+        return items
+
+    def _parse_list_item(self) -> Entry:
+        is_optional = self._accept("?")
+        return Entry(None, self._parse_expression(), is_optional)
+
+    def _parse_map_entry(self) -> Entry:
+        is_optional, key = self._accept("?"), self._parse_expression()
+        self._expect(":")
+        return Entry(key, self._parse_expression(), is_optional)
+
+    def _parse_field(self) -> Entry:
+        is_optional = self._accept("?")
+        name = self._advance() if self._next.kind == "quoted_name" else self._expect("name")
+        key = Constant(self._expect(":").offset, name.text.strip("`"))
+        return Entry(key, self._parse_expression(), is_optional)
+
+    def _peek(self, distance: int) -> Token:
+        return self._tokens[min(self._position + distance, len(self._tokens) - 1)]
+
+    def _advance(self) -> Token:
+        token = self._next
+        if token.kind != END:
+            self._position += 1
+            self._next = self._tokens[self._position]
+        return token
+
+    def _accept(self, kind: str) -> bool:
+        is_next = self._next.kind == kind
+        if is_next:
+            self._advance()
+        return is_next
+
+    def _expect(self, kind: str) -> Token:
+        token = self._next
+        if token.kind == kind:
+            return self._advance()
+        expected = {END: END, "name": "IDENTIFIER"}.get(kind, f"'{kind}'")
+        if token.kind == END:
+            self._fail(token, f"Syntax error: missing {expected} at '{END}'")
+        problem = "extraneous" if self._peek(1).kind == kind else "mismatched"
+        self._fail(token, f"Syntax error: {problem} input '{token.text}' expecting {expected}")
+
+    def _fail(self, token: Token, message: str) -> NoReturn:
+        raise CompileError(self._source, Issue(token.offset, message))
+
+
+def _decode_number(token: Token, sign: int) -> int | float:
+    """Return the value of a number literal. Raises `ValueError` if it is out of range."""
+    if token.kind == "double":
+        if math.isfinite(double := sign * float(token.text)):
+            return double
+    elif len(token.text) < _DIGITS_MAX:
+        number = sign * int(token.text.rstrip("uU"), 16 if token.text.startswith("0x") else 10)
+        if token.kind == "uint" and number <= UINT_MAX:
+            return Uint(number)
+        if token.kind == "int" and INT_MIN <= number <= INT_MAX:
+            return number
+    raise ValueError(f"invalid {token.kind} literal")

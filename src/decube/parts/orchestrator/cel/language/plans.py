@@ -1,0 +1,58 @@
+"""What the planner turns each node into: a closure, and the cost that running it always has.
+
+A closure does not count its own fixed cost. Whoever decides to run it adds `Plan.cost` to the
+frame, so that `a.b.c > 1` costs one addition instead of four.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
+from decube.parts.orchestrator.cel.language.values import MISSING
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Mapping
+
+    from decube.parts.orchestrator.cel.language.values import Value
+
+
+class Frame:
+    """The state of one evaluation: its variables, and its cost so far."""
+
+    __slots__ = ("cost", "cost_limit", "locals", "variables")
+
+    def __init__(self, variables: Mapping[str, Value], local_count: int, cost_limit: int) -> None:
+        self.variables = variables
+        self.locals: list[Value] = [MISSING] * local_count
+        self.cost = 0
+        self.cost_limit = cost_limit
+
+    def charge(self, cost: int) -> None:
+        """Add to the cost. Raises `CostLimitExceeded`."""
+        self.cost += cost
+        if self.cost > self.cost_limit:
+            raise CostLimitExceeded
+
+
+class Plan(NamedTuple):
+    """The executable form of an expression."""
+
+    run: Callable[[Frame], Value]
+    cost: int
+    root_cost: int | None = None
+    """Set for what cel-go calls an *attribute*: a value with selections and indexes after it.
+
+    This part of the cost is not charged if the attribute is an index, or a branch of `?:`.
+    """
+    constant: Value = MISSING
+
+    @property
+    def nested_cost(self) -> int:
+        """The fixed cost as an index, or as a branch of `?:`."""
+        return self.cost - (self.root_cost or 0)
+
+
+def plan_constant(value: Value) -> Plan:
+    """Return the plan of a value that is known at compile time."""
+    return Plan(lambda _: value, 0, constant=value)

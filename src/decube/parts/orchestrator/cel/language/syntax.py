@@ -1,0 +1,194 @@
+"""The syntax tree of an expression, which the checker annotates, and the errors found in it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+from decube.parts.orchestrator.cel.language.types import DYN, Type
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from decube.parts.orchestrator.cel.language.values import Value
+
+AND: Final = "_&&_"
+OR: Final = "_||_"
+CONDITIONAL: Final = "_?_:_"
+EQUALS: Final = "_==_"
+NOT_EQUALS: Final = "_!=_"
+ADD: Final = "_+_"
+IN: Final = "@in"
+INDEX: Final = "_[_]"
+OPTIONAL_INDEX: Final = "_[?_]"
+OPTIONAL_SELECT: Final = "_?._"
+NOT_STRICTLY_FALSE: Final = "@not_strictly_false"
+MAP_INSERT: Final = "cel.@mapInsert"
+_ISSUES_MAX: Final = 100
+_SNIPPET_LENGTH_MAX: Final = 16384
+
+
+@dataclass(slots=True, eq=False)
+class Node:
+    """An expression. `offset` is the position in the source that errors point at."""
+
+    offset: int
+    type: Type = field(default=DYN, kw_only=True)
+    reference: str = field(default="", kw_only=True)
+    """The variable or type that a `Name` or a dotted name refers to."""
+
+    def children(self) -> Sequence[Node]:
+        """Return the direct subexpressions."""
+        return ()
+
+    def descendants(self) -> Iterator[Node]:
+        """Yield this expression and all expressions in it."""
+        pending: list[Node] = [self]
+        while pending:
+            yield (node := pending.pop())
+            pending += node.children()
+
+
+@dataclass(slots=True, eq=False)
+class Constant(Node):
+    """A literal such as `1`, `'a'` or `null`."""
+
+    value: Value
+
+
+@dataclass(slots=True, eq=False)
+class Name(Node):
+    """An identifier."""
+
+    name: str
+
+
+@dataclass(slots=True, eq=False)
+class Select(Node):
+    """`operand.field`, or `has(operand.field)`."""
+
+    operand: Node
+    field: str
+    is_presence_test: bool = False
+
+    def children(self) -> Sequence[Node]:
+        """Return the operand."""
+        return (self.operand,)
+
+
+@dataclass(slots=True, eq=False)
+class Call(Node):
+    """A call of a function or operator. The receiver of a member call is the first operand."""
+
+    function: str
+    operands: list[Node]
+    is_member: bool = False
+    candidates: tuple[int, ...] = ()
+    """The positions of the function's overloads that match the types of the operands."""
+
+    def children(self) -> Sequence[Node]:
+        """Return the operands."""
+        return self.operands
+
+
+class Entry(NamedTuple):
+    """An item of a list literal, or an entry of a map or struct literal, maybe marked with `?`."""
+
+    key: Node | None
+    value: Node
+    is_optional: bool = False
+
+
+@dataclass(slots=True, eq=False)
+class Aggregate(Node):
+    """A list, map or struct literal. The keys of a struct are constants with its fields' names."""
+
+    kind: Literal["list", "map", "struct"]
+    entries: list[Entry]
+    struct_name: str = ""
+
+    def children(self) -> Sequence[Node]:
+        """Return the keys and values."""
+        return [node for key, value, _ in self.entries for node in (key, value) if node is not None]
+
+
+@dataclass(slots=True, eq=False)
+class Bind(Node):
+    """`cel.bind(name, value, body)`. The value is evaluated when the body first needs it."""
+
+    name: str
+    value: Node
+    body: Node
+
+    def children(self) -> Sequence[Node]:
+        """Return the value and the body."""
+        return self.value, self.body
+
+
+LoopKind = Literal["all", "exists", "exists_one", "list", "map", "map_entries"]
+ACCUMULATOR: Final = "@result"
+
+
+@dataclass(slots=True, eq=False)
+class Comprehension(Node):
+    """A loop that a macro expands to.
+
+    Types and cost estimates come from the expansion (`initial` to `result`), as in cel-go. The
+    planner runs a faster loop for each `kind`, from the `predicate` and `transform` in `step`.
+    """
+
+    kind: LoopKind
+    variables: tuple[str, ...]
+    range: Node
+    predicate: Node | None
+    transform: Node | None
+    initial: Node
+    condition: Node
+    step: Node
+    result: Node
+
+    def children(self) -> Sequence[Node]:
+        """Return the range and the expansion."""
+        return self.range, self.initial, self.condition, self.step, self.result
+
+
+def dotted_name(node: Node) -> str:
+    """Return `a.b.c` for an expression of that form, and "" for others."""
+    fields = []
+    while isinstance(node, Select) and not node.is_presence_test:
+        fields.append(node.field)
+        node = node.operand
+    return ".".join([node.name, *reversed(fields)]) if isinstance(node, Name) else ""
+
+
+class Issue(NamedTuple):
+    """An error in an expression. The offset -1 stands for the whole expression."""
+
+    offset: int
+    message: str
+
+
+class CompileError(Exception):
+    """An expression has syntax or type errors. The text has cel-go's form, with the source."""
+
+    def __init__(self, source: str, *issues: Issue) -> None:
+        reported = sorted(issues[:_ISSUES_MAX], key=lambda issue: issue.offset)
+        lines = [_format_issue(source, issue) for issue in reported]
+        if len(issues) > _ISSUES_MAX:
+            lines.append(f"{len(issues) - _ISSUES_MAX} more errors were truncated")
+        super().__init__("\n".join(lines))
+
+
+def _format_issue(source: str, issue: Issue) -> str:
+    """Return an error with its line and a marker below it, like `Error.ToDisplayString`."""
+    if issue.offset < 0:
+        return f"ERROR: <input>:-1:0: {issue.message}"
+    start = source.rfind("\n", 0, issue.offset) + 1
+    number, column = source.count("\n", 0, start) + 1, issue.offset - start
+    line = source[start:].partition("\n")[0].replace("\t", " ")
+    text = f"ERROR: <input>:{number}:{column + 1}: {issue.message}"
+    if not source or len(line) > _SNIPPET_LENGTH_MAX:
+        return text
+    dots = "".join("." if character.isascii() else "\uff0e" for character in line[:column])
+    marker = "^" if line[column : column + 1].isascii() else "\uff3e"
+    return f"{text}\n | {line}\n | {dots}{marker}"

@@ -1,0 +1,200 @@
+"""The values of CEL, and what all of them support: a type, a size, and equality.
+
+`bool`, `int`, `float`, `str`, `bytes`, `None`, `list` and `dict` stand for themselves, so JSON
+needs no conversion. Values never change. A map may compute its entries on demand (`CustomMap`), so
+code reads maps only with `len`, `for` and `[]`.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import Any, ClassVar, Final, TypeAlias
+
+from decube.parts.orchestrator.cel.language import types
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.types import Type
+
+Value: TypeAlias = Any
+MISSING: Final[Value] = object()
+"""Stands for the absence of a value, because `None` is CEL's `null`."""
+INT_MIN: Final = -(2**63)
+INT_MAX: Final = 2**63 - 1
+UINT_MAX: Final = 2**64 - 1
+NO_SUCH_OVERLOAD: Final = "no such overload"
+_COMPARED_CHARACTERS_PER_STEP: Final = 1000
+_STEPS_PER_COMPARISON: Final = 3
+
+
+class EvaluationError(Exception):
+    """An expression has no value, such as `1 / 0`. `true || error` is still true."""
+
+
+class Uint(int):
+    """An unsigned integer, such as `1u`."""
+
+    __slots__ = ()
+
+
+class OpaqueValue:
+    """The base class of values that only functions look into. They are compared with `==`."""
+
+    __slots__ = ()
+    cel_type: ClassVar[Type]
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Duration(OpaqueValue):
+    """A `google.protobuf.Duration`."""
+
+    cel_type = types.DURATION
+    nanoseconds: int
+
+
+@dataclass(frozen=True, slots=True, order=True)
+class Timestamp(OpaqueValue):
+    """A `google.protobuf.Timestamp`, since 1970. Its zone only matters when it is formatted."""
+
+    cel_type = types.TIMESTAMP
+    nanoseconds: int
+    zone_offset_s: int = field(default=0, compare=False)
+
+
+class OptionalValue(OpaqueValue):
+    """The result of `optional.of(value)`, or `NONE`."""
+
+    __slots__ = ("value",)
+    cel_type = types.OPTIONAL
+
+    def __init__(self, value: Value) -> None:
+        self.value = value
+
+
+NONE: Final = OptionalValue(MISSING)
+
+
+class CustomList(list[Value]):
+    """The base class of lists with their own `==` and `+`, if they are the left operand."""
+
+    __slots__ = ()
+
+    def equals(self, other: list[Value]) -> bool:
+        """Return whether a list of the same length is equal to this one."""
+        raise NotImplementedError
+
+    def concatenate(self, other: list[Value]) -> list[Value]:
+        """Return the value of `self + other`."""
+        raise NotImplementedError
+
+
+class CustomMap(dict[Value, Value]):
+    """The base class of maps with their own type or equality, or with entries in `__missing__`."""
+
+    __slots__ = ()
+    cel_type: Type = types.MAP
+
+    def equals(self, other: dict[Value, Value]) -> bool:
+        """Return whether a map of the same size is equal to this one."""
+        return type_of(other) == self.cel_type and _entries_equal(self, other)
+
+
+class StructValue(CustomMap):
+    """The value of a struct literal, such as `Object.spec{replicas: 1}`."""
+
+    def __init__(self, cel_type: Type, fields: dict[str, Value]) -> None:
+        super().__init__(fields)
+        self.cel_type = cel_type
+
+
+NUMBER_CLASSES: Final = frozenset({int, Uint, float})
+KEY_CLASSES: Final = frozenset({str, int, Uint, float, bool})
+_TYPES: Final[dict[type, Type]] = {
+    bool: types.BOOL,
+    bytes: types.BYTES,
+    dict: types.MAP,
+    float: types.DOUBLE,
+    int: types.INT,
+    str: types.STRING,
+    type(None): types.NULL,
+    Type: types.TYPE,
+    Uint: types.UINT,
+}
+
+
+def type_of(value: Value) -> Type:
+    """Return the type of a value. The items of all lists and maps are `dyn`."""
+    if isinstance(value, list):
+        return types.LIST
+    return _TYPES.get(type(value)) or value.cel_type
+
+
+def size_of(value: Value) -> int:
+    """Return the size by which a value counts in costs, like `actualSize`."""
+    if isinstance(value, (str, bytes, list, dict)):
+        return len(value)
+    return size_of(value.value) if type(value) is OptionalValue and value is not NONE else 1
+
+
+def equals(left: Value, right: Value) -> bool:
+    """Return the value of `left == right`. Only numbers can equal a value of another type."""
+    left_class = type(left)
+    if left_class in NUMBER_CLASSES:
+        return type(right) in NUMBER_CLASSES and bool(left == right)
+    if isinstance(left, (list, dict)):
+        return _containers_equal(left, right)
+    if left_class is not type(right):
+        return False
+    if left_class is OptionalValue:
+        return equals(left.value, right.value)
+    if left_class in (str, bytes) and len(left) > _COMPARED_CHARACTERS_PER_STEP:
+        spend(len(left) // _COMPARED_CHARACTERS_PER_STEP)
+    return bool(left == right)
+
+
+def _containers_equal(left: list[Value] | dict[Value, Value], right: Value) -> bool:
+    if not isinstance(right, list if isinstance(left, list) else dict) or len(left) != len(right):
+        return False
+    spend(_STEPS_PER_COMPARISON * (1 + len(left)))
+    if isinstance(left, (CustomList, CustomMap)):
+        return left.equals(right)  # type: ignore[arg-type]
+    if isinstance(left, list):
+        return all(map(equals, left, right))
+    return _entries_equal(left, right)  # type: ignore[arg-type]
+
+
+def _entries_equal(left: dict[Value, Value], right: dict[Value, Value]) -> bool:
+    return all(equals(left[key], find_entry(right, key)) for key in left)
+
+
+def find_entry(mapping: dict[Value, Value], key: Value) -> Value:
+    """Return the value of a key in a map, or `MISSING`."""
+    try:
+        return mapping[key] if type(key) in KEY_CLASSES else MISSING
+    except KeyError:
+        return MISSING
+
+
+def list_contains(items: list[Value], value: Value) -> bool:
+    """Return the value of `value in items`."""
+    if type(value) is str:
+        spend(len(items) * (1 + len(value) // _COMPARED_CHARACTERS_PER_STEP) // 4)
+        return value in items
+    spend(_STEPS_PER_COMPARISON * len(items))
+    return any(equals(item, value) for item in items)
+
+
+def require_key(key: Value) -> Value:
+    """Return a value that can be the key of a map. Raises `EvaluationError` for others."""
+    if type(key) not in KEY_CLASSES:
+        raise EvaluationError(f"unsupported key type: {type_of(key).name}")
+    return key
+
+
+def describe_value(value: Value) -> str:
+    """Return a short text for a value in an error message."""
+    if type(value) is bool:
+        return "true" if value else "false"
+    if type(value) is str:
+        return value[:_COMPARED_CHARACTERS_PER_STEP]
+    if type(value) in NUMBER_CLASSES:
+        return str(value).removesuffix(".0")
+    return type_of(value).name

@@ -1,0 +1,134 @@
+"""The conversions between numbers, strings, bytes and booleans, such as `int('1')`."""
+
+from __future__ import annotations
+
+import math
+import re
+from decimal import Decimal
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.cel.language.costs import UNBOUNDED, Estimate, Size, cost_of_reading_first, traversal_cost
+from decube.parts.orchestrator.cel.language.declarations import Overload
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.types import BOOL, BYTES, DOUBLE, DYN, INT, STRING, UINT, A, Type, type_of_type
+from decube.parts.orchestrator.cel.language.values import INT_MAX, INT_MIN, UINT_MAX, EvaluationError, Uint, type_of
+from decube.parts.orchestrator.cel.libraries.standard import checked_int, checked_uint
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.values import Value
+
+_INTEGER: Final = re.compile(r"([+-]?)0*([0-9]{1,20})")
+_DOUBLE: Final = re.compile(
+    r"[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:e[+-]?[0-9]++)?|(inf|infinity))|(nan)", re.IGNORECASE
+)
+_BOOLS: Final = {
+    **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
+    **dict.fromkeys(("0", "f", "F", "false", "FALSE", "False"), False),
+}
+_PLAIN_EXPONENTS: Final = range(-4, 6)
+_UTF8_BYTES_MAX: Final = 4
+PARSING_STEPS: Final = 50
+"""What it takes to parse or format a short value, which costs only 1."""
+
+
+def conversion_error(target: Type) -> EvaluationError:
+    """Return the error for a string that is no value of a type."""
+    return EvaluationError(f"type conversion error from 'string' to '{target.name}'")
+
+
+def format_double(number: float) -> str:
+    """Format a number like Go's `%g`."""
+    spend(PARSING_STEPS)
+    if not math.isfinite(number):
+        return {math.inf: "+Inf", -math.inf: "-Inf"}.get(number, "NaN")
+    shortest = Decimal(repr(number)).normalize()
+    if shortest.adjusted() in _PLAIN_EXPONENTS:
+        return f"{shortest:f}"
+    return f"{shortest.scaleb(-shortest.adjusted()):f}e{shortest.adjusted():+03}"
+
+
+def decode_utf8(data: bytes) -> str:
+    """Return the value of `string(data)`. Raises `EvaluationError`."""
+    try:
+        return data.decode()
+    except UnicodeDecodeError:
+        raise EvaluationError("invalid UTF-8 in bytes, cannot convert to string") from None
+
+
+def _parse_int(text: str) -> int:
+    spend(len(text))
+    match = _INTEGER.fullmatch(text)
+    if match is None or not INT_MIN <= (number := int(match[1] + match[2])) <= INT_MAX:
+        raise conversion_error(INT)
+    return number
+
+
+def _parse_uint(text: str) -> Uint:
+    spend(len(text))
+    match = _INTEGER.fullmatch(text)
+    if match is None or match[1] or int(match[2]) > UINT_MAX:
+        raise conversion_error(UINT)
+    return Uint(match[2])
+
+
+def _parse_double(text: str) -> float:
+    spend(len(text))
+    match = _DOUBLE.fullmatch(text)
+    if match is None or not (match.lastindex or math.isfinite(float(text))):
+        raise conversion_error(DOUBLE)
+    return float(text)
+
+
+def _parse_bool(text: str) -> bool:
+    if text not in _BOOLS:
+        raise conversion_error(BOOL)
+    return _BOOLS[text]
+
+
+def _double_to_int(number: float) -> int:
+    return checked_int(int(number) if INT_MIN < number < INT_MAX else INT_MAX + 1)
+
+
+def _double_to_uint(number: float) -> Uint:
+    return checked_uint(int(number) if 0 <= number < UINT_MAX else -1)
+
+
+def _identity(value: Value) -> Value:
+    return value
+
+
+def _estimate_encoding(operands: Sequence[Operand]) -> Estimate:
+    size = operands[0].size
+    encoded_max = min(size.max * _UTF8_BYTES_MAX, UNBOUNDED)
+    return Estimate(traversal_cost(size.max), Size(size.min, encoded_max))
+
+
+def _estimate_decoding(operands: Sequence[Operand]) -> Estimate:
+    size = operands[0].size
+    return Estimate(traversal_cost(size.max), Size(size.min // _UTF8_BYTES_MAX, size.max))
+
+
+OVERLOADS: Final = (
+    Overload("type", [A], type_of_type(A), type_of),
+    Overload("dyn", [A], DYN, _identity),
+    *(Overload(same.name, [same], same, _identity) for same in (BOOL, BYTES, DOUBLE, INT, STRING, UINT)),
+    Overload("bool", [STRING], BOOL, _parse_bool),
+    Overload("bytes", [STRING], BYTES, str.encode, cost=cost_of_reading_first, estimate=_estimate_encoding),
+    Overload("double", [INT], DOUBLE, float),
+    Overload("double", [STRING], DOUBLE, _parse_double),
+    Overload("double", [UINT], DOUBLE, float),
+    Overload("int", [DOUBLE], INT, _double_to_int),
+    Overload("int", [STRING], INT, _parse_int),
+    Overload("int", [UINT], INT, lambda number: checked_int(int(number))),
+    Overload("string", [BOOL], STRING, lambda value: "true" if value else "false"),
+    Overload("string", [BYTES], STRING, decode_utf8, cost=cost_of_reading_first, estimate=_estimate_decoding),
+    Overload("string", [DOUBLE], STRING, format_double),
+    Overload("string", [INT], STRING, str),
+    Overload("string", [UINT], STRING, str),
+    Overload("uint", [DOUBLE], UINT, _double_to_uint),
+    Overload("uint", [INT], UINT, checked_uint),
+    Overload("uint", [STRING], UINT, _parse_uint),
+)

@@ -1,0 +1,130 @@
+"""CEL's `matches`, and Kubernetes' `find` and `findAll`."""
+
+from __future__ import annotations
+
+from functools import lru_cache
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.patterns import Pattern, compile_pattern
+from decube.parts.orchestrator.cel.language.costs import Estimate, Size, pattern_cost
+from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.syntax import Call, Constant, Issue
+from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, list_of
+from decube.parts.orchestrator.cel.language.values import EvaluationError
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.parts.orchestrator.cel.language.costs import Operand
+
+_GO_PROBLEMS: Final = {"missing ]": "missing closing ]", "missing )": "missing closing )",
+    "no argument for repetition operator": "missing argument to repetition operator",
+    "invalid perl operator": "invalid or unsupported Perl syntax"}
+_PATTERN_LENGTH_MAX: Final = 100_000
+_STEPS_PER_MATCH: Final = 50
+_STEPS_PER_INSTRUCTION: Final = 10
+_FAILED_COMPILATION_STEPS: Final = 100_000
+_TRANSITIONS_PER_STEP: Final = 200
+"""At worst, RE2 runs each instruction of a pattern for each character. Usually it runs one."""
+
+
+@lru_cache(256)
+def _compile(pattern: str) -> Pattern | str:
+    """Return a compiled pattern, or its error with Go's words."""
+    spend(len(pattern) * _STEPS_PER_INSTRUCTION)
+    if len(pattern) > _PATTERN_LENGTH_MAX:
+        raise EvaluationError("error parsing regexp: expression too large")
+    try:
+        compiled = compile_pattern(pattern)
+    except ValueError as error:
+        problem, _, part = str(error).partition(": ")
+        spend(_STEPS_PER_MATCH if part else _FAILED_COMPILATION_STEPS)
+        return f"error parsing regexp: {_GO_PROBLEMS.get(problem, problem)}: `{part}`"
+    spend(compiled.programsize * _STEPS_PER_INSTRUCTION)
+    return compiled
+
+
+def _require_pattern(pattern: str, text: str = "", error_prefix: str = "") -> Pattern:
+    """Return a compiled pattern that is about to search a text. Raises `EvaluationError`."""
+    compiled = _compile(pattern)
+    if isinstance(compiled, str):
+        raise EvaluationError(error_prefix + compiled)
+    spend(_STEPS_PER_MATCH + len(text) * compiled.programsize // _TRANSITIONS_PER_STEP)
+    return compiled
+
+
+def _matches(text: str, pattern: str) -> bool:
+    return _require_pattern(pattern, text).search(text.encode()) is not None
+
+
+def _find_all(text: str, pattern: str, count_max: int = -1) -> list[str]:
+    matches: list[str] = []
+    end = -1
+    for match in _require_pattern(pattern, text, "Illegal regex: ").finditer(text):
+        if len(matches) == count_max:
+            break
+        spend(_STEPS_PER_MATCH + (len(text) - end) // 1000)
+        # Go skips an empty match directly after another match.
+        if match.end() != end:
+            matches.append(match.group())
+        end = match.end()
+    return matches
+
+
+def _cost(text: str, pattern: str, _count_max: int = -1) -> int:
+    return pattern_cost(len(text), len(pattern))
+
+
+def _estimate_matches(operands: Sequence[Operand]) -> Estimate:
+    return Estimate(pattern_cost(operands[0].size.max, operands[1].size.max))
+
+
+def _estimate_find(operands: Sequence[Operand]) -> Estimate:
+    return Estimate(_estimate_matches(operands).cost, Size(0, operands[0].size.max))
+
+
+def _check_literal_pattern(call: Call) -> Issue | None:
+    pattern = call.operands[1]
+    if call.is_member and isinstance(pattern, Constant) and isinstance(_compile(pattern.value), str):
+        return Issue(pattern.offset, "invalid matches argument")
+    return None
+
+
+OVERLOADS: Final = (
+    *(
+        declare(
+            "matches",
+            [STRING, STRING],
+            BOOL,
+            _matches,
+            cost=_cost,
+            estimate=_estimate_matches,
+            check_literals=_check_literal_pattern,
+            compile_pattern=_require_pattern,
+            mismatch="function",
+        )
+        for declare in (Overload, MemberOverload)
+    ),
+    MemberOverload(
+        "find",
+        [STRING, STRING],
+        STRING,
+        lambda text, pattern: "".join(_find_all(text, pattern, 1)),
+        cost=_cost,
+        estimate=_estimate_find,
+        compile_pattern=_require_pattern,
+    ),
+    *(
+        MemberOverload(
+            "findAll",
+            parameters,
+            list_of(STRING),
+            _find_all,
+            cost=_cost,
+            estimate=_estimate_find,
+            compile_pattern=_require_pattern,
+        )
+        for parameters in ([STRING, STRING], [STRING, STRING, INT])
+    ),
+)

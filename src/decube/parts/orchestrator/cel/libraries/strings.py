@@ -1,0 +1,186 @@
+"""Version 2 of cel-go's extension for strings, with the costs that Kubernetes assigns to it."""
+
+from __future__ import annotations
+
+import math
+from string import ascii_lowercase, ascii_uppercase
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.cel.language.costs import TRAVERSAL_FACTOR, UNBOUNDED, Estimate, Size, cost_of_reading_first, estimate_copying_first, estimate_reading_first, scale, traversal_cost
+from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.types import INT, STRING, Type, list_of
+from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, EvaluationError, describe_value
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Sequence
+
+    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.values import Value
+
+_STRINGS: Final = list_of(STRING)
+_LOWER: Final = str.maketrans(ascii_uppercase, ascii_lowercase)
+_UPPER: Final = str.maketrans(ascii_lowercase, ascii_uppercase)
+_QUOTED: Final = {
+    ord(character): f"\\{letter}"
+    for character, letter in zip('\a\b\f\n\r\t\v\\"', 'abfnrtv\\"', strict=True)
+}
+_SPACES: Final = (
+    "\t\n\v\f\r \x85\xa0\u1680\u2000\u2001\u2002\u2003\u2004\u2005\u2006\u2007\u2008\u2009\u200a"
+    "\u2028\u2029\u202f\u205f\u3000"
+)
+_COPY_FACTOR: Final = 2 * TRAVERSAL_FACTOR
+_CHARACTERS_PER_STEP: Final = 4
+
+
+def _require_position(position: int, position_max: float = math.inf) -> int:
+    if not 0 <= position <= position_max:
+        raise EvaluationError(f"index out of range: {position}")
+    return position
+
+
+def _character_at(text: str, position: int) -> str:
+    return text[_require_position(position, len(text)) : position + 1]
+
+
+def _index_of(text: str, part: str, start: int = 0) -> int:
+    return text.find(part, min(_require_position(start), len(text)))
+
+
+def _last_index_of(text: str, part: str, start: int | None = None) -> int:
+    # Unlike `find`, `rfind` can take quadratic time.
+    spend(len(text) * len(part) // 100)
+    if start is None:
+        return text.rfind(part)
+    if _require_position(start) >= len(text) and part:
+        return -1
+    return text.rfind(part, 0, min(start, len(text)) + len(part))
+
+
+def _substring(text: str, start: int, end: int | None = None) -> str:
+    if end is not None and start > end:
+        raise EvaluationError(f"invalid substring range. start: {start}, end: {end}")
+    _require_position(start, len(text))
+    return text[start : None if end is None else _require_position(end, len(text))]
+
+
+def _replace(text: str, old: str, new: str, count: int = -1) -> str:
+    replacements = text.count(old) if count < 0 else min(count, text.count(old))
+    spend(replacements * len(new) // _CHARACTERS_PER_STEP)
+    return text.replace(old, new, replacements)
+
+
+def _split(text: str, separator: str, count: int = -1) -> list[str]:
+    count = len(text) + 1 if count < 0 else count
+    spend(min(count, text.count(separator)))
+    if count == 0:
+        return []
+    if separator:
+        return text.split(separator, count - 1)
+    return list(text) if count >= len(text) else [*text[: count - 1], text[count - 1 :]]
+
+
+def _join(items: list[Value], separator: str = "") -> str:
+    for index, item in enumerate(items):
+        if type(item) is not str:
+            problem = f"join: invalid input: {describe_value(item)}"
+            raise EvaluationError(problem if index else f"{NO_SUCH_OVERLOAD}: join(list)")
+    return separator.join(items)
+
+
+def _cost_of_join(items: list[Value], separator: str = "") -> int:
+    spend(len(items))
+    length = sum(len(item) for item in items if type(item) is str)
+    return scale(length + len(separator) * max(0, len(items) - 1), _COPY_FACTOR)
+
+
+def _cost_of_copy(text: str, *_: Value) -> int:
+    return scale(len(text), _COPY_FACTOR)
+
+
+def cost_of_search(text: str | bytes, *_: Value) -> int:
+    """Return the cost of searching a string: its bytes count, and the result is rounded down."""
+    is_plain = isinstance(text, bytes) or text.isascii()
+    return int((len(text) if is_plain else len(str(text).encode())) * TRAVERSAL_FACTOR)
+
+
+def _estimate_replace(operands: Sequence[Operand]) -> Estimate:
+    text, old, new = (operand.size for operand in operands[:3])
+
+    def result_length(length: int, old_length: int, new_length: int, *, is_longest: bool) -> int:
+        if old_length == 0:
+            return min((length + 1) * new_length + length, UNBOUNDED)
+        if (new_length <= old_length) if is_longest else (old_length <= new_length):
+            return length
+        return min(math.ceil(length / old_length) * new_length, UNBOUNDED)
+
+    size = Size(
+        result_length(text.min, old.max, new.min, is_longest=False),
+        result_length(text.max, old.min, new.max, is_longest=True),
+    )
+    return Estimate(scale(text.max, _COPY_FACTOR), size)
+
+
+def _estimate_split(operands: Sequence[Operand]) -> Estimate:
+    text, _, *limit = operands
+    count_max = limit[0].constant_or(text.size.max, UNBOUNDED) if limit else text.size.max
+    return Estimate(scale(text.size.max, _COPY_FACTOR), Size(0, count_max))
+
+
+def _estimate_join(operands: Sequence[Operand]) -> Estimate:
+    items, *separators = operands
+    size = items.size.times(items.item_size()) if items.node.type.parameters else Size(0, 0)
+    for separator in separators:
+        gaps = Size(max(0, items.size.min - 1), max(0, items.size.max - 1))
+        size = size.plus(separator.size.times(gaps))
+    return Estimate(traversal_cost(size.max), size)
+
+
+def _estimate_quote(operands: Sequence[Operand]) -> Estimate:
+    size = operands[0].size
+    return Estimate(traversal_cost(size.max), size.times(Size(1, 2)).plus(Size(2, 2)))
+
+
+def _methods(
+    function: str,
+    signatures: Sequence[Sequence[Type]],
+    result: Type,
+    implementation: Callable[..., Value],
+    costs: tuple[Callable[..., int], Callable[[Sequence[Operand]], Estimate]],
+) -> Iterator[Overload]:
+    cost, estimate = costs
+    for parameters in signatures:
+        yield MemberOverload(
+            function, parameters, result, implementation, cost=cost, estimate=estimate, is_always_charged=True
+        )
+
+
+_COPYING: Final = (cost_of_reading_first, estimate_copying_first)
+_SEARCHING: Final = (cost_of_search, estimate_reading_first)
+_WITH_STRING_AND_MAYBE_INT: Final = ([STRING, STRING], [STRING, STRING, INT])
+OVERLOADS: Final = (
+    MemberOverload("charAt", [STRING, INT], STRING, _character_at),
+    *_methods("indexOf", _WITH_STRING_AND_MAYBE_INT, INT, _index_of, _SEARCHING),
+    *_methods("lastIndexOf", _WITH_STRING_AND_MAYBE_INT, INT, _last_index_of, _SEARCHING),
+    *_methods("lowerAscii", [[STRING]], STRING, lambda text: text.translate(_LOWER), _COPYING),
+    *_methods("upperAscii", [[STRING]], STRING, lambda text: text.translate(_UPPER), _COPYING),
+    *_methods("trim", [[STRING]], STRING, lambda text: text.strip(_SPACES), _COPYING),
+    *_methods("substring", [[STRING, INT], [STRING, INT, INT]], STRING, _substring, _COPYING),
+    *_methods(
+        "replace",
+        [[STRING, STRING, STRING], [STRING, STRING, STRING, INT]],
+        STRING,
+        _replace,
+        (_cost_of_copy, _estimate_replace),
+    ),
+    *_methods("split", _WITH_STRING_AND_MAYBE_INT, _STRINGS, _split, (_cost_of_copy, _estimate_split)),
+    *_methods("join", [[_STRINGS], [_STRINGS, STRING]], STRING, _join, (_cost_of_join, _estimate_join)),
+    Overload(
+        "strings.quote",
+        [STRING],
+        STRING,
+        lambda text: f'"{text.translate(_QUOTED)}"',
+        cost=cost_of_reading_first,
+        estimate=_estimate_quote,
+    ),
+)

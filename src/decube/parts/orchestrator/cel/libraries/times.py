@@ -1,0 +1,193 @@
+"""Timestamps and durations: parsing as in Go, arithmetic, and the parts of a date."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from functools import partial
+from typing import TYPE_CHECKING, Final
+from zoneinfo import ZoneInfo
+
+from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.syntax import Call, Constant, Issue
+from decube.parts.orchestrator.cel.language.types import DURATION, INT, STRING, TIMESTAMP
+from decube.parts.orchestrator.cel.language.values import INT_MAX, INT_MIN, Duration, EvaluationError, Timestamp, describe_value
+from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS, conversion_error
+from decube.parts.orchestrator.cel.libraries.standard import checked_int, declare_operator
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+
+    from decube.parts.orchestrator.cel.language.values import Value
+
+SECOND: Final = 10**9
+UNITS: Final = {
+    "ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6, "s": SECOND, "m": 60 * SECOND,
+    "h": 3600 * SECOND,
+}  # fmt: skip
+"""The nanoseconds of each unit of a duration."""
+_TERM: Final = rf"(?=\.?\d)0*+(\d{{0,19}})(?:\.(\d{{0,30}})\d*+)?({'|'.join(UNITS)})"
+_DURATION_TERM: Final = re.compile(_TERM, re.ASCII)
+_DURATION: Final = re.compile(rf"[+-]?(?:(?:{_TERM})++|0)", re.ASCII)
+_TIMESTAMP: Final = re.compile(
+    r"(\d{4})-(\d\d)-(\d\d)T(\d\d?):(\d\d):(\d\d)(?:[.,](\d{1,9})\d*+)?(Z|[+-]\d\d:[0-5]\d)", re.ASCII
+)
+_ZONE_OFFSET: Final = re.compile(r"([+-]?)(\d\d?):(\d\d?)", re.ASCII)
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_SECONDS: Final = range(-62135596800, 253402300800)
+"""The years 1 to 9999."""
+_ZONE_STEPS: Final = 500
+_DATE_PARTS: Final[Mapping[str, Callable[[datetime], int]]] = {
+    "getFullYear": lambda time: time.year,
+    "getMonth": lambda time: time.month - 1,
+    "getDayOfYear": lambda time: time.timetuple().tm_yday - 1,
+    "getDayOfMonth": lambda time: time.day - 1,
+    "getDate": lambda time: time.day,
+    "getDayOfWeek": lambda time: time.isoweekday() % 7,
+    "getHours": lambda time: time.hour,
+    "getMinutes": lambda time: time.minute,
+    "getSeconds": lambda time: time.second,
+    "getMilliseconds": lambda time: time.microsecond // 1000,
+}
+_DURATION_PARTS: Final = {"getHours": "h", "getMinutes": "m", "getSeconds": "s", "getMilliseconds": "ms"}
+
+
+def parse_duration(text: str) -> Duration:
+    """Parse a duration such as `1h30m`, like `time.ParseDuration`. Raises `EvaluationError`."""
+    spend(PARSING_STEPS + 5 * len(text))
+    if _DURATION.fullmatch(text):
+        total = sum(
+            int(f"0{whole}{fraction}") * UNITS[unit] // 10 ** len(fraction)
+            for whole, fraction, unit in _DURATION_TERM.findall(text)
+        )
+        if INT_MIN <= (nanoseconds := -total if text[0] == "-" else total) <= INT_MAX:
+            return Duration(nanoseconds)
+    raise conversion_error(DURATION)
+
+
+def parse_timestamp(text: str) -> Timestamp:
+    """Parse a timestamp in the form of RFC 3339. Raises `EvaluationError`."""
+    spend(PARSING_STEPS + len(text))
+    if match := _TIMESTAMP.fullmatch(text):
+        *fields, fraction, zone = match.groups("")
+        year, month, day, hour, minute, second = map(int, fields)
+        with suppress(ValueError):
+            local = datetime(year, month, day, hour, minute, second, tzinfo=UTC)
+            offset_s = _parse_zone_offset_s(zone) or 0
+            seconds = (local - _EPOCH) // timedelta(seconds=1) - offset_s
+            return _checked_timestamp(seconds * SECOND + int(fraction.ljust(9, "0")), offset_s)
+    raise conversion_error(TIMESTAMP)
+
+
+def format_duration(duration: Duration) -> str:
+    """Return the value of `string(duration)`, such as `1.5s`."""
+    spend(PARSING_STEPS)
+    return f"{Decimal(repr(duration.nanoseconds / SECOND)).normalize():f}s"
+
+
+def format_timestamp(timestamp: Timestamp) -> str:
+    """Return the value of `string(timestamp)`, in the zone that it was written in."""
+    offset_s = timestamp.zone_offset_s
+    local = _to_datetime(timestamp, offset_s).replace(tzinfo=None).isoformat(timespec="seconds")
+    fraction = f".{timestamp.nanoseconds % SECOND:09}".rstrip(".0")
+    hours, minutes = divmod(abs(offset_s) // 60, 60)
+    zone = f"{'-' if offset_s < 0 else '+'}{hours:02}:{minutes:02}" if offset_s else "Z"
+    return f"{local}{fraction}{zone}"
+
+
+def _parse_zone_offset_s(zone: str) -> int | None:
+    match = _ZONE_OFFSET.fullmatch(zone)
+    return match and int(f"{match[1]}60") * (int(match[2]) * 60 + int(match[3]))
+
+
+def _checked_timestamp(nanoseconds: int, zone_offset_s: int = 0) -> Timestamp:
+    if nanoseconds // SECOND not in _SECONDS:
+        raise EvaluationError("timestamp overflow")
+    return Timestamp(nanoseconds, zone_offset_s)
+
+
+def _to_datetime(timestamp: Timestamp, offset_s: int) -> datetime:
+    spend(PARSING_STEPS)
+    local = _checked_timestamp(timestamp.nanoseconds + offset_s * SECOND)
+    return _EPOCH + timedelta(microseconds=local.nanoseconds // 1000)
+
+
+def _date_part(extract: Callable[[datetime], int], timestamp: Timestamp, zone: str = "") -> int:
+    offset_s = 0 if zone in ("", "UTC") else _parse_zone_offset_s(zone)
+    if offset_s is not None:
+        return extract(_to_datetime(timestamp, offset_s))
+    spend(_ZONE_STEPS + len(zone))
+    try:
+        return extract(_to_datetime(timestamp, 0).astimezone(ZoneInfo(zone)))
+    except OverflowError:
+        raise EvaluationError("timestamp overflow") from None
+    except (KeyError, ValueError, OSError):
+        raise EvaluationError(f"unknown time zone {describe_value(zone)}") from None
+
+
+def _whole_units(unit: str, duration: Duration) -> int:
+    count = abs(duration.nanoseconds) // UNITS[unit]
+    return -count if duration.nanoseconds < 0 else count
+
+
+def _shift(timestamp: Timestamp, duration: Duration, sign: int = 1) -> Timestamp:
+    nanoseconds = timestamp.nanoseconds + sign * duration.nanoseconds
+    return _checked_timestamp(nanoseconds, timestamp.zone_offset_s)
+
+
+def _add_durations(left: Duration, right: Duration) -> Duration:
+    return Duration(checked_int(left.nanoseconds + right.nanoseconds))
+
+
+def _difference(left: Duration | Timestamp, right: Duration | Timestamp) -> Duration:
+    return Duration(checked_int(left.nanoseconds - right.nanoseconds))
+
+
+def _check_literal(parse: Callable[[Value], object], call: Call) -> Issue | None:
+    (argument,) = call.operands
+    try:
+        if isinstance(argument, Constant):
+            parse(argument.value)
+    except (EvaluationError, TypeError):
+        return Issue(argument.offset, f"invalid {call.function} argument")
+    return None
+
+
+def _accessors() -> Iterator[Overload]:
+    for function, extract in _DATE_PARTS.items():
+        yield MemberOverload(function, [TIMESTAMP], INT, partial(_date_part, extract))
+        yield MemberOverload(function, [TIMESTAMP, STRING], INT, partial(_date_part, extract))
+    for function, unit in _DURATION_PARTS.items():
+        yield MemberOverload(function, [DURATION], INT, partial(_whole_units, unit))
+
+
+def _timestamp_from_seconds(seconds: int) -> Timestamp:
+    return _checked_timestamp(seconds * SECOND)
+
+
+OVERLOADS: Final = (
+    Overload("duration", [DURATION], DURATION, lambda duration: duration),
+    Overload("timestamp", [TIMESTAMP], TIMESTAMP, lambda timestamp: timestamp),
+    *(
+        Overload(function, [source], result, parse, check_literals=partial(_check_literal, parse))
+        for function, source, result, parse in (
+            ("duration", STRING, DURATION, parse_duration),
+            ("timestamp", STRING, TIMESTAMP, parse_timestamp),
+            ("timestamp", INT, TIMESTAMP, _timestamp_from_seconds),
+        )
+    ),
+    Overload("int", [DURATION], INT, lambda duration: duration.nanoseconds),
+    Overload("int", [TIMESTAMP], INT, lambda timestamp: timestamp.nanoseconds // SECOND),
+    Overload("string", [DURATION], STRING, format_duration),
+    Overload("string", [TIMESTAMP], STRING, format_timestamp),
+    declare_operator("_+_", [DURATION, DURATION], DURATION, _add_durations),
+    declare_operator("_+_", [DURATION, TIMESTAMP], TIMESTAMP, lambda left, right: _shift(right, left)),
+    declare_operator("_+_", [TIMESTAMP, DURATION], TIMESTAMP, _shift),
+    declare_operator("_-_", [DURATION, DURATION], DURATION, _difference),
+    declare_operator("_-_", [TIMESTAMP, DURATION], TIMESTAMP, partial(_shift, sign=-1)),
+    declare_operator("_-_", [TIMESTAMP, TIMESTAMP], DURATION, _difference),
+    *_accessors(),
+)
