@@ -22,7 +22,6 @@ _UNUSED_FILES: Final = (
     *("bin", ".lock", "**/__pycache__", "**/tests", "**/*.pyi"),
     *(f"**/*.{suffix}" for suffix in ("a", "c", "cpp", "h", "pxd", "pxi", "pyx")),
     *("numpy/f2py", "botocore/data/*/*/examples-1.json"),
-    *(f"cel_expr_python/ext/ext_{name}.*" for name in ("bindings", "encoders", "math", "proto")),
 )
 
 

@@ -85,6 +85,7 @@ class KubernetesControlPlanePart(Part):
         self._pod_tunnel = pod_tunnel
         self._networks = networks
         self._options = options
+        self._guard = guard
         self._node_inventory = node_inventory
         self._encryption = encryption
         self._identity = identity
@@ -267,6 +268,7 @@ class KubernetesControlPlanePart(Part):
             self._listers,
             networks=self._networks,
             disabled_plugins=self._options.disabled_plugins,
+            guard=self._guard,
         )
 
     async def _bootstrap_and_run_controllers(self, registry: Registry, store: Store) -> None:

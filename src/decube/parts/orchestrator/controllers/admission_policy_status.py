@@ -6,6 +6,7 @@ informational: a policy with type errors is still enforced.
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final
 
@@ -24,9 +25,6 @@ from decube.parts.orchestrator.model.api import (
     ValidatingAdmissionPolicyStatus,
 )
 from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES, ResourceKind
-from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
-from decube.parts.orchestrator.registry.cel.protocol import TypeCheckRequest
-from decube.parts.orchestrator.registry.custom.cel_types import cel_type_declarations_of_kind
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -45,9 +43,6 @@ class AdmissionPolicyStatusController(ObjectController[ValidatingAdmissionPolicy
     kind = VALIDATING_ADMISSION_POLICIES
     workers = 1
 
-    def __init__(self) -> None:
-        self._evaluator = CelEvaluator()
-
     @override
     async def reconcile(
         self, policy: ValidatingAdmissionPolicy, snapshot: Snapshot, context: ControllerContext
@@ -55,9 +50,7 @@ class AdmissionPolicyStatusController(ObjectController[ValidatingAdmissionPolicy
         generation = policy["metadata"]["generation"]
         if policy.get("status", {}).get("observedGeneration", 0) >= generation:
             return Plan()
-        warnings = await _cel_type_check_warnings(
-            policy["spec"], context.caches.catalogue, self._evaluator
-        )
+        warnings = await _cel_type_check_warnings(policy, context.caches.catalogue)
         status: ValidatingAdmissionPolicyStatus = {
             "observedGeneration": generation,
             "typeChecking": {"expressionWarnings": warnings} if warnings else {},
@@ -70,32 +63,35 @@ class AdmissionPolicyStatusController(ObjectController[ValidatingAdmissionPolicy
 
 
 async def _cel_type_check_warnings(
-    spec: ValidatingAdmissionPolicySpec, catalogue: KindCatalogue, evaluator: CelEvaluator
+    policy: ValidatingAdmissionPolicy, catalogue: KindCatalogue
 ) -> list[ExpressionWarning]:
     """Return a warning for each expression with a type error, like `TypeChecker.Check`."""
-    expressions = {
-        f"spec.validations[{index}].{field}": expression
-        for index, validation in enumerate(spec.get("validations") or ())
-        for field, expression in (
-            ("expression", validation.get("expression")),
-            ("messageExpression", validation.get("messageExpression")),
-        )
-        if expression
-    }
+    # Imported here, because only policies need CEL.
+    from decube.parts.orchestrator.cel.execution import run_metered  # noqa: PLC0415
+    from decube.parts.orchestrator.cel.language.types import DYN  # noqa: PLC0415
+    from decube.parts.orchestrator.registry.admission.expressions.definitions import (
+        find_type_errors,  # noqa: PLC0415
+    )
+    from decube.parts.orchestrator.registry.custom.cel_types import cel_type_of_kind  # noqa: PLC0415
+
+    spec = policy["spec"]
     param_kind = _find_param_kind(spec.get("paramKind") or {}, catalogue)
-    variables = {} if param_kind is None else {"params": cel_type_declarations_of_kind(param_kind)}
+    params_type = DYN if param_kind is None else cel_type_of_kind(param_kind)
     kinds = islice(dict.fromkeys(_kinds_matched_by_policy(spec, catalogue)), _KINDS_TO_CHECK_MAX)
-    errors: dict[str, list[str]] = {}
+    warnings: dict[str, list[str]] = {
+        f"spec.validations[{index}].{field}": []
+        for index in range(len(spec.get("validations") or ()))
+        for field in ("expression", "messageExpression")
+    }
     for kind in sorted(kinds, key=lambda kind: (kind.group, kind.version, kind.kind)):
-        check = TypeCheckRequest(
-            tuple(expressions.values()),
-            {**variables, "object": cel_type_declarations_of_kind(kind)},
+        errors = await run_metered(
+            partial(find_type_errors, policy, cel_type_of_kind(kind), params_type)
         )
-        for path, result in zip(expressions, await evaluator.check_types(check), strict=True):
-            if result.error:
-                gvk = f"{kind.group}/{kind.version}, Kind={kind.kind}"
-                errors.setdefault(path, []).append(f"{gvk}: {result.error}\n")
-    return [{"fieldRef": path, "warning": "\n".join(lines)} for path, lines in errors.items()]
+        for path, error in errors.items():
+            warnings[path].append(f"{kind.group}/{kind.version}, Kind={kind.kind}: {error}\n")
+    return [
+        {"fieldRef": path, "warning": "\n".join(lines)} for path, lines in warnings.items() if lines
+    ]
 
 
 def _kinds_matched_by_policy(

@@ -16,8 +16,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, Jwt, parse_jwt, token_error
-from decube.access.users import User, groups_of_user
+from decube.access.users import User
 from decube.parts.orchestrator.model.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
+from decube.parts.orchestrator.registry.service_account_users import (
+    service_account_groups,
+    service_account_user_name,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -194,13 +198,3 @@ def issue_legacy_token(key: TokenSigningKey, account: ServiceAccount, secret: st
             "sub": service_account_user_name(metadata["namespace"], metadata["name"]),
         }
     )
-
-
-def service_account_user_name(namespace: str, name: str) -> str:
-    """Return the user name of a service account."""
-    return f"system:serviceaccount:{namespace}:{name}"
-
-
-def service_account_groups(namespace: str) -> tuple[str, ...]:
-    """Return the groups of the service accounts of a namespace."""
-    return groups_of_user(("system:serviceaccounts", f"system:serviceaccounts:{namespace}"))

@@ -91,11 +91,10 @@ class FieldErrorList(list[FieldError]):
         self._add_error("FieldValueNotSupported", path, message)
 
     def duplicate(self, path: str, value: object, detail: str = "") -> None:
-        """Report a duplicate value, like `field.Duplicate`."""
+        """Report a duplicate value, like `field.Duplicate`. The value `OMITTED` is not shown."""
+        shown = "" if value is OMITTED else f": {self._format_value(value)}"
         self._add_error(
-            "FieldValueDuplicate",
-            path,
-            f"Duplicate value: {self._format_value(value)}{_format_error_detail(detail)}",
+            "FieldValueDuplicate", path, f"Duplicate value{shown}{_format_error_detail(detail)}"
         )
 
     def forbidden(self, path: str, detail: str) -> None:

@@ -1,45 +1,148 @@
-"""The validation steps that need the CEL worker, and so run after a strategy's own validation."""
+"""The step of validation that needs CEL: rules on objects, and the expressions of definitions.
+
+It follows a strategy's validation, because it may have to move to a thread. The CEL package is
+imported by the first write that needs it.
+"""
+# ruff: noqa: PLC0415
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final
+from weakref import WeakKeyDictionary
 
+from decube.kit.offload import LARGE, offload
 from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
-from decube.parts.orchestrator.registry.admission.expressions import (
-    collect_cel_expressions,
-    validate_expressions_compile,
-)
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
-from decube.parts.orchestrator.registry.custom.schema.cel_rules import (
-    validate_crd_rules_compile,
-    validate_object_against_cel_rules,
-)
+from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.custom.rules.compiler import RuleCompiler
 
 _ADMISSION_GROUP: Final = "admissionregistration.k8s.io"
+_BLOCKING_REASONS: Final = frozenset(
+    f"FieldValue{name}"
+    for name in ("NotSupported", "Required", "TooLong", "TooMany", "TypeInvalid")
+)
+"""Rules can rely on types, required fields and sizes, so they do not run after these errors."""
+_RULES_SKIPPED: Final = (
+    "some validation rules were not checked because the object was invalid; correct the existing "
+    "errors to complete validation"
+)
+_compilers: WeakKeyDictionary[CustomResourceVersion, RuleCompiler] = WeakKeyDictionary()
 
 
-class CelValidator:
-    """Evaluates `x-kubernetes-validations`, and compiles the expressions of CRDs and policies."""
+async def finish_validation(attributes: AdmissionAttributes, errors: FieldErrorList) -> None:
+    """Add the errors that CEL finds to a strategy's, and raise `StatusError` if there are any."""
+    kind, new, old = attributes.kind, attributes.new or {}, attributes.old
+    if kind.custom is not None:
+        await _evaluate_rules(kind.custom, attributes, errors)
+    elif kind is CUSTOM_RESOURCE_DEFINITIONS and not errors:
+        if old is None or old["spec"]["versions"] != new["spec"]["versions"]:
+            errors += await _find_new_errors(_find_errors_of_crd, attributes)
+    elif kind.group == _ADMISSION_GROUP and attributes.options.subresource != "status":
+        errors += await _find_new_errors(_find_errors_of_admission_config, attributes)
+    if errors:
+        raise invalid(kind, new["metadata"].get("name", ""), errors)
 
-    def __init__(self, cel: CelEvaluator) -> None:
-        self._cel = cel
 
-    async def validate(self, kind: ResourceKind, item: Object, old: Object | None) -> None:
-        """Validate a new or updated object. Raises `StatusError`."""
-        errors = FieldErrorList()
-        if kind.custom is not None:
-            await validate_object_against_cel_rules(
-                self._cel, item, old, get_compiled_schema(kind.custom).structural_schema, errors
-            )
-        elif kind.group == _ADMISSION_GROUP:
-            await validate_expressions_compile(self._cel, collect_cel_expressions(item), errors)
-        elif kind is CUSTOM_RESOURCE_DEFINITIONS and (old is None or old["spec"] != item["spec"]):
-            await validate_crd_rules_compile(self._cel, item, errors)
-        if errors:
-            raise invalid(kind, item["metadata"].get("name", ""), errors)
+async def _evaluate_rules(
+    custom: CustomResourceVersion, attributes: AdmissionAttributes, errors: FieldErrorList
+) -> None:
+    new, old = attributes.new or {}, attributes.old
+    schema = get_compiled_schema(custom).structural_schema
+    if not schema.has_cel_rules or _is_finalization(new, old):
+        return
+    if any(error.reason in _BLOCKING_REASONS for error in errors):
+        errors.invalid("<nil>", None, _RULES_SKIPPED)
+        return
+    from decube.parts.orchestrator.cel.execution import run_metered
+    from decube.parts.orchestrator.registry.custom.rules.compiler import RuleCompiler
+    from decube.parts.orchestrator.registry.custom.rules.validator import RuleValidator
+
+    compiler = _compilers.get(custom) or _compilers.setdefault(custom, RuleCompiler(schema))
+
+    def validate() -> RuleValidator:
+        validator = RuleValidator(compiler)
+        validator.validate_object(new, old)
+        return validator
+
+    validator = await run_metered(validate)
+    errors += validator.errors
+    attributes.options.add_warnings(validator.warnings)
+
+
+def _is_finalization(new: Object, old: Object | None) -> bool:
+    """Return whether an update changes only the metadata of an object that is being deleted.
+
+    Rules do not see such changes, and one that fails for a stored object must not keep it forever.
+    """
+    if old is None or "deletionTimestamp" not in old["metadata"]:
+        return False
+    return {**new, "metadata": None} == {**old, "metadata": None}
+
+
+async def _find_new_errors(
+    find_errors: Callable[[Object], Awaitable[FieldErrorList]], attributes: AdmissionAttributes
+) -> FieldErrorList:
+    """Return the errors of a definition. Those that its stored version has too become warnings."""
+    errors = await find_errors(attributes.new or {})
+    if not errors or attributes.old is None:
+        return errors
+    stored = set(await find_errors(attributes.old))
+    if errors.is_truncated:
+        return errors  # the omitted ones may be new
+    attributes.options.add_warnings(
+        str(error).partition("\n")[0] for error in errors if error in stored
+    )
+    return FieldErrorList(error for error in errors if error not in stored)
+
+
+async def _find_errors_of_crd(crd: Object) -> FieldErrorList:
+    schemas = await offload(LARGE, _schemas_with_rules, crd)
+    if not schemas:
+        return FieldErrorList()
+    from decube.parts.orchestrator.cel.execution import run_metered
+    from decube.parts.orchestrator.registry.custom.rules.definitions import find_rule_errors
+
+    def find_errors() -> FieldErrorList:
+        return FieldErrorList(
+            error for path, schema in schemas.items() for error in find_rule_errors(schema, path)
+        )
+
+    return await run_metered(find_errors, is_large=True)
+
+
+def _schemas_with_rules(crd: Object) -> dict[str, StructuralSchema]:
+    """Return a CRD's schemas that have rules. One that all versions share has its own path."""
+    sources = [version["schema"]["openAPIV3Schema"] for version in crd["spec"]["versions"]]
+    by_path = {
+        f"spec.versions[{index}].schema.openAPIV3Schema": source
+        for index, source in enumerate(sources)
+    }
+    if all(source == sources[0] for source in sources[1:]):
+        by_path = {"spec.validation.openAPIV3Schema": sources[0]}
+    return {
+        path: schema
+        for path, source in by_path.items()
+        if (schema := StructuralSchema(source)).has_cel_rules
+    }
+
+
+async def _find_errors_of_admission_config(item: Object) -> FieldErrorList:
+    has_conditions = any(webhook.get("matchConditions") for webhook in item.get("webhooks") or ())
+    if not has_conditions and not item["kind"].endswith("Policy"):
+        return FieldErrorList()
+    from decube.parts.orchestrator.cel.execution import run_metered
+    from decube.parts.orchestrator.registry.admission.expressions.definitions import (
+        find_expression_errors,
+    )
+
+    return await run_metered(partial(find_expression_errors, item))

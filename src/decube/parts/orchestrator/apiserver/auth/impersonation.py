@@ -9,8 +9,8 @@ from decube.access.authorization.types import SERVICE_ACCOUNT_PREFIX
 from decube.access.permissions import Attributes, Permission, denial_message
 from decube.access.users import ANONYMOUS, UNAUTHENTICATED, User, groups_of_user
 from decube.kit.errors import Denied, Unauthenticated
-from decube.parts.orchestrator.identity.account_tokens import service_account_groups
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.registry.service_account_users import service_account_groups
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard

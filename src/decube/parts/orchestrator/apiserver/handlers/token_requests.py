@@ -9,7 +9,6 @@ from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.identity.account_tokens import (
     BINDABLE_KINDS,
-    service_account_user_name,
 )
 from decube.parts.orchestrator.model.errors import (
     bad_request,
@@ -24,6 +23,7 @@ from decube.parts.orchestrator.model.metadata import Object, uid_of
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.decoding import decode_request_object
+from decube.parts.orchestrator.registry.service_account_users import service_account_user_name
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock

@@ -11,11 +11,20 @@ from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.kubernetes.parsing import declare_parser
-from decube.parts.orchestrator.cel.language.costs import TRAVERSAL_FACTOR, Estimate, scale, traversal_cost
+from decube.parts.orchestrator.cel.language.costs import (
+    TRAVERSAL_FACTOR,
+    Estimate,
+    scale,
+    traversal_cost,
+)
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
 from decube.parts.orchestrator.cel.language.meter import spend
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, Type
-from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, EvaluationError, OpaqueValue
+from decube.parts.orchestrator.cel.language.values import (
+    NO_SUCH_OVERLOAD,
+    EvaluationError,
+    OpaqueValue,
+)
 from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS
 
 if TYPE_CHECKING:
@@ -155,7 +164,13 @@ def _containment(function: str, test: Callable[..., bool], operand: Type) -> Ite
 
     for other in (STRING, operand):
         yield MemberOverload(
-            function, [CIDR, other], BOOL, test, cost=cost, estimate=partial(estimate, other == STRING), is_always_charged=True
+            function,
+            [CIDR, other],
+            BOOL,
+            test,
+            cost=cost,
+            estimate=partial(estimate, other == STRING),
+            is_always_charged=True,
         )
 
 

@@ -10,7 +10,12 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.cel.language.costs import LITERAL_COSTS, Estimate, scale, traversal_cost
+from decube.parts.orchestrator.cel.language.costs import (
+    LITERAL_COSTS,
+    Estimate,
+    scale,
+    traversal_cost,
+)
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
 from decube.parts.orchestrator.cel.language.types import BOOL, STRING, Type, struct
 from decube.parts.orchestrator.cel.language.values import EvaluationError, OpaqueValue
@@ -103,7 +108,10 @@ OVERLOADS: Final = (
     _setter("path", AUTHORIZER, _PathCheck),
     _setter("group", AUTHORIZER, _GroupCheck),
     _setter("resource", _GROUP_CHECK, ResourceCheck),
-    *(_setter(name, RESOURCE_CHECK, ResourceCheck) for name in ("subresource", "namespace", "name")),
+    *(
+        _setter(name, RESOURCE_CHECK, ResourceCheck)
+        for name in ("subresource", "namespace", "name")
+    ),
     # RBAC does not look at selectors.
     *(
         MemberOverload(

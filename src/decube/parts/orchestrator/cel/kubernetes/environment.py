@@ -6,12 +6,32 @@ from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.kubernetes import addresses, authorizer, named_formats, quantities, urls, versions
+from decube.parts.orchestrator.cel.kubernetes import (
+    addresses,
+    authorizer,
+    named_formats,
+    quantities,
+    urls,
+    versions,
+)
 from decube.parts.orchestrator.cel.kubernetes import lists as kubernetes_lists
 from decube.parts.orchestrator.cel.language import syntax, types
-from decube.parts.orchestrator.cel.language.costs import Estimate, cost_of_reading_first, traversal_cost
+from decube.parts.orchestrator.cel.language.costs import (
+    Estimate,
+    cost_of_reading_first,
+    traversal_cost,
+)
 from decube.parts.orchestrator.cel.language.declarations import Environment, MemberOverload
-from decube.parts.orchestrator.cel.libraries import conversions, formatting, lists, optionals, regexes, standard, strings, times
+from decube.parts.orchestrator.cel.libraries import (
+    conversions,
+    formatting,
+    lists,
+    optionals,
+    regexes,
+    standard,
+    strings,
+    times,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -57,7 +77,9 @@ def _estimate_equality(operands: Sequence[Operand]) -> Estimate:
 BASE_ENVIRONMENT: Final = (
     Environment()
     .with_functions(
-        replace(overload, estimate=_estimate_equality) if overload.function == syntax.EQUALS else overload
+        replace(overload, estimate=_estimate_equality)
+        if overload.function == syntax.EQUALS
+        else overload
         for overload in chain.from_iterable(library.OVERLOADS for library in _LIBRARIES)
     )
     .with_types(*types.ORDERED, types.LIST, types.MAP, types.NULL, types.TYPE, types.OPTIONAL)
@@ -66,7 +88,13 @@ BASE_ENVIRONMENT: Final = (
 UNTYPED_ENVIRONMENT: Final = replace(BASE_ENVIRONMENT, checks_literals=False).with_functions(
     [
         quantities.SIGN_AS_MEMBER,
-        MemberOverload("reverse", [types.STRING], types.STRING, lambda text: text[::-1], cost=cost_of_reading_first),
+        MemberOverload(
+            "reverse",
+            [types.STRING],
+            types.STRING,
+            lambda text: text[::-1],
+            cost=cost_of_reading_first,
+        ),
     ]
 )
 """For stored expressions that fail today's checks: earlier releases did not check types.

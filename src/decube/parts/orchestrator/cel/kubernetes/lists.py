@@ -6,11 +6,34 @@ from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.costs import Estimate, estimate_reading_first, traversal_cost
+from decube.parts.orchestrator.cel.language.costs import (
+    Estimate,
+    estimate_reading_first,
+    traversal_cost,
+)
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
 from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.types import BOOL, BYTES, DOUBLE, DURATION, INT, ORDERED, STRING, UINT, A, list_of
-from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, NUMBER_CLASSES, Duration, EvaluationError, Uint, equals, type_of
+from decube.parts.orchestrator.cel.language.types import (
+    BOOL,
+    BYTES,
+    DOUBLE,
+    DURATION,
+    INT,
+    ORDERED,
+    STRING,
+    UINT,
+    A,
+    list_of,
+)
+from decube.parts.orchestrator.cel.language.values import (
+    NO_SUCH_OVERLOAD,
+    NUMBER_CLASSES,
+    Duration,
+    EvaluationError,
+    Uint,
+    equals,
+    type_of,
+)
 from decube.parts.orchestrator.cel.libraries.standard import checked_int, checked_uint
 from decube.parts.orchestrator.cel.libraries.strings import cost_of_search
 

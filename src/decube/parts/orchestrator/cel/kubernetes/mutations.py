@@ -7,11 +7,21 @@ import math
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.costs import cost_of_reading_first, estimate_copying_first
+from decube.parts.orchestrator.cel.language.costs import (
+    cost_of_reading_first,
+    estimate_copying_first,
+)
 from decube.parts.orchestrator.cel.language.declarations import Environment, Overload
 from decube.parts.orchestrator.cel.language.meter import spend
 from decube.parts.orchestrator.cel.language.types import DYN, STRING, Type, struct
-from decube.parts.orchestrator.cel.language.values import Duration, EvaluationError, StructValue, Timestamp, Uint, type_of
+from decube.parts.orchestrator.cel.language.values import (
+    Duration,
+    EvaluationError,
+    StructValue,
+    Timestamp,
+    Uint,
+    type_of,
+)
 from decube.parts.orchestrator.cel.libraries.times import format_duration, format_timestamp
 
 if TYPE_CHECKING:
@@ -21,7 +31,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import JsonValue
 
 OBJECT: Final = struct("Object", lambda _: DYN)
-JSON_PATCH: Final = struct("JSONPatch", {"op": STRING, "path": STRING, "from": STRING, "value": DYN}.get)
+JSON_PATCH: Final = struct(
+    "JSONPatch", {"op": STRING, "path": STRING, "from": STRING, "value": DYN}.get
+)
 _STEPS_PER_VALUE: Final = 100
 """High enough that a result cannot be much larger than an object may be."""
 _STEPS_PER_CHARACTER: Final = 4

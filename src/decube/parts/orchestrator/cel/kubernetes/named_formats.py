@@ -53,7 +53,9 @@ _FORMATS: Final = {
     "qualifiedName": NamedFormat(formats.qualified_name_error, 60),
     "labelValue": NamedFormat(formats.label_value, 40),
     "uri": NamedFormat(request_uri_error, 1103),
-    "uuid": NamedFormat(partial(_schema_format_error, "uuid", "does not match the UUID format"), 70),
+    "uuid": NamedFormat(
+        partial(_schema_format_error, "uuid", "does not match the UUID format"), 70
+    ),
     "byte": NamedFormat(partial(_schema_format_error, "byte", "invalid base64"), 84),
     "date": NamedFormat(partial(_schema_format_error, "date", "invalid date"), 71),
     "datetime": NamedFormat(partial(_schema_format_error, "datetime", "invalid datetime"), 71),
@@ -72,6 +74,8 @@ OVERLOADS: Final = (
         optional_of(list_of(STRING)),
         _validate,
         cost=lambda named, text: pattern_cost(len(text), named.pattern_length),
-        estimate=lambda operands: Estimate(traversal_cost(operands[1].size.max) * _ESTIMATED_PATTERN_COST),
+        estimate=lambda operands: Estimate(
+            traversal_cost(operands[1].size.max) * _ESTIMATED_PATTERN_COST
+        ),
     ),
 )

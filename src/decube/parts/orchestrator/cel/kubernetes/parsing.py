@@ -4,7 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.cel.language.costs import cost_of_reading_first, estimate_reading_first
+from decube.parts.orchestrator.cel.language.costs import (
+    cost_of_reading_first,
+    estimate_reading_first,
+)
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
 from decube.parts.orchestrator.cel.language.meter import spend
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, Type
@@ -33,7 +36,10 @@ def declare_parser(
             return False
         return True
 
-    for name, returned, implementation in ((function, result, parse_metered), (predicate, BOOL, is_valid)):
+    for name, returned, implementation in (
+        (function, result, parse_metered),
+        (predicate, BOOL, is_valid),
+    ):
         yield Overload(
             name,
             [STRING, *options],

@@ -11,7 +11,12 @@ from typing import Final
 from decube.parts.orchestrator.cel.kubernetes.parsing import declare_comparisons, declare_parser
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
 from decube.parts.orchestrator.cel.language.types import BOOL, DOUBLE, INT, struct
-from decube.parts.orchestrator.cel.language.values import INT_MAX, INT_MIN, EvaluationError, OpaqueValue
+from decube.parts.orchestrator.cel.language.values import (
+    INT_MAX,
+    INT_MIN,
+    EvaluationError,
+    OpaqueValue,
+)
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
 QUANTITY: Final = struct("kubernetes.Quantity")
@@ -43,7 +48,9 @@ def _parse(text: str) -> QuantityValue:
     try:
         nano = parse_quantity(f"{sign}{whole or 0}{fraction}{suffix}").nano
     except ValueError as error:
-        raise EvaluationError("unable to parse quantity's suffix" if match else str(error)) from None
+        raise EvaluationError(
+            "unable to parse quantity's suffix" if match else str(error)
+        ) from None
     digit_count, fraction_count = len(whole) or 1, len(fraction[1:])
     if suffix.endswith("i"):
         is_short = digit_count + 3 * (1 + "KMGTPE".index(suffix[0])) <= _BINARY_DIGITS_MAX

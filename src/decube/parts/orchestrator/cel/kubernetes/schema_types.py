@@ -42,7 +42,11 @@ _SCALARS: Final = {
 
 def escape_field_name(name: str) -> str:
     """Return a property's name as a CEL identifier: `a-b` is `a__dash__b`, and `if` is `__if__`."""
-    return f"__{name}__" if name in RESERVED_WORDS else _ESCAPABLE.sub(lambda match: _ESCAPES[match[0]], name)
+    return (
+        f"__{name}__"
+        if name in RESERVED_WORDS
+        else _ESCAPABLE.sub(lambda match: _ESCAPES[match[0]], name)
+    )
 
 
 def unescape_field_name(name: str) -> str:
@@ -58,7 +62,16 @@ def unescape_field_name(name: str) -> str:
 class SchemaNode:
     """A part of a structural schema as CEL sees it. `name` becomes the name of an object's type."""
 
-    __slots__ = ("_fields", "_min_bytes", "_scalar", "element", "name", "properties", "source", "type")
+    __slots__ = (
+        "_fields",
+        "_min_bytes",
+        "_scalar",
+        "element",
+        "name",
+        "properties",
+        "source",
+        "type",
+    )
 
     def __init__(self, source: Object, name: str = "selfType", *, is_root: bool = False) -> None:
         spend(_STEPS_PER_NODE)
@@ -67,7 +80,9 @@ class SchemaNode:
         if is_root or source.get("x-kubernetes-embedded-resource"):
             self.properties = _with_type_and_object_meta(self.properties)
         schema_type = source.get("type", "")
-        self._scalar = _SCALARS.get((schema_type, source.get("format", ""))) or _SCALARS.get((schema_type, ""))
+        self._scalar = _SCALARS.get((schema_type, source.get("format", ""))) or _SCALARS.get(
+            (schema_type, "")
+        )
         self._fields: dict[str, SchemaNode] = {}
         self._min_bytes = 0
         is_list = schema_type == "array"
@@ -95,12 +110,16 @@ class SchemaNode:
     def find_property(self, name: str) -> SchemaNode | None:
         """Return the schema of a property by its name in JSON."""
         if name not in self._fields and name in self.properties:
-            self._fields[name] = SchemaNode(self.properties[name], f"{self.name}.{escape_field_name(name)}")
+            self._fields[name] = SchemaNode(
+                self.properties[name], f"{self.name}.{escape_field_name(name)}"
+            )
         return self._fields.get(name)
 
     def find_field_type(self, identifier: str) -> types.Type | None:
         """Return the type of `self.identifier`. A keyword such as `namespace` needs no escape."""
-        field = self._find_field(f"__{identifier}__" if identifier in RESERVED_WORDS else identifier)
+        field = self._find_field(
+            f"__{identifier}__" if identifier in RESERVED_WORDS else identifier
+        )
         return None if field is None else field.type
 
     def _find_field(self, identifier: str) -> SchemaNode | None:
@@ -145,7 +164,9 @@ class SchemaNode:
         self._min_bytes = self._min_bytes or len("{}") + sum(
             len(name) + field.min_bytes() + len('"":,')
             for name in set(self.source.get("required") or ())
-            if (field := self.find_property(name)) and field.type and field.source.get("default") is None
+            if (field := self.find_property(name))
+            and field.type
+            and field.source.get("default") is None
         )
         return self._min_bytes
 
@@ -156,8 +177,16 @@ def _with_type_and_object_meta(properties: Object) -> Object:
     if {"apiVersion", "kind"} <= properties.keys() and {"name", "generateName"} <= declared.keys():
         return properties
     names = {
-        name: {"type": "string", "maxLength": min(length, declared.get(name, {}).get("maxLength", length))}
+        name: {
+            "type": "string",
+            "maxLength": min(length, declared.get(name, {}).get("maxLength", length)),
+        }
         for name, length in (("name", _NAME_LENGTH_MAX), ("generateName", _NAME_LENGTH_MAX - 1))
     }
     text = {"type": "string"}
-    return {**properties, "apiVersion": text, "kind": text, "metadata": {"type": "object", "properties": names}}
+    return {
+        **properties,
+        "apiVersion": text,
+        "kind": text,
+        "metadata": {"type": "object", "properties": names},
+    }

@@ -11,11 +11,31 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.documents.go_base64 import decode_base64
-from decube.parts.orchestrator.cel.kubernetes.schema_types import SchemaNode, escape_field_name, unescape_field_name
+from decube.parts.orchestrator.cel.kubernetes.schema_types import (
+    SchemaNode,
+    escape_field_name,
+    unescape_field_name,
+)
 from decube.parts.orchestrator.cel.language import types
 from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.values import KEY_CLASSES, MISSING, CustomList, CustomMap, Duration, EvaluationError, describe_value, equals, find_entry, list_contains
-from decube.parts.orchestrator.cel.libraries.times import SECOND, UNITS, parse_duration, parse_timestamp
+from decube.parts.orchestrator.cel.language.values import (
+    KEY_CLASSES,
+    MISSING,
+    CustomList,
+    CustomMap,
+    Duration,
+    EvaluationError,
+    describe_value,
+    equals,
+    find_entry,
+    list_contains,
+)
+from decube.parts.orchestrator.cel.libraries.times import (
+    SECOND,
+    UNITS,
+    parse_duration,
+    parse_timestamp,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -65,10 +85,15 @@ def to_cel_value(value: JsonValue, schema: SchemaNode, *, shows_unknown: bool = 
     return float(value) if schema.type is types.DOUBLE else value
 
 
-def _to_collection(value: JsonValue, schema: SchemaNode, element: SchemaNode, *, shows_unknown: bool) -> Value:
+def _to_collection(
+    value: JsonValue, schema: SchemaNode, element: SchemaNode, *, shows_unknown: bool
+) -> Value:
     spend(_STEPS_PER_VALUE * len(value))
     if isinstance(value, dict):
-        return {key: to_cel_value(item, element, shows_unknown=shows_unknown) for key, item in value.items()}
+        return {
+            key: to_cel_value(item, element, shows_unknown=shows_unknown)
+            for key, item in value.items()
+        }
     items = [to_cel_value(item, element, shows_unknown=shows_unknown) for item in value]
     list_type = schema.source.get("x-kubernetes-list-type")
     if list_type == "map":
@@ -89,7 +114,10 @@ def _parse_wordy_duration(text: str) -> Duration:
     try:
         return parse_duration(text)
     except EvaluationError:
-        terms = [(int(count), _unit_nanoseconds(unit.lower())) for count, unit in _WORDY_TERM.findall(text)]
+        terms = [
+            (int(count), _unit_nanoseconds(unit.lower()))
+            for count, unit in _WORDY_TERM.findall(text)
+        ]
         if not any(unit for _, unit in terms):
             raise
         return Duration(sum(count * unit for count, unit in terms))
@@ -144,7 +172,9 @@ class _ObjectValue(CustomMap):
     @property
     def _is_visible_without_schema(self) -> bool:
         source = self._schema.source
-        keeps_unknown = source.get("x-kubernetes-preserve-unknown-fields") or source.get("additionalProperties")
+        keeps_unknown = source.get("x-kubernetes-preserve-unknown-fields") or source.get(
+            "additionalProperties"
+        )
         return self._shows_unknown and bool(keeps_unknown)
 
     def field(self, name: str) -> Value:

@@ -73,7 +73,9 @@ def _parse_identifier(text: str) -> tuple[int, int, str]:
     if not text.isdigit():
         return 1, 0, text
     if _LEADING_ZEROS.match(text):
-        raise EvaluationError(f'Numeric PreRelease version must not contain leading zeroes "{text}"')
+        raise EvaluationError(
+            f'Numeric PreRelease version must not contain leading zeroes "{text}"'
+        )
     return 0, _parse_number("prerelease", text), ""
 
 

@@ -173,7 +173,9 @@ class _Checker:
     def _join(self, previous: Type | None, current: Type) -> Type:
         if previous is None:
             return current
-        return most_general(previous, current) if self._unifier.unify([previous], [current]) else DYN
+        return (
+            most_general(previous, current) if self._unifier.unify([previous], [current]) else DYN
+        )
 
     def _check_entry_value(self, entry: Entry) -> Type:
         value = self._check(entry.value)

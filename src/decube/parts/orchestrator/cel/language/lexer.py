@@ -57,7 +57,9 @@ def tokenize(source: str) -> list[Token]:
             message = f"Syntax error: token recognition error at: '{text}'"
             raise CompileError(source, Issue(match.start(), message))
         if kind != "space":
-            tokens.append(Token(text if kind in ("symbol", "keyword") else kind, text, match.start()))
+            tokens.append(
+                Token(text if kind in ("symbol", "keyword") else kind, text, match.start())
+            )
     return [*tokens, Token(END, END, len(source))]
 
 

@@ -159,7 +159,9 @@ def _merge_maps(maps: list[Value]) -> dict[Value, Value]:
     merged: dict[Value, Value] = {}
     for entries in maps:
         if not isinstance(entries, dict):
-            raise EvaluationError(f"{NO_SUCH_OVERLOAD}: cel.@mapInsert(map, {type_of(entries).name})")
+            raise EvaluationError(
+                f"{NO_SUCH_OVERLOAD}: cel.@mapInsert(map, {type_of(entries).name})"
+            )
         spend(len(entries))
         for key in entries:
             if key in merged:

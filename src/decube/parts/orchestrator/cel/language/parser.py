@@ -102,7 +102,9 @@ class _Parser:
             count += 1
         node = self._parse_primary()
         while self._next.kind in (".", "["):
-            node = self._parse_selection(node) if self._next.kind == "." else self._parse_index(node)
+            node = (
+                self._parse_selection(node) if self._next.kind == "." else self._parse_index(node)
+            )
         return Call(operator.offset, f"{operator.kind}_", [node]) if count % 2 else node
 
     def _parse_selection(self, operand: Node) -> Node:
@@ -171,7 +173,9 @@ class _Parser:
         if self._next.kind != "(":
             return Name(first.offset, prefix + first.text)
         offset = self._advance().offset
-        return expand_macro(Call(offset, first.text, self._parse_items(self._parse_expression, ")")))
+        return expand_macro(
+            Call(offset, first.text, self._parse_items(self._parse_expression, ")"))
+        )
 
     def _parse_items(self, parse_item: Callable[[], T], closer: str) -> list[T]:
         """Parse items between commas. A literal may have a comma after the last one."""

@@ -7,11 +7,35 @@ import re
 from decimal import Decimal
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.costs import UNBOUNDED, Estimate, Size, cost_of_reading_first, traversal_cost
+from decube.parts.orchestrator.cel.language.costs import (
+    UNBOUNDED,
+    Estimate,
+    Size,
+    cost_of_reading_first,
+    traversal_cost,
+)
 from decube.parts.orchestrator.cel.language.declarations import Overload
 from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.types import BOOL, BYTES, DOUBLE, DYN, INT, STRING, UINT, A, Type, type_of_type
-from decube.parts.orchestrator.cel.language.values import INT_MAX, INT_MIN, UINT_MAX, EvaluationError, Uint, type_of
+from decube.parts.orchestrator.cel.language.types import (
+    BOOL,
+    BYTES,
+    DOUBLE,
+    DYN,
+    INT,
+    STRING,
+    UINT,
+    A,
+    Type,
+    type_of_type,
+)
+from decube.parts.orchestrator.cel.language.values import (
+    INT_MAX,
+    INT_MIN,
+    UINT_MAX,
+    EvaluationError,
+    Uint,
+    type_of,
+)
 from decube.parts.orchestrator.cel.libraries.standard import checked_int, checked_uint
 
 if TYPE_CHECKING:
@@ -22,7 +46,8 @@ if TYPE_CHECKING:
 
 _INTEGER: Final = re.compile(r"([+-]?)0*([0-9]{1,20})")
 _DOUBLE: Final = re.compile(
-    r"[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:e[+-]?[0-9]++)?|(inf|infinity))|(nan)", re.IGNORECASE
+    r"[+-]?(?:(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:e[+-]?[0-9]++)?|(inf|infinity))|(nan)",
+    re.IGNORECASE,
 )
 _BOOLS: Final = {
     **dict.fromkeys(("1", "t", "T", "true", "TRUE", "True"), True),
@@ -114,9 +139,19 @@ def _estimate_decoding(operands: Sequence[Operand]) -> Estimate:
 OVERLOADS: Final = (
     Overload("type", [A], type_of_type(A), type_of),
     Overload("dyn", [A], DYN, _identity),
-    *(Overload(same.name, [same], same, _identity) for same in (BOOL, BYTES, DOUBLE, INT, STRING, UINT)),
+    *(
+        Overload(same.name, [same], same, _identity)
+        for same in (BOOL, BYTES, DOUBLE, INT, STRING, UINT)
+    ),
     Overload("bool", [STRING], BOOL, _parse_bool),
-    Overload("bytes", [STRING], BYTES, str.encode, cost=cost_of_reading_first, estimate=_estimate_encoding),
+    Overload(
+        "bytes",
+        [STRING],
+        BYTES,
+        str.encode,
+        cost=cost_of_reading_first,
+        estimate=_estimate_encoding,
+    ),
     Overload("double", [INT], DOUBLE, float),
     Overload("double", [STRING], DOUBLE, _parse_double),
     Overload("double", [UINT], DOUBLE, float),
@@ -124,7 +159,14 @@ OVERLOADS: Final = (
     Overload("int", [STRING], INT, _parse_int),
     Overload("int", [UINT], INT, lambda number: checked_int(int(number))),
     Overload("string", [BOOL], STRING, lambda value: "true" if value else "false"),
-    Overload("string", [BYTES], STRING, decode_utf8, cost=cost_of_reading_first, estimate=_estimate_decoding),
+    Overload(
+        "string",
+        [BYTES],
+        STRING,
+        decode_utf8,
+        cost=cost_of_reading_first,
+        estimate=_estimate_decoding,
+    ),
     Overload("string", [DOUBLE], STRING, format_double),
     Overload("string", [INT], STRING, str),
     Overload("string", [UINT], STRING, str),

@@ -8,13 +8,34 @@ import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.cel.language import types
-from decube.parts.orchestrator.cel.language.costs import cost_of_reading_first, estimate_reading_first
+from decube.parts.orchestrator.cel.language.costs import (
+    cost_of_reading_first,
+    estimate_reading_first,
+)
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
 from decube.parts.orchestrator.cel.language.meter import spend
 from decube.parts.orchestrator.cel.language.syntax import Aggregate, Call, Constant, Issue, Node
-from decube.parts.orchestrator.cel.language.types import BOOL, BYTES, DOUBLE, DYN, INT, STRING, UINT, Type
-from decube.parts.orchestrator.cel.language.values import Duration, EvaluationError, Timestamp, type_of
-from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS, decode_utf8, format_double
+from decube.parts.orchestrator.cel.language.types import (
+    BOOL,
+    BYTES,
+    DOUBLE,
+    DYN,
+    INT,
+    STRING,
+    UINT,
+    Type,
+)
+from decube.parts.orchestrator.cel.language.values import (
+    Duration,
+    EvaluationError,
+    Timestamp,
+    type_of,
+)
+from decube.parts.orchestrator.cel.libraries.conversions import (
+    PARSING_STEPS,
+    decode_utf8,
+    format_double,
+)
 from decube.parts.orchestrator.cel.libraries.times import format_duration, format_timestamp
 
 if TYPE_CHECKING:
@@ -67,7 +88,9 @@ def _parse_template(template: str, argument_count: int) -> Iterator[str | _Claus
         if not letter and digits is None:
             raise EvaluationError("unexpected end of string")
         if digits is not None and not (letter and 0 < len(digits) <= _PRECISION_DIGITS_MAX):
-            raise EvaluationError("could not parse formatting clause: error while parsing precision")
+            raise EvaluationError(
+                "could not parse formatting clause: error while parsing precision"
+            )
         if letter not in _VERBS:
             problem = f'unrecognized formatting clause "{letter}"'
             raise EvaluationError(f"could not parse formatting clause: {problem}")
@@ -186,11 +209,17 @@ _VERBS: Final[Mapping[str, _Verb]] = {
     ),
     "d": _Verb((INT, UINT), "decimal clause can only be used on integers", _format_string),
     "f": _Verb((DOUBLE, STRING), "fixed-point clause can only be used on doubles", _format_fixed),
-    "e": _Verb((DOUBLE, STRING), "scientific clause can only be used on doubles", _format_scientific),
-    "b": _Verb(
-        (INT, UINT, BOOL), "only integers and bools can be formatted as binary", lambda value, _: f"{value:b}"
+    "e": _Verb(
+        (DOUBLE, STRING), "scientific clause can only be used on doubles", _format_scientific
     ),
-    "o": _Verb((INT, UINT), "octal clause can only be used on integers", lambda value, _: f"{value:o}"),
+    "b": _Verb(
+        (INT, UINT, BOOL),
+        "only integers and bools can be formatted as binary",
+        lambda value, _: f"{value:b}",
+    ),
+    "o": _Verb(
+        (INT, UINT), "octal clause can only be used on integers", lambda value, _: f"{value:o}"
+    ),
     "x": _HEXADECIMAL,
     "X": _HEXADECIMAL._replace(format=lambda value, _: _format_hexadecimal(value, 0).upper()),
 }

@@ -5,10 +5,26 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.costs import LITERAL_COSTS, TRAVERSAL_FACTOR, UNBOUNDED, Estimate, Size, scale
+from decube.parts.orchestrator.cel.language.costs import (
+    LITERAL_COSTS,
+    TRAVERSAL_FACTOR,
+    UNBOUNDED,
+    Estimate,
+    Size,
+    scale,
+)
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
 from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.types import BOOL, BYTES, INT, LIST, ORDERED, STRING, A, list_of
+from decube.parts.orchestrator.cel.language.types import (
+    BOOL,
+    BYTES,
+    INT,
+    LIST,
+    ORDERED,
+    STRING,
+    A,
+    list_of,
+)
 from decube.parts.orchestrator.cel.language.values import EvaluationError, list_contains, type_of
 
 if TYPE_CHECKING:
@@ -50,7 +66,9 @@ def _range(size: int) -> list[int]:
     if size < 0:
         raise EvaluationError(f"lists.range: size must be non-negative, got {size}")
     if size > _RANGE_SIZE_MAX:
-        raise EvaluationError(f"lists.range: size {size} exceeds maximum allowed ({_RANGE_SIZE_MAX})")
+        raise EvaluationError(
+            f"lists.range: size {size} exceeds maximum allowed ({_RANGE_SIZE_MAX})"
+        )
     return list(range(size))
 
 
@@ -63,7 +81,12 @@ def _distinct(items: list[Value]) -> list[Value]:
 
 
 def _sort_by_keys(items: list[Value], keys: list[Value]) -> list[Value]:
-    spend(sum(_SORT_STEPS_PER_ITEM + (len(key) // 100 if type(key) in (str, bytes) else 0) for key in keys))
+    spend(
+        sum(
+            _SORT_STEPS_PER_ITEM + (len(key) // 100 if type(key) in (str, bytes) else 0)
+            for key in keys
+        )
+    )
     if keys and type_of(keys[0]) not in ORDERED:
         raise EvaluationError("list elements must be comparable")
     if len(set(map(type, keys))) > 1:
@@ -122,7 +145,9 @@ def _sorts() -> Iterator[Overload]:
     for key in ORDERED:
         keys = list_of(key)
         estimate = partial(_estimate_pairs, 2 + TRAVERSAL_FACTOR if key in (STRING, BYTES) else 2)
-        declare = partial(MemberOverload, cost=_cost_of_pairs, estimate=estimate, mismatch="function")
+        declare = partial(
+            MemberOverload, cost=_cost_of_pairs, estimate=estimate, mismatch="function"
+        )
         yield declare("sort", [keys], keys, lambda items: _sort_by_keys(items, items))
         yield declare("@sortByAssociatedKeys", [_LIST, keys], _LIST, _sort_by_keys)
 
@@ -134,12 +159,16 @@ def _set_relation(function: str, test: Callable[..., bool], passes: int) -> Over
         BOOL,
         test,
         cost=lambda items, others: 1 + len(items) * len(others) * passes,
-        estimate=lambda operands: Estimate(1 + operands[0].size.max * operands[1].size.max * passes),
+        estimate=lambda operands: Estimate(
+            1 + operands[0].size.max * operands[1].size.max * passes
+        ),
     )
 
 
 OVERLOADS: Final = (
-    MemberOverload("slice", [_LIST, INT, INT], _LIST, _slice, cost=_cost_of_slice, estimate=_estimate_slice),
+    MemberOverload(
+        "slice", [_LIST, INT, INT], _LIST, _slice, cost=_cost_of_slice, estimate=_estimate_slice
+    ),
     *(
         MemberOverload(
             "flatten",
@@ -167,7 +196,14 @@ OVERLOADS: Final = (
         cost=lambda items: len(items) + _NEW_LIST_COST,
         estimate=lambda operands: _estimate_new_list(operands[0].size),
     ),
-    MemberOverload("distinct", [_LIST], _LIST, _distinct, cost=_cost_of_pairs, estimate=partial(_estimate_pairs, 2)),
+    MemberOverload(
+        "distinct",
+        [_LIST],
+        _LIST,
+        _distinct,
+        cost=_cost_of_pairs,
+        estimate=partial(_estimate_pairs, 2),
+    ),
     *_sorts(),
     _set_relation("sets.contains", _contains_all, 1),
     _set_relation("sets.intersects", _intersect, 1),

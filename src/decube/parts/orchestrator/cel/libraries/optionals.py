@@ -7,8 +7,25 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.cel.language import syntax
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
 from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.types import BOOL, DYN, INT, STRING, A, B, list_of, map_of, optional_of
-from decube.parts.orchestrator.cel.language.values import NONE, Duration, EvaluationError, OptionalValue, Timestamp, describe_value
+from decube.parts.orchestrator.cel.language.types import (
+    BOOL,
+    DYN,
+    INT,
+    STRING,
+    A,
+    B,
+    list_of,
+    map_of,
+    optional_of,
+)
+from decube.parts.orchestrator.cel.language.values import (
+    NONE,
+    Duration,
+    EvaluationError,
+    OptionalValue,
+    Timestamp,
+    describe_value,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.cel.language.values import Value
@@ -45,8 +62,12 @@ OVERLOADS: Final = (
     MemberOverload("unwrapOpt", [list_of(_OPTIONAL)], _LIST, _unwrap),
     MemberOverload("value", [_OPTIONAL], A, _value),
     MemberOverload("hasValue", [_OPTIONAL], BOOL, lambda optional: optional is not NONE),
-    MemberOverload("first", [_LIST], _OPTIONAL, lambda items: OptionalValue(items[0]) if items else NONE),
-    MemberOverload("last", [_LIST], _OPTIONAL, lambda items: OptionalValue(items[-1]) if items else NONE),
+    MemberOverload(
+        "first", [_LIST], _OPTIONAL, lambda items: OptionalValue(items[0]) if items else NONE
+    ),
+    MemberOverload(
+        "last", [_LIST], _OPTIONAL, lambda items: OptionalValue(items[-1]) if items else NONE
+    ),
     MemberOverload("or", [_OPTIONAL, _OPTIONAL], _OPTIONAL),
     MemberOverload("orValue", [_OPTIONAL, A], A),
     Overload(syntax.OPTIONAL_SELECT, [DYN, STRING], _OPTIONAL),

@@ -18,9 +18,12 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.cel.language.costs import Operand
 
-_GO_PROBLEMS: Final = {"missing ]": "missing closing ]", "missing )": "missing closing )",
+_GO_PROBLEMS: Final = {
+    "missing ]": "missing closing ]",
+    "missing )": "missing closing )",
     "no argument for repetition operator": "missing argument to repetition operator",
-    "invalid perl operator": "invalid or unsupported Perl syntax"}
+    "invalid perl operator": "invalid or unsupported Perl syntax",
+}
 _PATTERN_LENGTH_MAX: Final = 100_000
 _STEPS_PER_MATCH: Final = 50
 _STEPS_PER_INSTRUCTION: Final = 10
@@ -86,7 +89,11 @@ def _estimate_find(operands: Sequence[Operand]) -> Estimate:
 
 def _check_literal_pattern(call: Call) -> Issue | None:
     pattern = call.operands[1]
-    if call.is_member and isinstance(pattern, Constant) and isinstance(_compile(pattern.value), str):
+    if (
+        call.is_member
+        and isinstance(pattern, Constant)
+        and isinstance(_compile(pattern.value), str)
+    ):
         return Issue(pattern.offset, "invalid matches argument")
     return None
 

@@ -12,8 +12,30 @@ from decube.parts.orchestrator.cel.language import syntax
 from decube.parts.orchestrator.cel.language.costs import Estimate, traversal_cost
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
 from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.types import BOOL, BYTES, DOUBLE, INT, ORDERED, STRING, UINT, A, B, list_of, map_of
-from decube.parts.orchestrator.cel.language.values import INT_MAX, INT_MIN, MISSING, UINT_MAX, CustomList, EvaluationError, Uint, find_entry, list_contains
+from decube.parts.orchestrator.cel.language.types import (
+    BOOL,
+    BYTES,
+    DOUBLE,
+    INT,
+    ORDERED,
+    STRING,
+    UINT,
+    A,
+    B,
+    list_of,
+    map_of,
+)
+from decube.parts.orchestrator.cel.language.values import (
+    INT_MAX,
+    INT_MIN,
+    MISSING,
+    UINT_MAX,
+    CustomList,
+    EvaluationError,
+    Uint,
+    find_entry,
+    list_contains,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence, Sized
@@ -71,7 +93,9 @@ def _then_check(
     return lambda left, right: check(compute(left, right))
 
 
-def _compare_with_double(compare: Callable[[Value, Value], bool], left: float, right: float) -> bool:
+def _compare_with_double(
+    compare: Callable[[Value, Value], bool], left: float, right: float
+) -> bool:
     if math.isnan(left) or math.isnan(right):
         raise EvaluationError("NaN values cannot be ordered")
     return compare(float(left), float(right))

@@ -6,11 +6,25 @@ import math
 from string import ascii_lowercase, ascii_uppercase
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.costs import TRAVERSAL_FACTOR, UNBOUNDED, Estimate, Size, cost_of_reading_first, estimate_copying_first, estimate_reading_first, scale, traversal_cost
+from decube.parts.orchestrator.cel.language.costs import (
+    TRAVERSAL_FACTOR,
+    UNBOUNDED,
+    Estimate,
+    Size,
+    cost_of_reading_first,
+    estimate_copying_first,
+    estimate_reading_first,
+    scale,
+    traversal_cost,
+)
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
 from decube.parts.orchestrator.cel.language.meter import spend
 from decube.parts.orchestrator.cel.language.types import INT, STRING, Type, list_of
-from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, EvaluationError, describe_value
+from decube.parts.orchestrator.cel.language.values import (
+    NO_SUCH_OVERLOAD,
+    EvaluationError,
+    describe_value,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
@@ -151,7 +165,13 @@ def _methods(
     cost, estimate = costs
     for parameters in signatures:
         yield MemberOverload(
-            function, parameters, result, implementation, cost=cost, estimate=estimate, is_always_charged=True
+            function,
+            parameters,
+            result,
+            implementation,
+            cost=cost,
+            estimate=estimate,
+            is_always_charged=True,
         )
 
 
@@ -173,8 +193,12 @@ OVERLOADS: Final = (
         _replace,
         (_cost_of_copy, _estimate_replace),
     ),
-    *_methods("split", _WITH_STRING_AND_MAYBE_INT, _STRINGS, _split, (_cost_of_copy, _estimate_split)),
-    *_methods("join", [[_STRINGS], [_STRINGS, STRING]], STRING, _join, (_cost_of_join, _estimate_join)),
+    *_methods(
+        "split", _WITH_STRING_AND_MAYBE_INT, _STRINGS, _split, (_cost_of_copy, _estimate_split)
+    ),
+    *_methods(
+        "join", [[_STRINGS], [_STRINGS, STRING]], STRING, _join, (_cost_of_join, _estimate_join)
+    ),
     Overload(
         "strings.quote",
         [STRING],

@@ -14,7 +14,14 @@ from decube.parts.orchestrator.cel.language.declarations import MemberOverload, 
 from decube.parts.orchestrator.cel.language.meter import spend
 from decube.parts.orchestrator.cel.language.syntax import Call, Constant, Issue
 from decube.parts.orchestrator.cel.language.types import DURATION, INT, STRING, TIMESTAMP
-from decube.parts.orchestrator.cel.language.values import INT_MAX, INT_MIN, Duration, EvaluationError, Timestamp, describe_value
+from decube.parts.orchestrator.cel.language.values import (
+    INT_MAX,
+    INT_MIN,
+    Duration,
+    EvaluationError,
+    Timestamp,
+    describe_value,
+)
 from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS, conversion_error
 from decube.parts.orchestrator.cel.libraries.standard import checked_int, declare_operator
 
@@ -33,7 +40,8 @@ _TERM: Final = rf"(?=\.?\d)0*+(\d{{0,19}})(?:\.(\d{{0,30}})\d*+)?({'|'.join(UNIT
 _DURATION_TERM: Final = re.compile(_TERM, re.ASCII)
 _DURATION: Final = re.compile(rf"[+-]?(?:(?:{_TERM})++|0)", re.ASCII)
 _TIMESTAMP: Final = re.compile(
-    r"(\d{4})-(\d\d)-(\d\d)T(\d\d?):(\d\d):(\d\d)(?:[.,](\d{1,9})\d*+)?(Z|[+-]\d\d:[0-5]\d)", re.ASCII
+    r"(\d{4})-(\d\d)-(\d\d)T(\d\d?):(\d\d):(\d\d)(?:[.,](\d{1,9})\d*+)?(Z|[+-]\d\d:[0-5]\d)",
+    re.ASCII,
 )
 _ZONE_OFFSET: Final = re.compile(r"([+-]?)(\d\d?):(\d\d?)", re.ASCII)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -52,7 +60,12 @@ _DATE_PARTS: Final[Mapping[str, Callable[[datetime], int]]] = {
     "getSeconds": lambda time: time.second,
     "getMilliseconds": lambda time: time.microsecond // 1000,
 }
-_DURATION_PARTS: Final = {"getHours": "h", "getMinutes": "m", "getSeconds": "s", "getMilliseconds": "ms"}
+_DURATION_PARTS: Final = {
+    "getHours": "h",
+    "getMinutes": "m",
+    "getSeconds": "s",
+    "getMilliseconds": "ms",
+}
 
 
 def parse_duration(text: str) -> Duration:
@@ -184,7 +197,9 @@ OVERLOADS: Final = (
     Overload("string", [DURATION], STRING, format_duration),
     Overload("string", [TIMESTAMP], STRING, format_timestamp),
     declare_operator("_+_", [DURATION, DURATION], DURATION, _add_durations),
-    declare_operator("_+_", [DURATION, TIMESTAMP], TIMESTAMP, lambda left, right: _shift(right, left)),
+    declare_operator(
+        "_+_", [DURATION, TIMESTAMP], TIMESTAMP, lambda left, right: _shift(right, left)
+    ),
     declare_operator("_+_", [TIMESTAMP, DURATION], TIMESTAMP, _shift),
     declare_operator("_-_", [DURATION, DURATION], DURATION, _difference),
     declare_operator("_-_", [TIMESTAMP, DURATION], TIMESTAMP, partial(_shift, sign=-1)),

@@ -77,6 +77,7 @@ from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
+    from decube.access.guard import Guard
     from decube.access.users import User
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -87,7 +88,6 @@ if TYPE_CHECKING:
         DisabledPlugins,
     )
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
     Plugin = Callable[[Any, ObjectLister | None], Awaitable[None]]
 
@@ -159,14 +159,14 @@ class MutatingAdmissionPlugin(Protocol):
 class _PolicyAndWebhookChain:
     """Runs the admission plugins that users configure: CEL policies first, then webhooks."""
 
-    def __init__(self, listers: ObjectLister, cel: CelEvaluator, disabled: DisabledPlugins) -> None:
+    def __init__(self, listers: ObjectLister, guard: Guard, disabled: DisabledPlugins) -> None:
         self._listers = listers
         self._disabled = disabled
-        self._webhooks = WebhookDispatcher(listers, cel, _decode_and_default_mutated_object)
+        self._webhooks = WebhookDispatcher(listers, guard, _decode_and_default_mutated_object)
         self._mutating_policies = MutatingPolicyDispatcher(
-            listers, cel, _decode_and_default_mutated_object
+            listers, guard, _decode_and_default_mutated_object
         )
-        self._validating_policies = ValidatingPolicyDispatcher(listers, cel)
+        self._validating_policies = ValidatingPolicyDispatcher(listers, guard)
 
     async def may_match_write(self, kind: ResourceKind, user: User | None) -> bool:
         """Return whether a webhook or policy may match a write by `user` (None: a controller)."""
@@ -212,11 +212,13 @@ class AdmissionChain:
     """Runs all admission plugins in kube-apiserver's order, except the `disabled` ones."""
 
     def __init__(
-        self, listers: ObjectLister | None, cel: CelEvaluator, disabled: DisabledPlugins
+        self, listers: ObjectLister | None, guard: Guard, disabled: DisabledPlugins
     ) -> None:
         self._listers = listers
         self._disabled = disabled
-        self._dynamic = None if listers is None else _PolicyAndWebhookChain(listers, cel, disabled)
+        self._dynamic = (
+            None if listers is None else _PolicyAndWebhookChain(listers, guard, disabled)
+        )
 
     async def mutate(self, attributes: AdmissionAttributes) -> Object:
         """Run the mutating admission plugins on a request, and return the mutated object.

@@ -1,101 +1,61 @@
-"""Describes the type of a kind in a compact form, against which the CEL worker type-checks.
-
-An outline maps each struct that an object can contain to the types of its fields: `string`, `int`,
-`float`, `bool`, `any` or `struct NAME`. The prefix `[]` makes a list, and `map ` a map.
-"""
+"""The CEL type of the objects of a kind, against which admission policies are type-checked."""
 
 from __future__ import annotations
 
-import re
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.parts.orchestrator.cel.kubernetes.schema_types import SchemaNode, unescape_field_name
+from decube.parts.orchestrator.cel.language import types
 from decube.parts.orchestrator.model.schema.types import (
     META,
     go_struct_name_of_kind,
     json_fields_of_struct,
 )
-from decube.parts.orchestrator.registry.cel.protocol import ROOT_STRUCT, TypeOutline
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
-_ANY: Final = "any"
-_IDENTIFIER: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
-_SCALAR_TYPES: Final = {
-    "string": "string", "int32": "int", "int64": "int", "integer": "int", "float64": "float",
-    "number": "float", "bool": "bool", "boolean": "bool",
-}  # fmt: skip
+_SCALARS: Final = {
+    "bool": types.BOOL,
+    "bytes": types.BYTES,
+    "duration": types.STRING,
+    "float64": types.DOUBLE,
+    "int32": types.INT,
+    "int64": types.INT,
+    "micro-time": types.TIMESTAMP,
+    "string": types.STRING,
+    "time": types.TIMESTAMP,
+}
 
 
-def cel_type_declarations_of_kind(kind: ResourceKind) -> TypeOutline:
-    """Return a kind's structs and field types, for CEL type checking. The root is `ROOT_STRUCT`."""
-    outline: TypeOutline = {}
+def cel_type_of_kind(kind: ResourceKind) -> types.Type:
+    """Return the type of a built-in or custom kind's objects, with all of their `metadata`."""
     if kind.custom is None:
-        _declare_built_in_object_type(
-            go_struct_name_of_kind(kind.api_version, kind.kind), ROOT_STRUCT, outline
-        )
-        return outline
-    _declare_built_in_object_type(META, META, outline)
-    _declare_crd_object_type(
-        get_compiled_schema(kind.custom).structural_schema, ROOT_STRUCT, outline
+        return _built_in_type(go_struct_name_of_kind(kind.api_version, kind.kind))
+    source = get_compiled_schema(kind.custom).structural_schema.source
+    schema = SchemaNode(source, kind.kind, is_root=True)
+    return types.struct(
+        kind.kind,
+        lambda name: _built_in_type(META) if name == "metadata" else schema.find_field_type(name),
     )
-    type_and_metadata = {"apiVersion": "string", "kind": "string", "metadata": f"struct {META}"}
-    outline[ROOT_STRUCT] = {**outline[ROOT_STRUCT], **type_and_metadata}
-    return outline
 
 
-def _declare_built_in_object_type(struct: str, name: str, outline: TypeOutline) -> None:
-    """Add a built-in API struct and its nested structs to a kind's CEL type declarations."""
-    fields = {name: field.type for name, field in json_fields_of_struct(struct).items()}
-    outline[name] = {
-        field: _cel_type_of_built_in_field(field_type)
-        for field, field_type in fields.items()
-        if _IDENTIFIER.fullmatch(field)
-    }
-    for field_type in fields.values():
-        element_type = field_type.removeprefix("[]").removeprefix("map ")
-        if "/" in element_type and " " not in element_type and element_type not in outline:
-            _declare_built_in_object_type(element_type, element_type, outline)
+def _built_in_type(go_type: str) -> types.Type:
+    go_type = go_type.removeprefix("message ")
+    if go_type.startswith("[]"):
+        return types.list_of(_built_in_type(go_type.removeprefix("[]")))
+    if go_type.startswith("map "):
+        return types.map_of(types.STRING, _built_in_type(go_type.removeprefix("map ")))
+    if "/" not in go_type:
+        return _SCALARS.get(go_type, types.DYN)
+    return types.struct(go_type, partial(_built_in_field_type, go_type))
 
 
-def _cel_type_of_built_in_field(type_name: str) -> str:
-    for prefix in ("[]", "map "):
-        if type_name.startswith(prefix):
-            return prefix + _cel_type_of_element(type_name.removeprefix(prefix))
-    return _cel_type_of_element(type_name)
-
-
-def _cel_type_of_element(type_name: str) -> str:
-    is_struct = "/" in type_name and " " not in type_name and not type_name.startswith("[]")
-    return f"struct {type_name}" if is_struct else _SCALAR_TYPES.get(type_name, _ANY)
-
-
-def _declare_crd_object_type(schema: StructuralSchema, name: str, outline: TypeOutline) -> str:
-    """Add a CRD's object schema to a kind's CEL type declarations, and return its CEL type."""
-    fields = schema.property_schemas
-    if name != ROOT_STRUCT and (
-        schema.preserves_unknown or not all(map(_IDENTIFIER.fullmatch, fields))
-    ):
-        return _ANY
-    outline[name] = {
-        field: _cel_type_of_crd_field(child, f"{name}.{field}", outline)
-        for field, child in fields.items()
-        if _IDENTIFIER.fullmatch(field)
-    }
-    return f"struct {name}"
-
-
-def _cel_type_of_crd_field(schema: StructuralSchema, name: str, outline: TypeOutline) -> str:
-    if schema.property_schemas:
-        return _declare_crd_object_type(schema, name, outline)
-    for prefix, child in (("[]", schema.items), ("map ", schema.additional_properties)):
-        if child is not None:
-            element_type = _cel_type_of_crd_field(child, name, outline)
-            return prefix + (_ANY if element_type.startswith(("[]", "map ")) else element_type)
-    return (
-        _ANY
-        if schema.source.get("format")
-        else _SCALAR_TYPES.get(schema.source.get("type", ""), _ANY)
-    )
+def _built_in_field_type(struct: str, identifier: str) -> types.Type | None:
+    name = unescape_field_name(identifier)
+    if name in ("apiVersion", "kind"):
+        return types.STRING
+    field = json_fields_of_struct(struct).get(name)
+    return None if field is None else _built_in_type(field.type)

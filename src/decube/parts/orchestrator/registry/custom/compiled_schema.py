@@ -13,7 +13,6 @@ from decube.kit.documents.limits import TooLarge
 from decube.kit.offload import HUGE
 from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
-from decube.parts.orchestrator.validation.string_formats import regex_program_size
 from decube.parts.orchestrator.registry.custom.schema.structural import (
     StructuralSchema,
     prune_and_default_object,
@@ -24,6 +23,7 @@ from decube.parts.orchestrator.registry.patches.managed.shapes import (
     merge_schema_of_type,
 )
 from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectMergeSchema
+from decube.parts.orchestrator.validation.string_formats import regex_program_size
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import CustomResourceVersion

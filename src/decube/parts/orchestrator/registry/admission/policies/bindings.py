@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
+
+import structlog
 
 from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.api import (
@@ -18,15 +20,20 @@ from decube.parts.orchestrator.registry.admission.matching import RequestMatcher
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from decube.access.guard import Guard
     from decube.parts.orchestrator.model.api import NamedRuleWithOperations
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.admission.expressions.evaluator import (
+        ExpressionEvaluator,
+    )
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
 AnyPolicy: TypeAlias = MutatingAdmissionPolicy | ValidatingAdmissionPolicy
 AnyBinding: TypeAlias = MutatingAdmissionPolicyBinding | ValidatingAdmissionPolicyBinding
 PolicyT = TypeVar("PolicyT", bound=AnyPolicy)
 BindingT = TypeVar("BindingT", bound=AnyBinding)
+_log = structlog.get_logger("decube.kubernetes")
 _MATCH_ALL: Final[NamedRuleWithOperations] = {
     "apiGroups": ["*"],
     "apiVersions": ["*"],
@@ -42,22 +49,25 @@ class PolicyWithBindings(Generic[PolicyT, BindingT]):
     source: PolicyT
     matcher: RequestMatcher
     bindings: list[tuple[BindingT, RequestMatcher]]
+    expressions: ExpressionEvaluator
+    _ignored_errors: list[str] = field(default_factory=list)
 
     @property
     def name(self) -> str:
         """The name of the policy."""
         return name_of(self.source)
 
-    @property
-    def fails_closed(self) -> bool:
-        """Whether an error in the policy denies the request: `failurePolicy` is not `Ignore`."""
-        return self.source["spec"].get("failurePolicy") != "Ignore"
+    def counts_failure(self, error: str) -> bool:
+        """Return whether an error in the policy counts: `failurePolicy` is not `Ignore`.
 
-    @property
-    def variable_expressions(self) -> tuple[tuple[str, str], ...]:
-        """The name and expression of each entry in `spec.variables`."""
-        variables = self.source["spec"].get("variables") or ()
-        return tuple((variable["name"], variable["expression"]) for variable in variables)
+        Logs the first ignored error, so that a policy does not stop working unnoticed.
+        """
+        if self.source["spec"].get("failurePolicy") != "Ignore":
+            return True
+        if not self._ignored_errors:
+            self._ignored_errors.append(error)
+            _log.warning("a policy failed, and is ignored", policy=self.name, error=error)
+        return False
 
 
 class AdmissionPolicyLister(Generic[PolicyT, BindingT]):
@@ -68,7 +78,9 @@ class AdmissionPolicyLister(Generic[PolicyT, BindingT]):
         kind: ResourceKind[PolicyT],
         binding_kind: ResourceKind[BindingT],
         listers: ObjectLister,
+        guard: Guard,
     ) -> None:
+        self._guard = guard
         self._kind = kind
         self._binding_kind = binding_kind
         self._listers = listers
@@ -80,13 +92,13 @@ class AdmissionPolicyLister(Generic[PolicyT, BindingT]):
         policies = await self._listers.list_objects(self._kind)
         bindings = await self._listers.list_objects(self._binding_kind)
         if policies is not self._last_inputs[0] or bindings is not self._last_inputs[1]:
-            self._policies = list(_join_policies_with_bindings(policies, bindings))
+            self._policies = list(_join_policies_with_bindings(policies, bindings, self._guard))
             self._last_inputs = (policies, bindings)
         return self._policies
 
 
 def _join_policies_with_bindings(
-    policies: list[PolicyT], bindings: list[BindingT]
+    policies: list[PolicyT], bindings: list[BindingT], guard: Guard
 ) -> Iterator[PolicyWithBindings[PolicyT, BindingT]]:
     for policy in policies:
         bound = [
@@ -97,7 +109,17 @@ def _join_policies_with_bindings(
         if bound:
             constraints = policy["spec"]["matchConstraints"]
             matcher = RequestMatcher(constraints.get("resourceRules") or (), constraints)
-            yield PolicyWithBindings(policy, matcher, bound)
+            yield PolicyWithBindings(policy, matcher, bound, _new_evaluator(policy, guard))
+
+
+def _new_evaluator(policy: AnyPolicy, guard: Guard) -> ExpressionEvaluator:
+    from decube.parts.orchestrator.registry.admission.expressions.evaluator import (
+        ExpressionEvaluator,  # noqa: PLC0415 - only policies need CEL
+    )
+
+    spec = policy["spec"]
+    variables = [(entry["name"], entry["expression"]) for entry in spec.get("variables") or ()]
+    return ExpressionEvaluator(name_of(policy), guard, variables, has_params="paramKind" in spec)
 
 
 def _request_matcher_of_binding(binding: AnyBinding) -> RequestMatcher:

@@ -22,23 +22,12 @@ from decube.parts.orchestrator.registry.admission.attributes import (
     convert_attributes_to_version,
     convert_object_to_request_version,
 )
-from decube.parts.orchestrator.registry.admission.expressions import (
-    cel_variables,
-    match_conditions_exclusion_and_error,
-)
 from decube.parts.orchestrator.registry.admission.matching import require_namespace_object
 from decube.parts.orchestrator.registry.admission.policies.bindings import (
     AdmissionPolicyLister,
     BindingMisconfigured,
     collect_policy_params,
 )
-from decube.parts.orchestrator.registry.cel.object_literals import (
-    OBJECT,
-    PATCHES,
-    ResultType,
-    strip_cel_type_names,
-)
-from decube.parts.orchestrator.registry.cel.protocol import EvaluationRequest
 from decube.parts.orchestrator.registry.field_manager import merge_schema_of_kind
 from decube.parts.orchestrator.registry.patches.json_patch import PatchTestFailed, apply_json_patch
 from decube.parts.orchestrator.registry.patches.managed.apply import (
@@ -57,6 +46,7 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from decube.access.guard import Guard
     from decube.parts.orchestrator.model.api import (
         MutatingAdmissionPolicy,
         MutatingAdmissionPolicyBinding,
@@ -67,7 +57,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.admission.policies.bindings import PolicyWithBindings
     from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
     _Policy = PolicyWithBindings[MutatingAdmissionPolicy, MutatingAdmissionPolicyBinding]
     _Failure = tuple[str, Reason]
@@ -101,12 +90,11 @@ class _PolicyInvocation(NamedTuple):
 class MutatingPolicyDispatcher:
     """The MutatingAdmissionPolicy admission plugin."""
 
-    def __init__(self, listers: ObjectLister, cel: CelEvaluator, defaulter: Defaulter) -> None:
+    def __init__(self, listers: ObjectLister, guard: Guard, defaulter: Defaulter) -> None:
         self._listers = listers
-        self._cel = cel
         self._defaulter = defaulter
         self._policies = AdmissionPolicyLister(
-            MUTATING_ADMISSION_POLICIES, MUTATING_ADMISSION_POLICY_BINDINGS, listers
+            MUTATING_ADMISSION_POLICIES, MUTATING_ADMISSION_POLICY_BINDINGS, listers, guard
         )
 
     async def mutate(
@@ -177,14 +165,12 @@ class MutatingPolicyDispatcher:
     ) -> bool:
         """Apply a policy's mutations. Return False if its `matchConditions` are not met."""
         spec = invocation.policy.source["spec"]
-        variables = await self._cel_variables(invocation, attributes)
+        inputs = await self._cel_variables(invocation, attributes)
         conditions = spec.get("matchConditions") or ()
-        is_excluded, error = await match_conditions_exclusion_and_error(
-            self._cel, conditions, variables
-        )
+        is_match, error = await invocation.policy.expressions.match(conditions, inputs)
         if error:
             _add_policy_failure(failures, invocation.policy, invocation.binding, error, "Invalid")
-        if is_excluded or error:
+        if not is_match:
             return False
         for mutation in spec["mutations"]:
             try:
@@ -208,8 +194,8 @@ class MutatingPolicyDispatcher:
         converted = await convert_attributes_to_version(
             attributes, invocation.kind, self._listers.converter
         )
-        variables = cel_variables(converted, invocation.kind)
-        return {**variables, "params": invocation.params, "namespaceObject": namespace}
+        expressions = invocation.policy.expressions
+        return expressions.inputs_for(converted, invocation.kind, invocation.params, namespace)
 
     async def _object_after_mutation(
         self, invocation: _PolicyInvocation, mutation: Mutation, attributes: AdmissionAttributes
@@ -217,21 +203,13 @@ class MutatingPolicyDispatcher:
         """Apply one policy mutation; return the new object. Raises `ValueError`, `TypeError`."""
         is_patch = mutation["patchType"] == "JSONPatch"
         source = mutation["jsonPatch"] if is_patch else mutation["applyConfiguration"]
-        result_type: ResultType = PATCHES if is_patch else OBJECT
-        variables = await self._cel_variables(invocation, attributes)
-        evaluation = EvaluationRequest(
-            (source["expression"],),
-            variables,
-            invocation.policy.variable_expressions,
-            result_type=result_type,
+        inputs = await self._cel_variables(invocation, attributes)
+        (result,) = await invocation.policy.expressions.evaluate(
+            [source["expression"]], "jsonPatch" if is_patch else "applyConfiguration", inputs
         )
-        (result,) = await self._cel.evaluate(evaluation)
         if result.error:
-            message = (
-                f"expression '{source['expression'].strip()}' resulted in error: {result.error}"
-            )
-            raise ValueError(message)
-        item: Object = variables["object"]
+            raise ValueError(result.error)
+        item: Object = inputs["object"]
         mutated = (
             _apply_json_patch(item, result.value)
             if is_patch
@@ -246,7 +224,7 @@ def _add_policy_failure(
     failures: list[_Failure], policy: _Policy, binding: str, message: str, reason: Reason
 ) -> None:
     """Record the failure of a policy, unless its `failurePolicy` is `Ignore`."""
-    if policy.fails_closed:
+    if policy.counts_failure(message):
         source = f"policy '{policy.name}' with binding '{binding}'"
         failures.append((f"{source} denied request: {message}", reason))
 
@@ -254,7 +232,7 @@ def _add_policy_failure(
 def _merge_apply_configuration(item: Object, value: JsonValue, kind: ResourceKind) -> Object:
     """Merge a policy's `applyConfiguration` into an object. Raises `ValueError`, `TypeError`."""
     names = {name: item[name] for name in ("apiVersion", "kind")}
-    config = {**strip_cel_type_names(value, OBJECT), **names}
+    config = {**value, **names}
     is_subresource = item["kind"] != kind.kind
     type_name = go_struct_name_of_kind(item["apiVersion"], item["kind"]) if is_subresource else ""
     shape = merge_schema_of_type(type_name) if is_subresource else merge_schema_of_kind(kind).shape
@@ -275,26 +253,13 @@ def _apply_json_patch(item: Object, value: JsonValue) -> Object:
 
     Returns the object unchanged if a `test` operation fails.
     """
-    operations = []
-    for literal in value:
-        operation = {name: field for name, field in literal.items() if name != "="}
-        if "value" in operation:
-            operation["value"] = strip_cel_type_names(
-                operation["value"], _cel_object_literal_type_name(operation["value"])
-            )
-        operations.append(operation)
     try:
-        patched: Object = apply_json_patch(item, operations)
+        patched: Object = apply_json_patch(item, value)
     except StatusError as error:
         if isinstance(error.__cause__, PatchTestFailed):
             return item
         raise ValueError(f"JSON Patch: {error.__cause__ or error.message}") from error
     return patched
-
-
-def _cel_object_literal_type_name(value: JsonValue) -> str:
-    """Return the type name of a CEL object literal, such as `Object.spec`."""
-    return str(value.get("=", OBJECT)) if isinstance(value, dict) else OBJECT
 
 
 def _atomic_field_paths(value: JsonValue, shape: MergeSchema, path: str) -> Iterator[str]:

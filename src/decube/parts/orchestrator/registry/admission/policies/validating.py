@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias, cast
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias, cast
 
 import structlog
 
@@ -17,10 +17,6 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.admission.attributes import convert_attributes_to_version
-from decube.parts.orchestrator.registry.admission.expressions import (
-    cel_variables,
-    match_conditions_exclusion_and_error,
-)
 from decube.parts.orchestrator.registry.admission.matching import require_namespace_object
 from decube.parts.orchestrator.registry.admission.policies.bindings import (
     AdmissionPolicyLister,
@@ -28,19 +24,17 @@ from decube.parts.orchestrator.registry.admission.policies.bindings import (
     PolicyWithBindings,
     collect_policy_params,
 )
-from decube.parts.orchestrator.registry.cel.protocol import CelResult, EvaluationRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+    from decube.access.guard import Guard
     from decube.parts.orchestrator.model.api import Validation
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
 _Policy: TypeAlias = PolicyWithBindings[ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding]
-_MESSAGE_BYTES_MAX: Final = 5 * 1024
 _log = structlog.get_logger("decube.kubernetes")
 
 
@@ -54,11 +48,10 @@ class _PolicyViolation(NamedTuple):
 class ValidatingPolicyDispatcher:
     """The ValidatingAdmissionPolicy admission plugin."""
 
-    def __init__(self, listers: ObjectLister, cel: CelEvaluator) -> None:
+    def __init__(self, listers: ObjectLister, guard: Guard) -> None:
         self._listers = listers
-        self._cel = cel
         self._policies = AdmissionPolicyLister(
-            VALIDATING_ADMISSION_POLICIES, VALIDATING_ADMISSION_POLICY_BINDINGS, listers
+            VALIDATING_ADMISSION_POLICIES, VALIDATING_ADMISSION_POLICY_BINDINGS, listers, guard
         )
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
@@ -88,71 +81,72 @@ class ValidatingPolicyDispatcher:
         try:
             params = await collect_policy_params(policy.source, binding, attributes, self._listers)
         except BindingMisconfigured as error:
-            violation = _PolicyViolation(f"failed to configure binding: {error}")
-            return [violation] if policy.fails_closed else []
+            return _violations_of_errors(policy, [f"failed to configure binding: {error}"])
         converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)
-        variables = cel_variables(converted, kind)
+        namespace = None
         if attributes.kind.is_namespaced:
-            variables["namespaceObject"] = await require_namespace_object(attributes, self._listers)
+            namespace = await require_namespace_object(attributes, self._listers)
         violations = []
         for param in params:
-            violations += await self._evaluate_policy(policy, {**variables, "params": param})
-        return violations
-
-    async def _evaluate_policy(
-        self, policy: _Policy, variables: dict[str, Any]
-    ) -> list[_PolicyViolation]:
-        spec, fails_closed = policy.source["spec"], policy.fails_closed
-        conditions = spec.get("matchConditions") or ()
-        is_excluded, error = await match_conditions_exclusion_and_error(
-            self._cel, conditions, variables
-        )
-        if is_excluded or error:
-            return [_PolicyViolation(error)] if error and fails_closed else []
-        rules, annotations = spec.get("validations") or (), spec.get("auditAnnotations") or ()
-        expressions = (
-            *(rule["expression"] for rule in rules),
-            *(rule.get("messageExpression") or "''" for rule in rules),
-            *(annotation["valueExpression"] for annotation in annotations),
-        )
-        results = await self._cel.evaluate(
-            EvaluationRequest(expressions, variables, policy.variable_expressions)
-        )
-        count = len(rules)
-        violations = [
-            _build_violation(rule, result, message)
-            for rule, result, message in zip(
-                rules, results[:count], results[count : 2 * count], strict=True
-            )
-            if result.value is not True and (fails_closed or not result.error)
-        ]
-        for annotation, result in zip(annotations, results[2 * count :], strict=True):
-            if result.error and fails_closed:
-                violations.append(
-                    _PolicyViolation(
-                        _format_cel_evaluation_error(annotation["valueExpression"], result.error)
-                    )
-                )
-            elif isinstance(result.value, str) and result.value.strip():
-                key = f"{policy.name}/{annotation['key']}"
-                _log.info("a policy annotated a request", annotations={key: result.value.strip()})
+            inputs = policy.expressions.inputs_for(converted, kind, param, namespace)
+            violations += await _evaluate_policy(policy, inputs)
         return violations
 
 
-def _build_violation(rule: Validation, result: CelResult, message: CelResult) -> _PolicyViolation:
+async def _evaluate_policy(policy: _Policy, inputs: dict[str, Any]) -> list[_PolicyViolation]:
+    """Return the violations of a policy for one parameter object, like `validator.Validate`."""
+    spec, expressions = policy.source["spec"], policy.expressions
+    is_match, error = await expressions.match(spec.get("matchConditions") or (), inputs)
+    if not is_match:
+        return _violations_of_errors(policy, [error])
+    rules = spec.get("validations") or ()
+    results = await expressions.evaluate(
+        [rule["expression"] for rule in rules], "validation", inputs
+    )
+    failed = [
+        (rule, result.error)
+        for rule, result in zip(rules, results, strict=True)
+        if result.value is not True
+    ]
+    sources = [
+        source for rule, error in failed if not error and (source := rule.get("messageExpression"))
+    ]
+    messages = dict(
+        zip(sources, await expressions.evaluate(sources, "message", inputs), strict=True)
+    )
+    violations = []
+    for rule, error in failed:
+        if error:
+            violations += _violations_of_errors(policy, [error])
+        else:
+            message = messages.get(rule.get("messageExpression") or "")
+            violations.append(_build_violation(rule, message.value if message else ""))
+    errors = await _log_audit_annotations(policy, inputs)
+    return list(dict.fromkeys([*violations, *_violations_of_errors(policy, errors)]))
+
+
+async def _log_audit_annotations(policy: _Policy, inputs: dict[str, Any]) -> list[str]:
+    """Evaluate and log a policy's `auditAnnotations`, and return their errors."""
+    annotations = policy.source["spec"].get("auditAnnotations") or ()
+    sources = [annotation["valueExpression"] for annotation in annotations]
+    results = await policy.expressions.evaluate(sources, "auditAnnotation", inputs)
+    for annotation, result in zip(annotations, results, strict=True):
+        if isinstance(result.value, str) and result.value.strip():
+            key = f"{policy.name}/{annotation['key']}"
+            _log.info("a policy annotated a request", annotations={key: result.value.strip()})
+    return [result.error for result in results]
+
+
+def _violations_of_errors(policy: _Policy, errors: list[str]) -> list[_PolicyViolation]:
+    """Return the errors that are not "" as violations, unless `failurePolicy` is `Ignore`."""
+    return [_PolicyViolation(error) for error in errors if error and policy.counts_failure(error)]
+
+
+def _build_violation(rule: Validation, message: str) -> _PolicyViolation:
     """Describe a failed validation by its `messageExpression`, `message` or expression."""
-    expression = rule["expression"].strip()
-    if result.error:
-        return _PolicyViolation(_format_cel_evaluation_error(expression, result.error))
-    detail = message.value.strip() if isinstance(message.value, str) else ""
-    if "\n" in detail or len(detail.encode()) > _MESSAGE_BYTES_MAX:
-        detail = ""
-    detail = detail or (rule.get("message") or "").strip() or f"failed expression: {expression}"
+    detail = message or (rule.get("message") or "").strip()
+    detail = detail or f"failed expression: {rule['expression'].strip()}"
     return _PolicyViolation(detail, cast("Reason", rule.get("reason") or "Invalid"))
-
-
-def _format_cel_evaluation_error(expression: str, error: str) -> str:
-    return f"expression '{expression}' resulted in error: {error}"
 
 
 def _warn_audit_and_yield_denials(

@@ -28,10 +28,6 @@ from decube.parts.orchestrator.registry.admission.attributes import (
     convert_attributes_to_version,
     convert_object_to_request_version,
 )
-from decube.parts.orchestrator.registry.admission.expressions import (
-    cel_variables,
-    match_conditions_exclusion_and_error,
-)
 from decube.parts.orchestrator.registry.admission.matching import RequestMatcher
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
     AdmissionResponse,
@@ -44,6 +40,7 @@ from decube.parts.orchestrator.registry.patches.json_patch import apply_json_pat
 from decube.parts.orchestrator.registry.webhooks.client import WebhookFailed
 
 if TYPE_CHECKING:
+    from decube.access.guard import Guard
     from decube.parts.orchestrator.model.api import (
         MutatingWebhook,
         MutatingWebhookConfiguration,
@@ -52,9 +49,11 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.admission.expressions.evaluator import (
+        ExpressionEvaluator,
+    )
     from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
 _DRY_RUN_SAFE: Final = ("None", "NoneOnDryRun")
 _log = structlog.get_logger("decube.kubernetes")
@@ -63,13 +62,12 @@ _log = structlog.get_logger("decube.kubernetes")
 class WebhookDispatcher:
     """Calls the admission webhooks that match a request."""
 
-    def __init__(self, listers: ObjectLister, cel: CelEvaluator, defaulter: Defaulter) -> None:
+    def __init__(self, listers: ObjectLister, guard: Guard, defaulter: Defaulter) -> None:
         self._listers = listers
-        self._cel = cel
         self._defaulter = defaulter
         self._client = AdmissionReviewClient(listers)
-        self._mutating = _WebhookLister(MUTATING_WEBHOOK_CONFIGURATIONS, listers)
-        self._validating = _WebhookLister(VALIDATING_WEBHOOK_CONFIGURATIONS, listers)
+        self._mutating = _WebhookLister(MUTATING_WEBHOOK_CONFIGURATIONS, listers, guard)
+        self._validating = _WebhookLister(VALIDATING_WEBHOOK_CONFIGURATIONS, listers, guard)
 
     async def mutate(
         self,
@@ -127,15 +125,14 @@ class WebhookDispatcher:
         if kind is None:
             return None, attributes
         converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)
-        conditions = webhook.source.get("matchConditions")
-        if not conditions:
+        if webhook.expressions is None:
             return kind, converted
-        is_excluded, error = await match_conditions_exclusion_and_error(
-            self._cel, conditions, cel_variables(converted, kind)
+        is_match, error = await webhook.expressions.match(
+            webhook.source["matchConditions"], webhook.expressions.inputs_for(converted, kind)
         )
         if error and not webhook.fails_open:
             raise forbidden(attributes.kind, attributes.name, error)
-        return None if error or is_excluded else kind, converted
+        return kind if is_match else None, converted
 
     async def _call_webhook_and_raise_if_denied(
         self,
@@ -206,6 +203,8 @@ class _WebhookWithMatcher(NamedTuple):
     key: tuple[str, int]
     source: MutatingWebhook | ValidatingWebhook
     matcher: RequestMatcher
+    expressions: ExpressionEvaluator | None
+    """Set if it has `matchConditions`."""
 
     @property
     def name(self) -> str:
@@ -225,7 +224,9 @@ class _WebhookLister:
         self,
         kind: ResourceKind[MutatingWebhookConfiguration | ValidatingWebhookConfiguration],
         listers: ObjectLister,
+        guard: Guard,
     ) -> None:
+        self._guard = guard
         self._kind = kind
         self._listers = listers
         self._configurations: list[
@@ -242,9 +243,17 @@ class _WebhookLister:
                     (name_of(configuration), index),
                     source,
                     RequestMatcher(source.get("rules") or (), source),
+                    self._new_evaluator(source["name"]) if source.get("matchConditions") else None,
                 )
                 for configuration in configurations
                 for index, source in enumerate(configuration.get("webhooks") or ())
             )
             self._configurations = configurations
         return self._webhooks
+
+    def _new_evaluator(self, name: str) -> ExpressionEvaluator:
+        from decube.parts.orchestrator.registry.admission.expressions.evaluator import (
+            ExpressionEvaluator,  # noqa: PLC0415 - only conditions need CEL
+        )
+
+        return ExpressionEvaluator(name, self._guard)

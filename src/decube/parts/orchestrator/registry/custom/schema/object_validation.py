@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.kit.documents.limits import shorten_for_message
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
+from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.string_formats import (
     FORMAT_CHECKS,
     compile_search_function,
     normalized_format,
     regex_program_size,
 )
-from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

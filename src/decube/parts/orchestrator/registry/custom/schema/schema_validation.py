@@ -13,19 +13,18 @@ from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.schema.decoder import UnknownFieldCollector
 from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import (
-    VALIDATIONS,
     validate_cel_rule_definitions,
 )
 from decube.parts.orchestrator.registry.custom.schema.object_validation import SchemaValidator
-from decube.parts.orchestrator.validation.string_formats import (
-    UNSUPPORTED_FORMATS,
-    compile_search_function,
-    normalized_format,
-)
 from decube.parts.orchestrator.registry.custom.schema.structural import (
     IMPLICIT_FIELDS,
     StructuralSchema,
     prune_and_default,
+)
+from decube.parts.orchestrator.validation.string_formats import (
+    UNSUPPORTED_FORMATS,
+    compile_search_function,
+    normalized_format,
 )
 
 if TYPE_CHECKING:
@@ -113,7 +112,7 @@ def _validate_keywords_and_cel_rules(schema: Object, path: str, errors: FieldErr
         errors.forbidden(f"{path}.uniqueItems", detail)
     if isinstance(schema.get("items"), list):
         errors.forbidden(f"{path}.items", "items must be a schema object and not an array")
-    validate_cel_rule_definitions(schema.get(VALIDATIONS, []), path, errors)
+    validate_cel_rule_definitions(schema, path, errors)
     name = schema.get("format", "")
     if normalized_format(name) in UNSUPPORTED_FORMATS:
         errors.forbidden(f"{path}.format", f"this server does not support the format {name}")

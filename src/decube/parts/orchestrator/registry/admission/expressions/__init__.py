@@ -1,0 +1,1 @@
+"""The CEL expressions of admission policies and of webhooks' `matchConditions`. Import lazily."""

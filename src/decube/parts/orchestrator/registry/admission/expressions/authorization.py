@@ -1,0 +1,72 @@
+"""Answers the questions that expressions ask their variable `authorizer`, with RBAC."""
+
+from __future__ import annotations
+
+import asyncio
+import threading
+from typing import TYPE_CHECKING, Final, cast
+
+from decube.access.permissions import Attributes, Permission, Verb
+from decube.access.users import User
+from decube.kit.errors import Denied, Unauthenticated
+from decube.parts.orchestrator.cel.kubernetes.authorizer import (
+    AccessQuestion,
+    Authorizer,
+    ResourceCheck,
+)
+from decube.parts.orchestrator.registry.service_account_users import (
+    service_account_groups,
+    service_account_user_name,
+)
+
+if TYPE_CHECKING:
+    from decube.access.guard import Guard
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+
+_LOOP_TIMEOUT_S: Final = 30.0
+
+
+def authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> dict[str, object]:
+    """Return `authorizer` and `authorizer.requestResource` for a request. Call it on the loop."""
+    loop, loop_thread = asyncio.get_running_loop(), threading.get_ident()
+    user = attributes.options.user
+
+    async def ask_on_loop(question: AccessQuestion) -> bool:
+        return _is_allowed(guard, user, question)
+
+    def is_allowed(question: AccessQuestion) -> bool:
+        if threading.get_ident() == loop_thread:
+            return _is_allowed(guard, user, question)
+        # A long evaluation runs in a thread, but the roles belong to the loop.
+        return asyncio.run_coroutine_threadsafe(ask_on_loop(question), loop).result(_LOOP_TIMEOUT_S)
+
+    request = AccessQuestion(
+        group=attributes.kind.group,
+        resource=attributes.kind.resource,
+        subresource=attributes.options.subresource,
+        namespace=attributes.namespace,
+        name=attributes.name,
+    )
+    return {
+        "authorizer": Authorizer(is_allowed, AccessQuestion()),
+        "authorizer.requestResource": ResourceCheck(is_allowed, request),
+    }
+
+
+def _is_allowed(guard: Guard, user: User | None, question: AccessQuestion) -> bool:
+    """Authorize an action. The server's own controllers, which have no user, may do anything."""
+    if question.service_account is not None:
+        namespace, name = question.service_account
+        groups = service_account_groups(namespace)
+        user = User(name=service_account_user_name(namespace, name), groups=groups, method="token")
+    if user is None:
+        return True
+    resource = "/".join(filter(None, (question.resource, question.subresource)))
+    permission = Permission(cast("Verb", question.verb), resource, question.group)
+    try:
+        guard.check(
+            user, Attributes(permission, question.namespace, question.name, path=question.path)
+        )
+    except (Denied, Unauthenticated):
+        return False
+    return True

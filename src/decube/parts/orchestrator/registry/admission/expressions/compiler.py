@@ -1,0 +1,217 @@
+"""Compiles the expressions of a policy or webhook, like upstream's `CompositedCompiler`.
+
+`object`, `oldObject` and `params` are `dyn`, because one policy can match many kinds. Only the
+warnings in `status.typeChecking` use their real types.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, Literal
+
+import structlog
+
+from decube.parts.orchestrator.cel.kubernetes.authorizer import AUTHORIZER, RESOURCE_CHECK
+from decube.parts.orchestrator.cel.kubernetes.environment import (
+    BASE_ENVIRONMENT,
+    UNTYPED_ENVIRONMENT,
+)
+from decube.parts.orchestrator.cel.kubernetes.mutations import JSON_PATCH, OBJECT, with_patch_types
+from decube.parts.orchestrator.cel.language.program import Program, check_expression
+from decube.parts.orchestrator.cel.language.syntax import CompileError
+from decube.parts.orchestrator.cel.language.types import (
+    BOOL,
+    DYN,
+    INT,
+    NULL,
+    STRING,
+    TIMESTAMP,
+    Type,
+    list_of,
+    map_of,
+    struct,
+)
+from decube.parts.orchestrator.cel.language.values import EvaluationError
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from decube.parts.orchestrator.cel.language.declarations import Environment
+
+Role = Literal[
+    "matchCondition",
+    "variable",
+    "validation",
+    "message",
+    "auditAnnotation",
+    "applyConfiguration",
+    "jsonPatch",
+]
+"""What an expression is for, which decides its variables and the type of its result."""
+_RESULT_TYPES: Final[Mapping[Role, tuple[Type, ...]]] = {
+    "matchCondition": (BOOL,),
+    "variable": (),
+    "validation": (BOOL,),
+    "message": (STRING,),
+    "auditAnnotation": (STRING, NULL),
+    "applyConfiguration": (OBJECT,),
+    "jsonPatch": (list_of(JSON_PATCH),),
+}
+_MUTATIONS: Final = ("applyConfiguration", "jsonPatch")
+_log = structlog.get_logger("decube.kubernetes")
+
+
+def _struct(name: str, strings: str, **fields: Type) -> Type:
+    return struct(f"kubernetes.{name}", {**dict.fromkeys(strings.split(), STRING), **fields}.get)
+
+
+_STRINGS: Final = list_of(STRING)
+_KIND: Final = _struct("GroupVersionKind", "group version kind")
+_RESOURCE: Final = _struct("GroupVersionResource", "group version resource")
+_REQUEST: Final = _struct(
+    "AdmissionRequest",
+    "subResource requestSubResource name namespace operation",
+    kind=_KIND,
+    resource=_RESOURCE,
+    requestKind=_KIND,
+    requestResource=_RESOURCE,
+    userInfo=_struct("UserInfo", "username uid", groups=_STRINGS, extra=map_of(STRING, _STRINGS)),
+    dryRun=BOOL,
+    options=DYN,
+)
+_NAMESPACE: Final = _struct(
+    "Namespace",
+    "",
+    metadata=_struct(
+        "NamespaceMetadata",
+        "name generateName namespace UID resourceVersion",
+        labels=map_of(STRING, STRING),
+        annotations=map_of(STRING, STRING),
+        creationTimestamp=TIMESTAMP,
+        deletionTimestamp=TIMESTAMP,
+        deletionGracePeriodSeconds=INT,
+        generation=INT,
+        finalizers=_STRINGS,
+    ),
+    spec=_struct("NamespaceSpec", "", finalizers=_STRINGS),
+    status=_struct(
+        "NamespaceStatus",
+        "phase",
+        conditions=list_of(
+            _struct(
+                "NamespaceCondition", "status type message reason", lastTransitionTime=TIMESTAMP
+            )
+        ),
+    ),
+)
+_AUTHORIZERS: Final = {"authorizer": AUTHORIZER, "authorizer.requestResource": RESOURCE_CHECK}
+_UNTYPED: Final = with_patch_types(UNTYPED_ENVIRONMENT).with_variables(
+    dict.fromkeys(("object", "oldObject", "params", "request", "namespaceObject", "variables"), DYN)
+    | _AUTHORIZERS
+)
+
+
+class InvalidExpression(Exception):
+    """An expression does not compile, or has the wrong type."""
+
+
+class ExpressionCompiler:
+    """Compiles the expressions of one policy or webhook. `variables` are names and expressions."""
+
+    def __init__(
+        self,
+        owner: str,
+        variables: Sequence[tuple[str, str]] = (),
+        params_type: Type | None = None,
+        object_type: Type = DYN,
+    ) -> None:
+        self._owner = owner
+        self._definitions = variables
+        self._declared = {
+            "object": object_type,
+            "oldObject": object_type,
+            "request": _REQUEST,
+            "namespaceObject": _NAMESPACE,
+        }
+        if params_type is not None:
+            self._declared["params"] = params_type
+        self._variable_types: dict[str, Type] = {}
+        self._variables: dict[str, Program | str] | None = None
+        self._stored: dict[tuple[str, Role], Program | str] = {}
+
+    def compile(self, source: str, role: Role) -> Program:
+        """Compile a new expression. Raises `InvalidExpression`."""
+        return _compile(source, self._environment(role, self._variable_types), _RESULT_TYPES[role])
+
+    def declare_variable(self, name: str, source: str) -> None:
+        """Compile a new variable for the expressions after it. Raises `InvalidExpression`."""
+        declared = DYN
+        try:
+            declared = _variable_type(self.compile(source, "variable").result_type)
+        finally:
+            self._variable_types[name] = declared
+
+    def stored_program(self, source: str, role: Role) -> Program | str:
+        """Return the cached program of a stored expression, or why there is none."""
+        if (source, role) not in self._stored:
+            self.stored_variables()
+            self._stored[source, role] = self._compile_stored(source, role, self._variable_types)
+        return self._stored[source, role]
+
+    def stored_variables(self) -> Mapping[str, Program | str]:
+        """Return the cached programs of the variables, or why there are none."""
+        if self._variables is None:
+            # Another thread may do the same, so only the finished dictionaries are shared.
+            programs: dict[str, Program | str] = {}
+            declared: dict[str, Type] = {}
+            for name, source in self._definitions:
+                program = programs[name] = self._compile_stored(source, "variable", declared)
+                declared[name] = (
+                    DYN if isinstance(program, str) else _variable_type(program.result_type)
+                )
+            self._variable_types, self._variables = declared, programs
+        return self._variables
+
+    def _compile_stored(
+        self, source: str, role: Role, variables: Mapping[str, Type]
+    ) -> Program | str:
+        """Compile a stored expression: without types, if only an earlier release accepts it."""
+        try:
+            return _compile(source, self._environment(role, variables), _RESULT_TYPES[role])
+        except InvalidExpression as error:
+            _log.warning(
+                "a stored expression is invalid: correct it", owner=self._owner, error=str(error)
+            )
+            try:
+                return _compile(source, _UNTYPED, ())
+            except InvalidExpression:
+                return str(error)
+
+    def _environment(self, role: Role, variables: Mapping[str, Type]) -> Environment:
+        declared = self._declared if role == "message" else self._declared | _AUTHORIZERS
+        if role != "matchCondition":
+            declared = {**declared, "variables": struct("kubernetes.variables", variables.get)}
+        environment = BASE_ENVIRONMENT.with_variables(declared)
+        return with_patch_types(environment) if role in _MUTATIONS else environment
+
+
+def _compile(source: str, environment: Environment, result_types: tuple[Type, ...]) -> Program:
+    try:
+        checked = check_expression(source, environment)
+        if result_types and checked.root.type not in result_types:
+            names = " ".join(allowed.full_name for allowed in result_types)
+            expected = f"one of [{names}]" if len(result_types) > 1 else names
+            raise InvalidExpression(
+                f"must evaluate to {expected} but got {checked.root.type.full_name}"
+            )
+        return Program(checked)
+    except CompileError as error:
+        raise InvalidExpression(f"compilation failed: {error}") from error
+    except EvaluationError as error:
+        raise InvalidExpression(f"program instantiation failed: {error}") from error
+
+
+def _variable_type(result: Type) -> Type:
+    """Return the type of `variables.name`: all but primitives, lists and maps become `dyn`."""
+    if result.kind in ("list", "map"):
+        return Type(result.kind, result.name, tuple(map(_variable_type, result.parameters)))
+    return result if result.kind in ("primitive", "null") else DYN

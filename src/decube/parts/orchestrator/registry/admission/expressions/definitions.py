@@ -1,0 +1,95 @@
+"""Checks the expressions of policies and webhook configurations before they are stored."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
+from decube.parts.orchestrator.cel.language.types import DYN, Type
+from decube.parts.orchestrator.model.field_errors import FieldErrorList
+from decube.parts.orchestrator.registry.admission.expressions.compiler import (
+    ExpressionCompiler,
+    InvalidExpression,
+    Role,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from decube.parts.orchestrator.model.metadata import AnyObject, Object
+
+_POLICY_FIELDS: Final[tuple[tuple[str, str, Role], ...]] = (
+    ("matchConditions", "expression", "matchCondition"),
+    ("variables", "expression", "variable"),
+    ("validations", "expression", "validation"),
+    ("validations", "messageExpression", "message"),
+    ("auditAnnotations", "valueExpression", "auditAnnotation"),
+)
+_MUTATIONS: Final[tuple[Role, ...]] = ("applyConfiguration", "jsonPatch")
+
+
+def find_expression_errors(item: Object) -> FieldErrorList:
+    """Return the errors in the expressions of a policy or a webhook configuration."""
+    errors, spec = FieldErrorList(), item.get("spec") or {}
+    compiler = ExpressionCompiler("", params_type=DYN if spec.get("paramKind") else None)
+    for path, source, role, name in _expressions_of(item):
+        try:
+            if role == "variable":
+                compiler.declare_variable(name, source)
+            else:
+                compiler.compile(source, role)
+        except InvalidExpression as error:
+            errors.invalid(path, source, str(error))
+        except CostLimitExceeded:
+            errors.forbidden(
+                path, "the expressions are too long to compile: shorten or remove some"
+            )
+            break
+    return errors
+
+
+def find_type_errors(
+    policy: AnyObject, object_type: Type, params_type: Type | None
+) -> Mapping[str, str]:
+    """Return the type errors of a policy's validations for one kind, by the paths of their fields."""
+    compiler, errors = ExpressionCompiler("", (), params_type, object_type), {}
+    with suppress(CostLimitExceeded):
+        for path, source, role, name in _expressions_of(dict(policy)):
+            try:
+                if role == "variable":
+                    compiler.declare_variable(name, source)
+                elif role in ("validation", "message"):
+                    compiler.compile(source, "variable")  # the result may have any type
+            except InvalidExpression as error:
+                if role != "variable":
+                    errors[path] = str(error.__cause__)
+    return errors
+
+
+def _expressions_of(item: Object) -> Iterator[tuple[str, str, Role, str]]:
+    """Yield the path, source and role of each expression, and the name of its entry, if any."""
+    spec = item.get("spec") or {}
+    sections = [
+        (f"spec.{name}", spec.get(name), field, role) for name, field, role in _POLICY_FIELDS
+    ]
+    sections += [
+        (
+            f"webhooks[{index}].matchConditions",
+            webhook.get("matchConditions"),
+            "expression",
+            "matchCondition",
+        )
+        for index, webhook in enumerate(item.get("webhooks") or ())
+    ]
+    for path, entries, field, role in sections:
+        for index, entry in enumerate(entries or ()):
+            if (source := entry.get(field) or "").strip():
+                trimmed = (
+                    source.strip() if role in ("matchCondition", "auditAnnotation") else source
+                )
+                yield f"{path}[{index}].{field}", trimmed, role, entry.get("name") or ""
+    for index, mutation in enumerate(spec.get("mutations") or ()):
+        for role in _MUTATIONS:
+            if source := ((mutation.get(role) or {}).get("expression") or "").strip():
+                yield f"spec.mutations[{index}].{role}.expression", source, role, ""

@@ -1,0 +1,181 @@
+"""Evaluates the expressions of a stored policy or webhook for requests, within cost budgets."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.parts.orchestrator.cel.execution import run_metered
+from decube.parts.orchestrator.cel.kubernetes.environment import (
+    CALL_COST_MAX,
+    COST_BUDGET,
+    OUT_OF_BUDGET,
+    usable_message,
+)
+from decube.parts.orchestrator.cel.kubernetes.mutations import to_json
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
+from decube.parts.orchestrator.cel.language.types import DYN, struct
+from decube.parts.orchestrator.cel.language.values import CustomMap, EvaluationError, type_of
+from decube.parts.orchestrator.registry.admission.expressions.authorization import (
+    authorizer_variables,
+)
+from decube.parts.orchestrator.registry.admission.expressions.compiler import (
+    ExpressionCompiler,
+    Role,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from decube.access.guard import Guard
+    from decube.parts.orchestrator.cel.language.program import Program
+    from decube.parts.orchestrator.cel.language.values import Value
+    from decube.parts.orchestrator.model.api import MatchCondition
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import AnyObject
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+
+_MATCH_CONDITIONS_BUDGET: Final = 2_500_000
+_NOT_IN_REQUEST: Final = ("object", "oldObject")
+
+
+class ExpressionResult(NamedTuple):
+    """The value of an expression, or its error."""
+
+    value: Value = None
+    error: str = ""
+
+
+class ExpressionEvaluator:
+    """Evaluates the expressions of one policy or webhook, and compiles each on its first use."""
+
+    def __init__(
+        self,
+        owner: str,
+        guard: Guard,
+        variables: Sequence[tuple[str, str]] = (),
+        *,
+        has_params: bool = False,
+    ) -> None:
+        self._guard = guard
+        self._compiler = ExpressionCompiler(owner, variables, DYN if has_params else None)
+
+    def inputs_for(
+        self,
+        attributes: AdmissionAttributes,
+        kind: ResourceKind,
+        params: AnyObject | None = None,
+        namespace: AnyObject | None = None,
+    ) -> dict[str, Value]:
+        """Return the variables for a request in the API version of a kind."""
+        request = attributes.to_admission_request("", kind)
+        user = {name: value for name, value in request["userInfo"].items() if value}
+        fields = {name: value for name, value in request.items() if name not in _NOT_IN_REQUEST}
+        return {
+            "object": request["object"],
+            "oldObject": request["oldObject"],
+            "request": {**fields, "uid": "", "userInfo": user},
+            "params": params,
+            "namespaceObject": namespace,
+            **authorizer_variables(attributes, self._guard),
+        }
+
+    async def evaluate(
+        self, sources: Sequence[str], role: Role, inputs: Mapping[str, Value]
+    ) -> list[ExpressionResult]:
+        """Evaluate expressions that share a budget. If it runs out, that is the error of all.
+
+        The value of a message is usable or "", and that of a mutation is JSON.
+        """
+        if not sources:
+            return []
+        try:
+            return await run_metered(partial(self._evaluate_all, sources, role, inputs))
+        except CostLimitExceeded:
+            return [ExpressionResult(error=OUT_OF_BUDGET)] * len(sources)
+
+    async def match(
+        self, conditions: Sequence[MatchCondition], inputs: Mapping[str, Value]
+    ) -> tuple[bool, str]:
+        """Evaluate `matchConditions`. Return whether all are true, and any error if none is false."""
+        sources = [condition["expression"] for condition in conditions]
+        results = await self.evaluate(sources, "matchCondition", inputs)
+        if any(result.value is False for result in results):
+            return False, ""
+        errors = list(dict.fromkeys(result.error for result in results if result.error))
+        return not errors, f"[{', '.join(errors)}]" if len(errors) > 1 else "".join(errors)
+
+    def _evaluate_all(
+        self, sources: Sequence[str], role: Role, inputs: Mapping[str, Value]
+    ) -> list[ExpressionResult]:
+        budget = _MATCH_CONDITIONS_BUDGET if role == "matchCondition" else COST_BUDGET
+        activation = _Activation(self._compiler.stored_variables(), inputs, budget)
+        results = []
+        for source in sources:
+            program = self._compiler.stored_program(source, role)
+            if isinstance(program, str):
+                results.append(ExpressionResult(error=f"compilation error: {program}"))
+                continue
+            value, error = activation.evaluate(program)
+            if error:
+                results.append(
+                    ExpressionResult(error=f"expression '{source}' resulted in error: {error}")
+                )
+            else:
+                results.append(_convert_result(value, role))
+        return results
+
+
+def _convert_result(value: Value, role: Role) -> ExpressionResult:
+    if role == "message":
+        return ExpressionResult(usable_message(value))
+    if role == "matchCondition" and type(value) is not bool:
+        return ExpressionResult(error=f"must evaluate to bool but got {type_of(value).name}")
+    if role not in ("applyConfiguration", "jsonPatch"):
+        return ExpressionResult(value)
+    try:
+        return ExpressionResult(to_json(value))
+    except (EvaluationError, RecursionError) as error:
+        return ExpressionResult(error=str(error))
+
+
+class _Activation(CustomMap):
+    """The value of `variables`, which evaluates each at most once, and the budget of a request."""
+
+    cel_type = struct("kubernetes.variables")
+
+    def __init__(
+        self, programs: Mapping[str, Program | str], inputs: Mapping[str, Value], budget: int
+    ) -> None:
+        self._programs = programs
+        self._inputs = inputs
+        self._budget = budget
+        self._errors: dict[str, str] = {}
+
+    def evaluate(self, program: Program) -> tuple[Value, str]:
+        """Return a program's value or error. Raises `CostLimitExceeded` beyond the budget."""
+        value, error, cost = program.evaluate({**self._inputs, "variables": self}, CALL_COST_MAX)
+        self._budget -= cost
+        if self._budget < 0:
+            raise CostLimitExceeded
+        return value, "" if error is None else str(error)
+
+    def __missing__(self, name: str) -> Value:
+        program = self._programs[name]
+        if isinstance(program, str):
+            raise EvaluationError(f'composited variable "{name}" fails to compile: {program}')
+        if name not in self._errors:
+            self._errors[name] = "it refers to itself"
+            value, self._errors[name] = self.evaluate(program)
+            if not self._errors[name]:
+                self[name] = value
+                return value
+        raise EvaluationError(
+            f'composited variable "{name}" fails to evaluate: {self._errors[name]}'
+        )
+
+    def __len__(self) -> int:
+        return len(self._programs)
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(self._programs)

@@ -1,1 +1,0 @@
-"""Evaluates CEL expressions in a worker process with CPU and memory limits."""

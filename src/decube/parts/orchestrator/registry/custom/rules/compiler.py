@@ -1,0 +1,114 @@
+"""Compiles the rules of a CRD's schema, each with the type of its own schema as `self`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from decube.parts.orchestrator.cel.kubernetes.environment import (
+    BASE_ENVIRONMENT,
+    UNTYPED_ENVIRONMENT,
+)
+from decube.parts.orchestrator.cel.kubernetes.schema_types import SchemaNode
+from decube.parts.orchestrator.cel.language.program import (
+    CheckedExpression,
+    Program,
+    check_expression,
+)
+from decube.parts.orchestrator.cel.language.syntax import CompileError
+from decube.parts.orchestrator.cel.language.types import BOOL, DYN, STRING, optional_of
+from decube.parts.orchestrator.cel.language.values import EvaluationError
+from decube.parts.orchestrator.registry.custom.schema.cel_rules import VALIDATIONS
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
+
+_FIELDS = {
+    "rule": (BOOL, "compilation", "cel expression must evaluate to a bool", "program"),
+    "messageExpression": (
+        STRING,
+        "messageExpression compilation",
+        "messageExpression must evaluate to a string",
+        "messageExpression",
+    ),
+}
+"""The result type of each field of a rule that holds an expression, and the words of its errors."""
+
+
+class InvalidExpression(Exception):
+    """The `rule` or `messageExpression` of a validation rule does not compile."""
+
+
+def compile_expression(
+    rule: Object, field: str, schema: SchemaNode | None
+) -> tuple[CheckedExpression, Program]:
+    """Compile a field of a rule, like `compileRule`. Raises `InvalidExpression`.
+
+    Without a schema, `self` is `dyn`, and the result may have any type.
+    """
+    result_type, compilation, wrong_result, program = _FIELDS[field]
+    self_type = DYN if schema is None else schema.type
+    if self_type is None:
+        raise InvalidExpression("compilation failed: rules need a schema with a type")
+    old_type = optional_of(self_type) if rule.get("optionalOldSelf") else self_type
+    environment = UNTYPED_ENVIRONMENT if schema is None else BASE_ENVIRONMENT
+    try:
+        checked = check_expression(
+            rule[field], environment.with_variables({"self": self_type, "oldSelf": old_type})
+        )
+        if schema is not None and checked.root.type != result_type:
+            raise InvalidExpression(wrong_result)
+        return checked, Program(checked)
+    except CompileError as error:
+        raise InvalidExpression(f"{compilation} failed: {error}") from error
+    except EvaluationError as error:
+        raise InvalidExpression(f"{program} instantiation failed: {error}") from error
+
+
+class StoredExpression(NamedTuple):
+    """An expression of a stored CRD. With an `error`, its `program` has no types, if it has one."""
+
+    program: Program | None
+    error: str = ""
+
+
+class StoredRule(NamedTuple):
+    """A compiled entry of `x-kubernetes-validations`."""
+
+    source: Object
+    condition: StoredExpression
+    message: StoredExpression
+
+
+class RuleCompiler:
+    """Compiles the rules of one CRD version when an object first needs them, and keeps them."""
+
+    def __init__(self, root: StructuralSchema) -> None:
+        self.root = root
+        self._compiled: dict[StructuralSchema, tuple[SchemaNode, list[StoredRule]]] = {}
+
+    def rules_of(self, schema: StructuralSchema) -> tuple[SchemaNode, list[StoredRule]]:
+        """Return a part of the schema as CEL sees it, and its own rules."""
+        if schema not in self._compiled:
+            node = SchemaNode(schema.source, is_root=schema is self.root)
+            self._compiled[schema] = (
+                node,
+                [
+                    StoredRule(rule, *(_compile_stored(rule, field, node) for field in _FIELDS))
+                    for rule in schema.source[VALIDATIONS]
+                ],
+            )
+        return self._compiled[schema]
+
+
+def _compile_stored(rule: Object, field: str, schema: SchemaNode) -> StoredExpression:
+    """Compile a stored expression. One that an earlier release accepted may need to do so untyped."""
+    if not rule.get(field):
+        return StoredExpression(None)
+    try:
+        return StoredExpression(compile_expression(rule, field, schema)[1])
+    except InvalidExpression as error:
+        try:
+            return StoredExpression(compile_expression(rule, field, None)[1], str(error))
+        except InvalidExpression:
+            return StoredExpression(None, str(error))

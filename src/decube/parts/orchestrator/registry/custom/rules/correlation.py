@@ -1,0 +1,73 @@
+"""Pairs the values of an updated custom resource with their old values, like `CorrelatedObject`.
+
+Fields and the items of `map` lists have old values. The items of other lists have none.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.values import equals
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.parts.orchestrator.model.metadata import JsonValue
+    from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
+
+
+class Correlation:
+    """A value, its old value, and their schema."""
+
+    __slots__ = ("_is_unchanged", "new", "old", "schema")
+
+    def __init__(self, new: JsonValue, old: JsonValue, schema: StructuralSchema) -> None:
+        self.new, self.old, self.schema = new, old, schema
+        self._is_unchanged: bool | None = None
+
+    def is_unchanged(self) -> bool:
+        """Return whether both values are equal, and known to the schema. Like `CachedDeepEqual`."""
+        if self._is_unchanged is None:
+            self._is_unchanged = self._compare()
+        return self._is_unchanged
+
+    def _compare(self) -> bool:
+        new, old = self.new, self.old
+        if type(new) is not type(old):
+            return False
+        if isinstance(new, dict):
+            spend(10 * len(new))
+            return new.keys() == old.keys() and all(
+                (child := self.schema.field_schema(name))
+                and Correlation(value, old[name], child).is_unchanged()
+                for name, value in new.items()
+            )
+        items = self.schema.items
+        if not isinstance(new, list) or items is None or not _map_keys(self.schema):
+            return equals(new, old)
+        return len(new) == len(old) and all(
+            Correlation(item, old_item, items).is_unchanged()
+            for item, old_item in zip(new, old_items(new, old, self.schema), strict=True)
+        )
+
+
+def old_items(
+    items: list[JsonValue], old: JsonValue, schema: StructuralSchema
+) -> Iterator[JsonValue]:
+    """Yield for each item of a list the old item with the same keys, or None."""
+    keys = _map_keys(schema)
+    candidates = old if keys and isinstance(old, list) else []
+    spend(10 * (len(items) + len(candidates)))
+    by_key = {_key_of(item, keys): item for item in reversed(candidates)}
+    for item in items:
+        yield by_key.get(key) if by_key and (key := _key_of(item, keys)) else None
+
+
+def _map_keys(schema: StructuralSchema) -> list[str]:
+    return schema.source.get("x-kubernetes-list-map-keys") or []
+
+
+def _key_of(item: JsonValue, keys: list[str]) -> tuple[JsonValue, ...]:
+    values = tuple(item.get(key) for key in keys) if isinstance(item, dict) else ()
+    return values if all(isinstance(value, (str, int, float)) for value in values) else ()

@@ -1,0 +1,172 @@
+"""Compiles the rules of a new or changed CRD, and rejects those that could cost too much.
+
+The estimated cost of a rule is that of one evaluation, times the number of values that it can apply
+to. Without `maxItems`, `maxProperties` and `maxLength`, only the size of a request limits these.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.kit.documents.limits import shorten_for_message
+from decube.parts.orchestrator.cel.kubernetes.schema_types import REQUEST_BYTES_MAX, SchemaNode
+from decube.parts.orchestrator.cel.language.costs import UNBOUNDED
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
+from decube.parts.orchestrator.model.field_errors import FieldErrorList
+from decube.parts.orchestrator.registry.custom.rules.compiler import (
+    InvalidExpression,
+    RuleCompiler,
+    compile_expression,
+)
+from decube.parts.orchestrator.registry.custom.rules.validator import RuleValidator
+from decube.parts.orchestrator.registry.custom.schema.cel_rules import VALIDATIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
+
+_EXPRESSION_COST_MAX: Final = 10_000_000
+_SCHEMA_COST_MAX: Final = 100_000_000
+_NAMED_CONTRIBUTORS_MAX: Final = 4
+_PRECISE_FACTOR_MAX: Final = 1.5
+_SHOWN_FACTOR_MAX: Final = 100
+
+
+class _SchemaPart(NamedTuple):
+    """A part of a schema, with how often it can occur in an object (None: without a limit)."""
+
+    path: str
+    schema: StructuralSchema
+    count_max: int | None
+    uncorrelatable_path: str
+    """The path of the first list above it whose items have no old values, or ""."""
+
+
+def find_rule_errors(root: StructuralSchema, path: str) -> FieldErrorList:
+    """Return the errors in the rules of a structural schema, and of defaults that violate them."""
+    checker = _RuleChecker(root)
+    parts = list(_parts_with_rules(_SchemaPart(path, root, 1, "")))
+    try:
+        for part in parts:
+            checker.check_rules(part)
+    except CostLimitExceeded:
+        checker.errors.forbidden(path, "the rules are too long to compile: shorten or remove some")
+    checker.check_total_cost(path)
+    if checker.errors:
+        return checker.errors
+    validator = RuleValidator(RuleCompiler(root))
+    for part in parts:
+        if part.schema.default is not None and ".additionalProperties" not in part.path:
+            validator.validate_default(f"{part.path}.default", part.schema)
+    return validator.errors
+
+
+def _parts_with_rules(part: _SchemaPart) -> Iterator[_SchemaPart]:
+    """Yield a schema and those in it, as far as they or their children have rules."""
+    path, schema, count_max, uncorrelatable = part
+    if not schema.has_cel_rules:
+        return
+    yield part
+    source, path = schema.source, shorten_for_message(path)
+    if schema.items is not None or schema.is_map:
+        size_max = source.get("maxProperties" if schema.is_map else "maxItems")
+        count_max = None if count_max is None or size_max is None else count_max * max(0, size_max)
+    children = {f"properties[{name}]": child for name, child in schema.property_schemas.items()}
+    if schema.additional_properties is not None:
+        children["additionalProperties"] = schema.additional_properties
+    if schema.items is not None:
+        children["items"] = schema.items
+        if source.get("x-kubernetes-list-type") != "map":
+            uncorrelatable = uncorrelatable or path
+    for step, child in children.items():
+        yield from _parts_with_rules(
+            _SchemaPart(f"{path}.{step}", child, count_max, uncorrelatable)
+        )
+
+
+class _RuleChecker:
+    """Checks the rules of one schema, and adds up their estimated costs."""
+
+    def __init__(self, root: StructuralSchema) -> None:
+        self._root = root
+        self._costs: dict[str, int] = {}
+        self.errors = FieldErrorList()
+
+    def check_rules(self, part: _SchemaPart) -> None:
+        if not (rules := part.schema.source.get(VALIDATIONS)):
+            return
+        schema = SchemaNode(part.schema.source, is_root=part.schema is self._root)
+        count_max = part.count_max
+        if count_max is None:
+            count_max = REQUEST_BYTES_MAX // (schema.min_bytes() + 1)
+        for index, rule in enumerate(rules):
+            path = f"{part.path}.{VALIDATIONS}[{index}]"
+            variables = self._check_expression(rule, "rule", path, schema, count_max)
+            if variables is not None and rule.get("messageExpression"):
+                self._check_expression(rule, "messageExpression", path, schema, 1)
+            if "oldSelf" not in (variables or ()):
+                if (value := rule.get("optionalOldSelf")) is not None:
+                    detail = "may not be set if oldSelf is not used in rule"
+                    self.errors.invalid(f"{path}.optionalOldSelf", value, detail)
+            elif part.uncorrelatable_path:
+                detail = "oldSelf cannot be used on the uncorrelatable portion of the schema within"
+                self.errors.invalid(
+                    f"{path}.rule", rule["rule"], f"{detail} {part.uncorrelatable_path}"
+                )
+
+    def _check_expression(
+        self, rule: Object, field: str, rule_path: str, schema: SchemaNode, count_max: int
+    ) -> frozenset[str] | None:
+        """Check a field of a rule. Return the variables that it uses, or None if it is invalid."""
+        path = f"{rule_path}.{field}"
+        try:
+            checked, program = compile_expression(rule, field, schema)
+        except InvalidExpression as error:
+            self.errors.invalid(path, _as_internal_rule(rule), str(error))
+            return None
+        cost = min(checked.estimate_cost(schema.size_of_path) * count_max, UNBOUNDED)
+        self._costs[path] = cost
+        if cost > _EXPRESSION_COST_MAX:
+            self.errors.forbidden(
+                path, _cost_message(f"estimated {field} cost", cost / _EXPRESSION_COST_MAX)
+            )
+        return program.variables
+
+    def check_total_cost(self, path: str) -> None:
+        total = sum(self._costs.values())
+        if total <= _SCHEMA_COST_MAX:
+            return
+        scope = "for entire OpenAPIv3 schema"
+        by_cost = sorted(self._costs.items(), key=lambda entry: -entry[1])
+        for rule_path, cost in by_cost[:_NAMED_CONTRIBUTORS_MAX]:
+            if cost >= _SCHEMA_COST_MAX // 100:
+                detail = f"contributed to estimated rule cost total exceeding cost limit {scope}"
+                self.errors.forbidden(rule_path, detail)
+        name = f"{VALIDATIONS} estimated rule cost total {scope}"
+        self.errors.forbidden(path, _cost_message(name, total / _SCHEMA_COST_MAX))
+
+
+def _cost_message(name: str, factor: float) -> str:
+    shown = f"{factor:f}x" if factor < _PRECISE_FACTOR_MAX else f"{factor:.1f}x"
+    return (
+        f"{name} exceeds budget by factor of {'more than 100x' if factor > _SHOWN_FACTOR_MAX else shown} "
+        "(try simplifying the rule, or adding maxItems, maxProperties, and maxLength where arrays, "
+        "maps, and strings are declared)"
+    )
+
+
+def _as_internal_rule(rule: Object) -> Object:
+    """Return a rule with the field names of Kubernetes' internal type, which its errors show."""
+    defaults = {
+        "rule": "",
+        "message": "",
+        "messageExpression": "",
+        "reason": None,
+        "fieldPath": "",
+        "optionalOldSelf": None,
+    }
+    return {
+        name[0].upper() + name[1:]: rule.get(name, default) for name, default in defaults.items()
+    }

@@ -1,0 +1,245 @@
+"""Evaluates the CEL rules of a CRD on an object, like upstream's `cel.Validator`.
+
+Validation *ratchets*: a rule that is false for a value that the update leaves unchanged only gives
+a warning, unless it looks at `oldSelf`. All rules of an object share one cost budget.
+"""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.kit.documents.limits import shorten_for_message
+from decube.parts.orchestrator.cel.kubernetes.environment import (
+    CALL_COST_MAX,
+    COST_BUDGET,
+    OUT_OF_BUDGET,
+    usable_message,
+)
+from decube.parts.orchestrator.cel.kubernetes.schema_values import to_cel_value
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, spend
+from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, NONE, OptionalValue
+from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
+from decube.parts.orchestrator.registry.custom.rules.correlation import Correlation, old_items
+from decube.parts.orchestrator.registry.custom.schema.cel_rules import (
+    VALIDATIONS,
+    resolve_field_path,
+)
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.cel.kubernetes.schema_types import SchemaNode
+    from decube.parts.orchestrator.cel.language.values import Value
+    from decube.parts.orchestrator.model.metadata import JsonValue, Object
+    from decube.parts.orchestrator.registry.custom.rules.compiler import RuleCompiler, StoredRule
+    from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
+
+_ROOT_PATH: Final = "<nil>"
+_STOPPED: Final = "no further validation rules will be run"
+_STEPS_PER_VALUE: Final = 50
+
+
+class _Field(NamedTuple):
+    """A value in an object. `ratchet` is the nearest one, going up, that has an old value."""
+
+    path: str
+    schema: StructuralSchema
+    value: JsonValue
+    old: JsonValue
+    ratchet: Correlation | None
+
+
+class _ValidationStopped(Exception):
+    """The cost limits allow no more rules."""
+
+
+class _Variables(dict[str, "Value"]):
+    """`self` and `oldSelf`, converted when a rule first reads them."""
+
+    def __init__(
+        self, field: _Field, schema: SchemaNode, *, is_optional: bool, is_untyped: bool
+    ) -> None:
+        self._field, self._schema = field, schema
+        self._is_optional, self._is_untyped = is_optional, is_untyped
+
+    def __missing__(self, name: str) -> Value:
+        source = self._field.value if name == "self" else self._field.old
+        value = to_cel_value(source, self._schema, shows_unknown=self._is_untyped)
+        if name == "oldSelf" and self._is_optional:
+            value = NONE if source is None else OptionalValue(value)
+        elif source is None:
+            raise KeyError(name)
+        self[name] = value
+        return value
+
+
+class RuleValidator:
+    """Collects the errors and warnings of rules, within one cost budget."""
+
+    def __init__(self, compiler: RuleCompiler) -> None:
+        self._compiler = compiler
+        self._budget = COST_BUDGET
+        self._ratcheted = FieldErrorList()
+        self._untyped: dict[str, str] = {}
+        self.errors = FieldErrorList()
+
+    @property
+    def warnings(self) -> list[str]:
+        """The ratcheted errors, and the rules that run without types."""
+        return [*map(str, self._ratcheted.to_list()), *self._untyped.values()]
+
+    def validate_object(self, item: Object, old: Object | None) -> None:
+        """Evaluate the rules for a new or updated custom resource."""
+        root = self._compiler.root
+        self._validate(
+            _Field("", root, item, old, None if old is None else Correlation(item, old, root))
+        )
+
+    def validate_default(self, path: str, schema: StructuralSchema) -> None:
+        """Evaluate the rules for a schema's `default`, as an unchanged value and as a new one."""
+        error_count = len(self.errors)
+        self._validate(_Field(path, schema, schema.default, schema.default, None))
+        if len(self.errors) == error_count:
+            self._validate(_Field(path, schema, schema.default, None, None))
+
+    def _validate(self, field: _Field) -> None:
+        try:
+            self._walk(field)
+        except CostLimitExceeded:
+            self._add_failure(field, OUT_OF_BUDGET)
+        except _ValidationStopped:
+            return
+
+    def _walk(self, field: _Field) -> None:
+        spend(_STEPS_PER_VALUE)
+        path, schema, value, old, _ = field
+        if value is not None and schema.source.get(VALIDATIONS):
+            self._evaluate_rules(field)
+        if isinstance(value, dict):
+            old_fields = old if isinstance(old, dict) else {}
+            spend(len(value))
+            for name, item in value.items():
+                if (child := schema.field_schema(name)) is not None and child.has_cel_rules:
+                    step = f".{name}" if name in schema.property_schemas else f"[{name}]"
+                    # A change of version must not go unnoticed.
+                    ratchet = None if not path and name in ("apiVersion", "kind") else field.ratchet
+                    child_path = shorten_for_message(f"{path}{step}".removeprefix("."))
+                    self._walk(_child_field(child_path, child, item, old_fields.get(name), ratchet))
+        elif isinstance(value, list) and (child := schema.items) and child.has_cel_rules:
+            for index, old_item in enumerate(old_items(value, old, schema)):
+                self._walk(
+                    _child_field(f"{path}[{index}]", child, value[index], old_item, field.ratchet)
+                )
+
+    def _evaluate_rules(self, field: _Field) -> None:
+        schema, rules = self._compiler.rules_of(field.schema)
+        variables: dict[tuple[bool, bool], _Variables] = {}
+
+        def variables_for(*, is_optional: bool, is_untyped: bool) -> _Variables:
+            if (key := (is_optional, is_untyped)) not in variables:
+                variables[key] = _Variables(
+                    field, schema, is_optional=is_optional, is_untyped=is_untyped
+                )
+            return variables[key]
+
+        for rule in rules:
+            program, compile_error = rule.condition
+            is_optional = bool(rule.source.get("optionalOldSelf"))
+            if program is None:
+                self._add_failure(field, f"rule compile error: {compile_error}")
+                continue
+            if compile_error:
+                self._warn_about_untyped_rule(field, rule)
+            is_transition = "oldSelf" in program.variables
+            if is_transition and field.old is None and not is_optional:
+                continue
+            bound = variables_for(is_optional=is_optional, is_untyped=bool(compile_error))
+            value, error, cost = program.evaluate(bound, CALL_COST_MAX)
+            self._charge(field, cost, OUT_OF_BUDGET)
+            if error is not None:
+                self._add_evaluation_error(field, rule, error)
+            elif value is not True:
+                bound = variables_for(is_optional=False, is_untyped=bool(rule.message.error))
+                is_ratcheted = not is_transition and field.ratchet and field.ratchet.is_unchanged()
+                errors = self._ratcheted if is_ratcheted else self.errors
+                _add_violation(errors, field, rule.source, self._message(field, rule, bound))
+
+    def _message(self, field: _Field, rule: StoredRule, variables: _Variables) -> str:
+        """Return the detail for a rule that is false: from `messageExpression`, if that works."""
+        default = rule.source.get("message", "").strip() or f"failed rule: {_rule_name(rule)}"
+        if rule.message.program is None:
+            return default
+        value, error, cost = rule.message.program.evaluate(variables, CALL_COST_MAX)
+        problem = "messageExpression evaluation failed due to running out of cost budget"
+        self._charge(field, cost, f"{problem}, {_STOPPED}")
+        if isinstance(error, CostLimitExceeded):
+            source = json.dumps(rule.source["messageExpression"], ensure_ascii=False)
+            self._add_failure(
+                field, f"{_STOPPED} due to call cost exceeds limit for messageExpression: {source}"
+            )
+            raise _ValidationStopped
+        return usable_message(value) or default
+
+    def _charge(self, field: _Field, cost: int, detail: str) -> None:
+        self._budget -= cost
+        if self._budget < 0:
+            self._add_failure(field, detail)
+            raise _ValidationStopped
+
+    def _add_evaluation_error(self, field: _Field, rule: StoredRule, error: Exception) -> None:
+        name = _rule_name(rule)
+        if isinstance(error, CostLimitExceeded):
+            self._add_failure(
+                field, f"'{error}': {_STOPPED} due to call cost exceeds limit for rule: {name}"
+            )
+            raise _ValidationStopped
+        if str(error).startswith(NO_SUCH_OVERLOAD):
+            problem = (
+                "call arguments did not match a supported operator, function or macro signature"
+            )
+            self._add_failure(field, f"'{error}': {problem} for rule: {name}")
+        else:
+            self._add_failure(field, f"{error} evaluating rule: {name}")
+
+    def _add_failure(self, field: _Field, detail: str) -> None:
+        self.errors.invalid(field.path or _ROOT_PATH, field.schema.source.get("type", ""), detail)
+
+    def _warn_about_untyped_rule(self, field: _Field, rule: StoredRule) -> None:
+        problem = rule.condition.error.partition("\n")[0]
+        self._untyped.setdefault(
+            problem,
+            f"{field.path or _ROOT_PATH}: a rule of the CustomResourceDefinition is invalid and runs "
+            f"without type checks, correct it: {problem}",
+        )
+
+
+def _child_field(
+    path: str,
+    schema: StructuralSchema,
+    value: JsonValue,
+    old: JsonValue,
+    parent: Correlation | None,
+) -> _Field:
+    has_own_ratchet = parent is not None and old is not None
+    return _Field(
+        path, schema, value, old, Correlation(value, old, schema) if has_own_ratchet else parent
+    )
+
+
+def _rule_name(rule: StoredRule) -> str:
+    return str(rule.source.get("message") or rule.source["rule"]).strip()
+
+
+def _add_violation(errors: FieldErrorList, field: _Field, rule: Object, detail: str) -> None:
+    """Add the error for a rule that is false, by its `reason` and `fieldPath`."""
+    suffix = resolve_field_path(rule.get("fieldPath", ""), field.schema.source)
+    path = ".".join(filter(None, (field.path, suffix))) or _ROOT_PATH
+    value = OMITTED if isinstance(field.value, (dict, list)) else field.value
+    match rule.get("reason"):
+        case "FieldValueRequired":
+            errors.required(path, detail)
+        case "FieldValueForbidden":
+            errors.forbidden(path, detail)
+        case "FieldValueDuplicate":
+            errors.duplicate(path, value)
+        case _:
+            errors.invalid(path, value, detail)
