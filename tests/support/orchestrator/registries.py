@@ -19,17 +19,19 @@ from decube.parts.orchestrator.registry.service import Registry
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
+    from decube.access.guard import Guard
+
 ADMISSION_API_VERSION = "admissionregistration.k8s.io/v1"
 
 
 @asynccontextmanager
-async def registry_with_admission() -> AsyncIterator[Registry]:
+async def registry_with_admission(guard: Guard | None = None) -> AsyncIterator[Registry]:
     """Yield a registry on a new store that has the namespace `default`."""
     async with embedded() as store, asyncio.TaskGroup() as tasks:
         watch_caches, clock = WatchCacheManager(store), SystemClock()
         running = tasks.create_task(watch_caches.run())
         registry = Registry(
-            store, clock, RandomIds(), listers=ObjectLister(store, watch_caches, clock)
+            store, clock, RandomIds(), listers=ObjectLister(store, watch_caches, clock), guard=guard
         )
         namespace = {"metadata": {"name": "default"}}
         await registry.create(NAMESPACES, namespace, WriteOptions())

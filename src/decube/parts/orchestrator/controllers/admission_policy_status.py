@@ -69,8 +69,8 @@ async def _cel_type_check_warnings(
     # Imported here, because only policies need CEL.
     from decube.parts.orchestrator.cel.execution import run_metered  # noqa: PLC0415
     from decube.parts.orchestrator.cel.language.types import DYN  # noqa: PLC0415
-    from decube.parts.orchestrator.registry.admission.expressions.definitions import (
-        find_type_errors,  # noqa: PLC0415
+    from decube.parts.orchestrator.registry.admission.expressions.definitions import (  # noqa: PLC0415
+        find_type_errors,
     )
     from decube.parts.orchestrator.registry.custom.cel_types import cel_type_of_kind  # noqa: PLC0415
 

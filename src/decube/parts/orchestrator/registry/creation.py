@@ -18,12 +18,12 @@ from decube.parts.orchestrator.model.errors import (
     conflict,
     forbidden,
     generated_name_conflict_error,
-    invalid,
 )
 from decube.parts.orchestrator.model.kinds import NODES, RESOURCE_QUOTAS, ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, is_terminating, name_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
+from decube.parts.orchestrator.registry.cel_validation import finish_validation
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.field_manager import record_managed_fields_of_create
@@ -56,9 +56,9 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
     from decube.model.cluster_networks import ClusterNetworks
+    from decube.parts.orchestrator.model.field_errors import FieldErrorList
     from decube.parts.orchestrator.registry.admission.chain import AdmissionChain
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-    from decube.parts.orchestrator.registry.cel_validation import CelValidator
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
     from decube.parts.orchestrator.registry.storage.transactions import EventTtlLeaseManager
@@ -81,7 +81,6 @@ class ObjectCreator:
         listers: ObjectLister | None,
         admission: AdmissionChain,
         quotas: QuotaEnforcer,
-        cel_validator: CelValidator,
         event_leases: EventTtlLeaseManager,
         networks: ClusterNetworks,
     ) -> None:
@@ -92,7 +91,6 @@ class ObjectCreator:
         self._listers = listers
         self._converter = None if listers is None else listers.converter
         self._admission = admission
-        self._cel_validator = cel_validator
         self._event_leases = event_leases
         self._quotas = quotas
         self._namespaces = NamespaceLifecycle(store)
@@ -239,9 +237,11 @@ class ObjectCreator:
             kind=kind, operation="CREATE", new=item, old=None, options=options
         )
         item = await self._admission.mutate(attributes)
-        await offload(weight, _prepare_and_validate_new_object, kind, item, options, self._networks)
-        await self._cel_validator.validate(kind, item, None)
+        errors = await offload(
+            weight, _prepare_and_validate_new_object, kind, item, options, self._networks
+        )
         attributes.new = item
+        await finish_validation(attributes, errors)
         await self._admission.validate(attributes)
         return item
 
@@ -314,8 +314,8 @@ def _reject_oversized_object(item: Object, weight: int) -> None:
 
 def _prepare_and_validate_new_object(
     kind: ResourceKind, item: Object, options: WriteOptions, networks: ClusterNetworks
-) -> None:
-    """Prepare a new object after mutating admission, and validate it. Raises `StatusError`."""
+) -> FieldErrorList:
+    """Prepare a new object after mutating admission, and return its validation errors."""
     strategy, metadata = strategy_of(kind), item["metadata"]
     strategy.prepare_for_create(item)
     if options.user is not None:
@@ -325,9 +325,9 @@ def _prepare_and_validate_new_object(
     errors = strategy.apply_cluster_networks(item, None, networks)
     if not errors:
         strategy.validate_create(item, errors)
-    if errors := strategy.prepend_metadata_errors(kind, item, errors):
-        raise invalid(kind, metadata.get("name", ""), errors)
-    options.add_warnings(strategy.warnings_on_create(item))
+    if not (errors := strategy.prepend_metadata_errors(kind, item, errors)):
+        options.add_warnings(strategy.warnings_on_create(item))
+    return errors
 
 
 def _reject_if_crd_terminating(kind: ResourceKind, body: Object) -> None:

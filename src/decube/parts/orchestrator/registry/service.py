@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
+from decube.access.guard import OpenGuard
 from decube.kit.offload import offload
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.timestamps import rfc3339
@@ -33,8 +34,7 @@ from decube.parts.orchestrator.registry.admission.plugins.node_restriction impor
 )
 from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.binding import bind_pod_to_node
-from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
-from decube.parts.orchestrator.registry.cel_validation import CelValidator
+from decube.parts.orchestrator.registry.cel_validation import finish_validation
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.creation import ObjectCreator
 from decube.parts.orchestrator.registry.decoding import decode_request_object
@@ -84,6 +84,7 @@ from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, Range
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
+    from decube.access.guard import Guard
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.model.api import Binding
@@ -110,7 +111,8 @@ _UNDELETABLE: Final[Mapping[tuple[ResourceKind, str], str]] = {
 class Registry:
     """Reads and writes objects of all kinds, like kube-apiserver's `genericregistry.Store`.
 
-    Without `listers`, admission applies no quotas, webhooks or policies.
+    Without `listers`, admission applies no quotas, webhooks or policies. `guard` decides the
+    `authorizer` checks in their expressions.
     """
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
@@ -123,6 +125,7 @@ class Registry:
         *,
         networks: ClusterNetworks = DEFAULT_NETWORKS,
         disabled_plugins: DisabledPlugins = frozenset(),
+        guard: Guard | None = None,
     ) -> None:
         self.networks = networks
         self.disabled_plugins = disabled_plugins
@@ -132,9 +135,7 @@ class Registry:
         self._converter = None if listers is None else listers.converter
         self._clock = clock
         self._event_leases = EventTtlLeaseManager(store, clock)
-        cel = CelEvaluator()
-        self._cel_validator = CelValidator(cel)
-        self._admission = AdmissionChain(listers, cel, disabled_plugins)
+        self._admission = AdmissionChain(listers, guard or OpenGuard(), disabled_plugins)
         self._quotas = QuotaEnforcer(
             None if "ResourceQuota" in disabled_plugins else listers, clock
         )
@@ -146,7 +147,6 @@ class Registry:
             listers=listers,
             admission=self._admission,
             quotas=self._quotas,
-            cel_validator=self._cel_validator,
             event_leases=self._event_leases,
             networks=networks,
         )
@@ -402,19 +402,17 @@ class Registry:
         self, attributes: AdmissionAttributes, now: str, weight: int
     ) -> Object:
         """Default, mutate and validate an update. Raises `StatusError`."""
-        old = attributes.old or {}
         await offload(weight, default_updated_object, attributes, now)
         unmutated = attributes.new
         new = attributes.new = await self._admission.mutate(attributes)
-        await offload(
+        errors = await offload(
             weight,
             prepare_and_validate_update,
             attributes,
             self.networks,
             is_mutated=new is not unmutated,
         )
-        if not is_noop_update(new, old):
-            await self._cel_validator.validate(attributes.kind, new, old)
+        await finish_validation(attributes, errors)
         return new
 
 

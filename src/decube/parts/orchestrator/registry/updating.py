@@ -45,8 +45,8 @@ def default_updated_object(attributes: AdmissionAttributes, now: str) -> None:
 
 def prepare_and_validate_update(
     attributes: AdmissionAttributes, networks: ClusterNetworks, *, is_mutated: bool
-) -> None:
-    """Prepare an update after mutating admission, and validate it. Raises `StatusError`."""
+) -> FieldErrorList:
+    """Prepare an update after mutating admission, and return its errors. Raises `StatusError`."""
     new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
     subresource = attributes.options.subresource
     if subresource != "status":
@@ -62,10 +62,9 @@ def prepare_and_validate_update(
         strategy.prepare_for_status_update(new, old)
     if errors := _validate_update(attributes.kind, new, old, subresource):
         errors = _without_errors_of_stored_object(attributes.kind, old, subresource, errors)
-    if errors:
-        raise invalid(attributes.kind, new["metadata"].get("name", ""), errors)
-    if not subresource:
+    if not errors and not subresource:
         attributes.options.add_warnings(strategy.warnings_on_update(new, old))
+    return errors
 
 
 def _validate_update(

@@ -21,7 +21,7 @@ async def test_a_policy_shows_which_expressions_have_wrong_types() -> None:
         {"expression": "object.spec.replicas < 5 && object.metadata.labels['a'] == 'b'"},
         {"expression": "object.spec.replica > 1"},
         {"expression": "object.spec.template.spec.containers.all(c, c.image == 1)"},
-        {"expression": "params.data.all(k, k != '') && request.anything"},
+        {"expression": "params.data.all(k, k != '') && request.dryRun"},
     ]
     spec = {
         "matchConstraints": {"resourceRules": [DEPLOYMENTS]},

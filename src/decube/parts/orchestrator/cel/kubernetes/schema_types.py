@@ -137,9 +137,10 @@ class SchemaNode:
             if child is None or child.type is None:
                 return None
             node = child
-        return Size(0, node._size_max())
+        return Size(0, node.size_max())
 
-    def _size_max(self) -> int:
+    def size_max(self) -> int:
+        """Return the largest number of bytes, items or entries: `MaxElements`."""
         source = self.source
         if self.element is not None:
             is_list = source.get("type") == "array"

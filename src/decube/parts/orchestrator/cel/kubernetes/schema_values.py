@@ -144,10 +144,10 @@ _FORMAT_PARSERS: Final[Mapping[str, Callable[[str], Value]]] = {
 class _ObjectValue(CustomMap):
     """An object with `properties`. The dictionary itself only caches the fields read so far."""
 
-    __slots__ = ("_json", "_schema", "_shows_unknown")
+    __slots__ = ("_schema", "_shows_unknown", "json")
 
     def __init__(self, fields: Object, schema: SchemaNode, *, shows_unknown: bool) -> None:
-        self._json = fields
+        self.json = fields
         self._schema = schema
         self._shows_unknown = shows_unknown
 
@@ -159,11 +159,11 @@ class _ObjectValue(CustomMap):
         return value
 
     def __len__(self) -> int:
-        return len(self._json)
+        return len(self.json)
 
     def __iter__(self) -> Iterator[str]:
-        spend(_STEPS_PER_VALUE * len(self._json))
-        for name, value in self._json.items():
+        spend(_STEPS_PER_VALUE * len(self.json))
+        for name, value in self.json.items():
             if name in self._schema.properties and value is not None:
                 yield escape_field_name(name)
             elif self._is_visible_without_schema and value is not None:
@@ -179,7 +179,7 @@ class _ObjectValue(CustomMap):
 
     def field(self, name: str) -> Value:
         """Return the value of a field by its name in JSON, or `MISSING`."""
-        value = self._json.get(name)
+        value = self.json.get(name)
         if value is None:
             return MISSING
         if (schema := self._schema.find_property(name)) is not None:
@@ -194,8 +194,8 @@ class _ObjectValue(CustomMap):
         return all(
             equals(self.field(name), other.field(name))
             if name in self._schema.properties
-            else equals(value, other._json.get(name, MISSING))
-            for name, value in self._json.items()
+            else equals(value, other.json.get(name, MISSING))
+            for name, value in self.json.items()
         )
 
 

@@ -88,7 +88,7 @@ def _decode_escape(escape: str) -> str:
         return chr(int(escape[1:], 8))
     if letter not in "xXuU":
         return _CONTROL_CHARACTERS.get(letter, letter)
-    code = int(escape[2:], 16)
+    code = int(escape[2:], 16)  # noqa: FURB166 - the prefix is not `0x`
     if code > sys.maxunicode or code in _SURROGATES:
         raise ValueError("invalid unicode code point")
     return chr(code)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.parts.orchestrator.cel.language import syntax
 from decube.parts.orchestrator.cel.language.lexer import END, Token, decode_string_literal, tokenize
@@ -111,7 +111,9 @@ class _Parser:
         dot, is_optional = self._advance(), self._accept("?")
         if self._next.kind not in ("name", "quoted_name"):
             text = "" if self._next.kind == END else self._next.text
-            self._fail(self._next, f"Syntax error: no viable alternative at input '.{text}'")
+            raise self._error_at(
+                self._next, f"Syntax error: no viable alternative at input '.{text}'"
+            )
         name = self._advance()
         if is_optional:
             field = Constant(name.offset, name.text.strip("`"))
@@ -144,7 +146,7 @@ class _Parser:
         try:
             return Constant(token.offset, self._parse_literal(token))
         except ValueError as error:
-            self._fail(token, str(error))
+            raise self._error_at(token, str(error)) from None
 
     def _parse_literal(self, token: Token) -> object:
         if token.kind in _KEYWORD_VALUES:
@@ -169,7 +171,7 @@ class _Parser:
             offset = self._advance().offset
             return Aggregate(offset, "struct", self._parse_items(self._parse_field, "}"), name)
         if self._expect("name").text in RESERVED_WORDS:
-            self._fail(first, f"reserved identifier: {first.text}")
+            raise self._error_at(first, f"reserved identifier: {first.text}")
         if self._next.kind != "(":
             return Name(first.offset, prefix + first.text)
         offset = self._advance().offset
@@ -226,13 +228,14 @@ class _Parser:
         if token.kind == kind:
             return self._advance()
         expected = {END: END, "name": "IDENTIFIER"}.get(kind, f"'{kind}'")
-        if token.kind == END:
-            self._fail(token, f"Syntax error: missing {expected} at '{END}'")
         problem = "extraneous" if self._peek(1).kind == kind else "mismatched"
-        self._fail(token, f"Syntax error: {problem} input '{token.text}' expecting {expected}")
+        message = f"{problem} input '{token.text}' expecting {expected}"
+        if token.kind == END:
+            message = f"missing {expected} at '{END}'"
+        raise self._error_at(token, f"Syntax error: {message}")
 
-    def _fail(self, token: Token, message: str) -> NoReturn:
-        raise CompileError(self._source, Issue(token.offset, message))
+    def _error_at(self, token: Token, message: str) -> CompileError:
+        return CompileError(self._source, Issue(token.offset, message))
 
 
 def _decode_number(token: Token, sign: int) -> int | float:

@@ -7,9 +7,8 @@ import pytest
 
 from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
 from decube.parts.orchestrator.model.kinds import ResourceKind
-from decube.parts.orchestrator.registry.cel.protocol import TypeCheckRequest
-from decube.parts.orchestrator.registry.cel.type_checker import type_check
-from decube.parts.orchestrator.registry.custom.cel_types import cel_type_declarations_of_kind
+from decube.parts.orchestrator.registry.admission.expressions.definitions import find_type_errors
+from decube.parts.orchestrator.registry.custom.cel_types import cel_type_of_kind
 
 TEXT = {"type": "string"}
 SPEC = {
@@ -28,8 +27,8 @@ SCHEMA = {"type": "object", "properties": {"spec": {"type": "object", "propertie
     [
         ("object.spec.size > 1 && object.metadata.name != ''", ""),
         ("object.spec.parts.all(one, one.name != '')", ""),
-        ("object.spec.by_name['a'] > 1.0 && object.spec.odd['a-b'] == 'c'", ""),
-        ("object.spec.grid[0][0] == 'a' && object.spec.free.any.thing == 1", ""),
+        ("object.spec.by_name['a'] > 1.0 && object.spec.odd.a__dash__b == 'c'", ""),
+        ("object.spec.grid[0][0] == 'a' && has(object.metadata.labels)", ""),
         ("object.spec.parts[0].size == 1", "undefined field 'size'"),
         ("object.spec.by_name['a'] == 'b'", "no matching overload"),
     ],
@@ -37,8 +36,7 @@ SCHEMA = {"type": "object", "properties": {"spec": {"type": "object", "propertie
 def test_an_expression_suits_the_schema(expression: str, error: str) -> None:
     custom = CustomResourceVersion("things.example.com", msgspec.Raw(msgspec.json.encode(SCHEMA)))
     kind = ResourceKind("example.com", "v1", "things", "Thing", True, (), custom=custom)  # noqa: FBT003
-    (result,) = type_check(
-        TypeCheckRequest((expression,), {"object": cel_type_declarations_of_kind(kind)})
-    )
-    assert error in result.error
-    assert bool(error) is bool(result.error)
+    policy = {"spec": {"validations": [{"expression": expression}]}}
+    found = "".join(find_type_errors(policy, cel_type_of_kind(kind), None).values())
+    assert error in found
+    assert bool(error) is bool(found)

@@ -52,7 +52,7 @@ def find_expression_errors(item: Object) -> FieldErrorList:
 def find_type_errors(
     policy: AnyObject, object_type: Type, params_type: Type | None
 ) -> Mapping[str, str]:
-    """Return the type errors of a policy's validations for one kind, by the paths of their fields."""
+    """Return the type errors of a policy's validations for one kind, by their field paths."""
     compiler, errors = ExpressionCompiler("", (), params_type, object_type), {}
     with suppress(CostLimitExceeded):
         for path, source, role, name in _expressions_of(dict(policy)):

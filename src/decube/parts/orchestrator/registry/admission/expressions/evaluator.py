@@ -97,7 +97,7 @@ class ExpressionEvaluator:
     async def match(
         self, conditions: Sequence[MatchCondition], inputs: Mapping[str, Value]
     ) -> tuple[bool, str]:
-        """Evaluate `matchConditions`. Return whether all are true, and any error if none is false."""
+        """Evaluate `matchConditions`. Return whether all are true, and errors if none is false."""
         sources = [condition["expression"] for condition in conditions]
         results = await self.evaluate(sources, "matchCondition", inputs)
         if any(result.value is False for result in results):

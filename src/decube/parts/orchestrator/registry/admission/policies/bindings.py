@@ -113,8 +113,8 @@ def _join_policies_with_bindings(
 
 
 def _new_evaluator(policy: AnyPolicy, guard: Guard) -> ExpressionEvaluator:
-    from decube.parts.orchestrator.registry.admission.expressions.evaluator import (
-        ExpressionEvaluator,  # noqa: PLC0415 - only policies need CEL
+    from decube.parts.orchestrator.registry.admission.expressions.evaluator import (  # noqa: PLC0415 - only policies need CEL
+        ExpressionEvaluator,
     )
 
     spec = policy["spec"]

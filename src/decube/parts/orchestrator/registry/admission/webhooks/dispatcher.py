@@ -252,8 +252,8 @@ class _WebhookLister:
         return self._webhooks
 
     def _new_evaluator(self, name: str) -> ExpressionEvaluator:
-        from decube.parts.orchestrator.registry.admission.expressions.evaluator import (
-            ExpressionEvaluator,  # noqa: PLC0415 - only conditions need CEL
+        from decube.parts.orchestrator.registry.admission.expressions.evaluator import (  # noqa: PLC0415 - only conditions need CEL
+            ExpressionEvaluator,
         )
 
         return ExpressionEvaluator(name, self._guard)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.cel.kubernetes.environment import (
     BASE_ENVIRONMENT,
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
-_FIELDS = {
+_FIELDS: Final = {
     "rule": (BOOL, "compilation", "cel expression must evaluate to a bool", "program"),
     "messageExpression": (
         STRING,
@@ -102,7 +102,7 @@ class RuleCompiler:
 
 
 def _compile_stored(rule: Object, field: str, schema: SchemaNode) -> StoredExpression:
-    """Compile a stored expression. One that an earlier release accepted may need to do so untyped."""
+    """Compile a stored expression: without types, if only an earlier release accepts it."""
     if not rule.get(field):
         return StoredExpression(None)
     try:

@@ -150,8 +150,10 @@ class _RuleChecker:
 
 def _cost_message(name: str, factor: float) -> str:
     shown = f"{factor:f}x" if factor < _PRECISE_FACTOR_MAX else f"{factor:.1f}x"
+    if factor > _SHOWN_FACTOR_MAX:
+        shown = "more than 100x"
     return (
-        f"{name} exceeds budget by factor of {'more than 100x' if factor > _SHOWN_FACTOR_MAX else shown} "
+        f"{name} exceeds budget by factor of {shown} "
         "(try simplifying the rule, or adding maxItems, maxProperties, and maxLength where arrays, "
         "maps, and strings are declared)"
     )

@@ -173,9 +173,8 @@ class RuleValidator:
         self._charge(field, cost, f"{problem}, {_STOPPED}")
         if isinstance(error, CostLimitExceeded):
             source = json.dumps(rule.source["messageExpression"], ensure_ascii=False)
-            self._add_failure(
-                field, f"{_STOPPED} due to call cost exceeds limit for messageExpression: {source}"
-            )
+            problem = f"call cost exceeds limit for messageExpression: {source}"
+            self._add_failure(field, f"{_STOPPED} due to {problem}")
             raise _ValidationStopped
         return usable_message(value) or default
 

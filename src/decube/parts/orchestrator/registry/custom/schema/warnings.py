@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.custom.schema.string_formats import (
+from decube.parts.orchestrator.validation.string_formats import (
     FORMAT_CHECKS,
     normalized_format,
 )

@@ -137,7 +137,7 @@ async def test_a_policy_that_fails_rejects_requests_unless_it_may_fail(
     [
         (applied('{"a": 1}'), r"must evaluate to Object but got map\(string, int\)"),
         (patched("Object{}"), r"must evaluate to list\(JSONPatch\) but got Object"),
-        (applied("Object{a: authorizer.path('/')}"), "undeclared reference to 'authorizer'"),
+        (applied("Object{a: params.a}"), "undeclared reference to 'params'"),
     ],
 )
 async def test_expressions_of_another_type_are_rejected(

@@ -5,10 +5,16 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.orchestrator.api_servers import Owners
 from tests.support.orchestrator.registries import ADMISSION_API_VERSION, registry_with_admission
 
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, built_in_kind
+from decube.parts.orchestrator.model.kinds import (
+    CONFIG_MAPS,
+    VALIDATING_ADMISSION_POLICIES,
+    VALIDATING_ADMISSION_POLICY_BINDINGS,
+    built_in_kind,
+)
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
@@ -80,8 +86,55 @@ async def test_a_binding_can_warn_instead() -> None:
     )
 
 
-async def test_expressions_that_the_library_does_not_know_are_rejected() -> None:
-    spec = {"validations": [{"expression": "authorizer.path('/').check('get').allowed()"}]}
+@pytest.mark.parametrize(
+    ("expression", "message"),
+    [
+        ("object.data", "must evaluate to bool but got dyn"),
+        ("request.user == 'a'", "undefined field 'user'"),
+        ("params == null", "undeclared reference to 'params'"),
+    ],
+)
+async def test_expressions_are_type_checked(expression: str, message: str) -> None:
     async with registry_with_admission() as registry:
-        with pytest.raises(StatusError, match="undeclared reference to 'authorizer'"):
-            await configure(registry, spec)
+        with pytest.raises(StatusError, match=message):
+            await configure(registry, {"validations": [{"expression": expression}]})
+
+
+@pytest.mark.parametrize(
+    "before", ["true", "lists.range(20000).all(i, i >= 0)"], ids=["loop", "thread"]
+)
+async def test_expressions_ask_the_authorizer(before: str) -> None:
+    account = "authorizer.serviceAccount('default', 'web')"
+    rule = f"{before} && {account}.group('').resource('pods').check(object.data.verb).allowed()"
+    guard = Owners()
+    guard.forbidden.add("delete")
+    async with registry_with_admission(guard) as registry:
+        await configure(registry, {"validations": [{"expression": rule}]})
+        await create(registry, "allowed", verb="get")
+        with pytest.raises(StatusError, match="failed expression"):
+            await create(registry, "denied", verb="delete")
+
+
+async def test_a_policy_that_an_earlier_release_stored_is_still_enforced() -> None:
+    """Its expression is `dyn`, which is now rejected. Ignoring that error would open a hole."""
+    spec = {
+        "failurePolicy": "Ignore",
+        "matchConstraints": {"resourceRules": [RULE]},
+        "validations": [{"expression": "{'a': true, 'b': 1}[object.data.key]"}],
+    }
+    policy = {
+        "apiVersion": ADMISSION_API_VERSION,
+        "kind": VALIDATING_ADMISSION_POLICIES.kind,
+        "metadata": {"name": "size"},
+        "spec": spec,
+    }
+    binding = {
+        "metadata": {"name": "size"},
+        "spec": {"policyName": "size", "validationActions": ["Deny"]},
+    }
+    async with registry_with_admission() as registry:
+        await registry.create_many(VALIDATING_ADMISSION_POLICIES, [policy])
+        await registry.create(VALIDATING_ADMISSION_POLICY_BINDINGS, binding, WriteOptions())
+        await create(registry, "allowed", key="a")
+        with pytest.raises(StatusError, match="failed expression"):
+            await create(registry, "denied", key="b")
