@@ -36,6 +36,10 @@ PADDING = {
 }
 SPEC = {"type": "object", "properties": FIELDS | PADDING}
 Json = dict[str, Any]
+# Where 1.37 shows a scalar value or nothing, 1.34 shows the name of its type.
+SHOWN_VALUE = re.compile(
+    r'(?<=value): (?:\{"Rule".*?\}(?=: )|"(?:\\.|[^"\\])*"(?=: |$)|(?:-?[\d.]+|true|false)(?=: |$))'
+)
 # The 1.34 that we compare with estimates these as 1.
 NEWER_ESTIMATES = re.compile(r"isIP|isCIDR|isQuantity|isSemver|cidr\(|quantity\(|semver\(")
 
@@ -64,10 +68,11 @@ def new_crd(name: str, schema: Json) -> Json:
 
 
 def normalize(errors: Iterable[tuple[str, str]]) -> set[str]:
-    """Remove what differs between runs (type names, ties of costs) or in the escapes of JSON."""
-    texts = (re.sub(r"(?<=selfType)\d+", "", f"{field}: {message}") for field, message in errors)
+    """Remove what differs between runs: the names of types, and which of equal costs are named."""
     return {
-        re.sub(r"\\u00(26|3c|3e)", lambda match: chr(int(match[1], 16)), text) for text in texts
+        re.sub(r"(?<=selfType)\d+", "", f"{field}: {SHOWN_VALUE.sub('', message, count=1)}")
+        for field, message in errors
+        if "contributed to" not in message
     }
 
 
@@ -165,7 +170,7 @@ def test_objects_get_the_same_results(real: RealApiServer, seed: int) -> None:
     messages = [
         {
             "rule": f"{index} < 0",
-            "messageExpression": f"'{index}: ' + {generator.expression('string', 1 + index % 3)}",
+            "messageExpression": f"'m{index}: ' + {generator.expression('string', 1 + index % 3)}",
         }
         for index in range(60)
     ]
@@ -178,7 +183,7 @@ def test_objects_get_the_same_results(real: RealApiServer, seed: int) -> None:
     shown = [
         str(rule)
         for rule in messages
-        if re.search(rf"(: |rule: ){rule['rule'].split()[0]}(: | <)", str(found))
+        if re.search(rf"(: m|rule: ){rule['rule'].split()[0]}(: | <)", str(found))
     ]
     assert not found, "\n".join(found + shown)
 

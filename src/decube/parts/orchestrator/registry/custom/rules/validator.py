@@ -206,8 +206,8 @@ class RuleValidator:
         problem = rule.condition.error.partition("\n")[0]
         self._untyped.setdefault(
             problem,
-            f"{field.path or _ROOT_PATH}: a rule of the CustomResourceDefinition is invalid and runs "
-            f"without type checks, correct it: {problem}",
+            f"{field.path or _ROOT_PATH}: a rule of the CustomResourceDefinition is invalid and "
+            f"runs without type checks, correct it: {problem}",
         )
 
 
