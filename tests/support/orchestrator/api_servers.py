@@ -237,7 +237,9 @@ class OwnApi:
         self.guard, self.watch_caches = Owners(), WatchCacheManager(leases)
         listers = ObjectLister(leases, self.watch_caches, clock)
         admission_listers = listers if with_admission else None
-        self.registry = Registry(leases, clock, SequentialIds(), leases, listers=admission_listers, guard=self.guard)
+        self.registry = Registry(
+            leases, clock, SequentialIds(), leases, listers=admission_listers, guard=self.guard
+        )
         self.aggregator = new_aggregator(self.watch_caches, tunnels)
         router = Router(
             leases,

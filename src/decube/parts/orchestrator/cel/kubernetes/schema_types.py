@@ -89,7 +89,7 @@ class SchemaNode:
         element = source.get("items" if is_list else "additionalProperties")
         self.element = None
         """The schema of a list's items or of a map's values."""
-        if isinstance(element, dict):
+        if isinstance(element, dict) and self._scalar is None:
             self.element = SchemaNode(element, f"{name}.@idx" if is_list else f"{name}.@elem")
         self.type = self._derive_type()
         """None for a value without a `type`, and for lists and maps of such values."""

@@ -71,7 +71,7 @@ def to_cel_value(value: JsonValue, schema: SchemaNode, *, shows_unknown: bool = 
     With `shows_unknown`, the fields that `x-kubernetes-preserve-unknown-fields` keeps are visible.
     """
     source = schema.source
-    if value is None or source.get("type") not in _CLASSES:
+    if value is None or source.get("type") not in _CLASSES or schema.type is types.DYN:
         return value
     classes, expected = _CLASSES[source["type"]]
     if type(value) not in classes:
