@@ -153,7 +153,7 @@ def _format_scientific(number: float, width: int) -> str:
     if not math.isfinite(number):
         return _format_fixed(number, 0)
     mantissa, _, exponent = f"{number:e}".partition("e")
-    return f"{mantissa}\u202f\u00d7\u202f10{exponent.translate(_SUPERSCRIPTS)}".rjust(width)
+    return f"{mantissa}\u00d710{exponent.translate(_SUPERSCRIPTS)}".rjust(width)
 
 
 def _format_hexadecimal(value: int | str | bytes, _: int) -> str:
