@@ -81,7 +81,7 @@ def _quantifier_closure(loop: Loop) -> Callable[[Frame], bool]:
             if value is decisive:
                 # cel-go notices the end at the next item.
                 frame.cost += 0 if next(items, MISSING) is MISSING else condition_cost
-                return decisive
+                return not neutral
             if value is not neutral:
                 failure = failure or NO_SUCH_OVERLOAD
         if failure is not None:

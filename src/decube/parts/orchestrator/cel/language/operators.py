@@ -39,7 +39,7 @@ def plan_logical(operands: Sequence[Plan], *, decisive: bool) -> Plan:
                 failure = failure or str(error)
                 continue
             if value is decisive:
-                return decisive
+                return not neutral
             if value is not neutral:
                 failure = failure or NO_SUCH_OVERLOAD
         if failure is not None:
