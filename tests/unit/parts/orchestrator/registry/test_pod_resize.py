@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -68,6 +69,15 @@ async def test_a_resize_changes_nothing_but_resources() -> None:
         pod = await resize(registry, containers=[container(larger, image="b")], hostPID=True)
         assert pod["spec"] == spec | {"containers": [spec["containers"][0] | {"resources": larger}]}
         assert pod["metadata"]["generation"] == 2
+
+
+async def test_managed_fields_are_sorted() -> None:
+    """A typed Go client and a dynamic one read different bytes for the same pod."""
+    async with registry_with_admission() as registry:
+        created = await create_pod(registry)
+        resized = await resize(registry, containers=[container({"limits": {"cpu": "2"}})])
+        for entry in (*created["metadata"]["managedFields"], *resized["metadata"]["managedFields"]):
+            assert json.dumps(entry["fieldsV1"]) == json.dumps(entry["fieldsV1"], sort_keys=True)
 
 
 async def test_invalid_resizes_are_rejected() -> None:

@@ -18,6 +18,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     recursive_difference,
     union,
     union_all,
+    with_sorted_steps,
 )
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     diff_fields,
@@ -97,7 +98,10 @@ def parse_managed_fields_from_client(entries: list[ManagedEntry]) -> Managers:
 def sorted_managed_fields(managers: Managers) -> list[ManagedEntry]:
     """Return `managedFields` entries in the order in which Kubernetes stores them."""
     return sorted(
-        managers.values(),
+        (
+            {**entry, "fieldsV1": with_sorted_steps(entry["fieldsV1"])}
+            for entry in managers.values()
+        ),
         key=lambda entry: (
             entry["operation"],
             entry.get("time") or "",
@@ -152,7 +156,7 @@ def set_managed_fields_on_create(
     if fields := _field_set_of_new_object(
         without_unmanaged_fields(item), object_type, writer.ignored
     ):
-        metadata["managedFields"] = [writer.managed_fields_entry(UPDATE, fields)]
+        metadata["managedFields"] = [writer.managed_fields_entry(UPDATE, with_sorted_steps(fields))]
 
 
 def _field_set_of_new_object(

@@ -110,6 +110,12 @@ def _normalize_fields_v1_leaf(node: FieldSet) -> FieldSet:
     return MEMBER if node == _EXPLICIT_MEMBER else node
 
 
+def with_sorted_steps(fields: FieldSet) -> FieldSet:
+    """Return a set in the order in which Go encodes it: its clients compare the encoded bytes."""
+    ordered: FieldSet = msgspec.to_builtins(fields, order="sorted")
+    return ordered
+
+
 def encode_json_like_go(value: object) -> str:
     """Encode a value as Go's `encoding/json` does: with sorted keys and HTML escapes."""
     text = msgspec.json.encode(value, order="sorted").decode()
