@@ -22,6 +22,7 @@ from tools.conformance.images import add_program_image
 from tools.conformance.lab import NODE_NAMES, Lab
 from tools.conformance.machines import LabError
 from tools.conformance.runner import Limits, SpecRunner
+from tools.conformance.spec_groups import SpecGroup, group_names, read_group
 from tools.conformance.specs import Selection, is_serial, select_specs
 from tools.dist.layers import BuildError
 
@@ -100,9 +101,10 @@ def _selection(options: argparse.Namespace) -> Selection:
     if options.list:
         lines = options.list.read_text().splitlines()
         names = [line.partition("\t")[0] for line in lines if line.startswith("[")]
-    default_labels = "" if options.list else Selection().labels
+    group = read_group(options.group) if options.group else SpecGroup()
+    default_labels = group.labels if options.list or options.group else Selection().labels
     labels = default_labels if options.labels is None else options.labels
-    return Selection(labels, options.focus, options.skip, names, options.one_in)
+    return Selection(labels, options.focus, options.skip, names, options.one_in, group)
 
 
 def _positive(text: str) -> int:
@@ -115,6 +117,7 @@ def _parser() -> argparse.ArgumentParser:
     lab = argparse.ArgumentParser(add_help=False)
     lab.add_argument("--name", default="default", help="labs with different names run side by side")
     specs = argparse.ArgumentParser(add_help=False)
+    specs.add_argument("--group", choices=group_names(), help="specs outside of Conformance")
     specs.add_argument("--focus", default="", help="a regular expression for names of specs")
     specs.add_argument("--skip", default="", help="the same for those to leave out")
     specs.add_argument("--list", type=Path, help="a file with a name on each line")

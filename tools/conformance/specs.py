@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from tools.conformance.machines import LabError
+from tools.conformance.spec_groups import SpecGroup
 from tools.dist.layers import run
 from tools.ginkgo import read_report
 from tools.servers import PEERS
@@ -21,7 +22,7 @@ _TAGS: Final = re.compile(r" \[(?:(?:Node)?Conformance|Serial|Slow|Disruptive)\]
 
 
 class Selection(NamedTuple):
-    """Ginkgo's label filter and regular expressions. With `names`, only those specs remain.
+    """Ginkgo's label filter and regular expressions. With `names` or `group`, only those remain.
 
     With `one_in` above 1 it is a sample: one in so many of the specs that are not slow.
     """
@@ -31,6 +32,7 @@ class Selection(NamedTuple):
     skip: str = ""
     names: Sequence[str] | None = None
     one_in: int = 1
+    group: SpecGroup = SpecGroup()
 
 
 def select_specs(selection: Selection) -> list[str]:
@@ -44,6 +46,7 @@ def select_specs(selection: Selection) -> list[str]:
         filters += [f"--ginkgo.focus={selection.focus or '.'}", f"--ginkgo.skip={selection.skip}"]
         run(E2E_TEST, "--ginkgo.dry-run", f"--ginkgo.json-report={report}", *filters)
         names = sorted(spec.name for spec in read_report(report.read_bytes()) if spec.is_passed)
+    names = list(filter(selection.group.includes, names))
     if selection.names is not None:
         names = keep_listed(names, selection.names)
     if selection.one_in > 1:
