@@ -120,7 +120,6 @@ class Orchestrator:
                 ExitCode.CERTIFICATE_UNUSABLE,
                 hint="a file with one line of 32 or more random characters is a secret",
             ) from error
-        self.part.node_certificates.api_hosts = frozenset(names)
         self.connection_details = ConnectionDetailsPart(
             self.part.servers,
             self.files.cluster_secret_and_ca().ca_pem,

@@ -9,9 +9,10 @@ import urllib.request
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
+import httpx2
 import pytest
 from tests.support.nodes.agent import Agent, Cluster
-from tests.support.nodes.monitoring import client_of, grant_to_account
+from tests.support.nodes.monitoring import client_of, grant_to_account, write_kubelet_ca
 from tests.support.waiting import wait_until
 
 from decube.client.kubernetes.kubeconfig import (
@@ -167,18 +168,24 @@ def test_an_agent_reports_its_health() -> None:
     assert get("/status").items() >= {"node": "one", "capacity": 110}.items()
 
 
-def test_the_kubelet_port_serves_only_what_a_client_may_read(cluster: Cluster) -> None:
-    kubelet = "https://127.0.0.1:10250"
+def test_the_kubelet_port_serves_only_what_a_client_may_read(
+    cluster: Cluster, tmp_path: Path
+) -> None:
+    kubelet, ca_file = "https://127.0.0.1:10250", write_kubelet_ca(cluster, tmp_path)
     rule = {"apiGroups": [""], "resources": ["nodes/metrics", "nodes/healthz"], "verbs": ["get"]}
-    with client_of(cluster, grant_to_account(cluster, "scraper", rule)) as scraper:
+    token = grant_to_account(cluster, "scraper", rule)
+    with client_of(cluster, token, ca_file) as scraper:
         wait_until(lambda: scraper.get(f"{kubelet}/healthz").text == "ok", "the role applies")
         assert "node_cpu_usage_seconds_total" in scraper.get(f"{kubelet}/metrics/resource").text
         for path in ("/pods", "/stats/summary", "/logs/", "/configz", "/other"):
             assert scraper.get(kubelet + path).status_code == 403
-        assert scraper.get("/api/v1/nodes/one/proxy/metrics").status_code == 403
         assert scraper.get("http://127.0.0.1:10250/pods").status_code == 404
         for authorization in ("", "Bearer wrong"):
             headers = {"Authorization": authorization}
             assert scraper.get(f"{kubelet}/healthz", headers=headers).status_code == 401
-    options = (f"--server={kubelet}", "get", "--raw", "/pods")
+    with client_of(cluster, token) as of_api:
+        assert of_api.get("/api/v1/nodes/one/proxy/metrics").status_code == 403
+        with pytest.raises(httpx2.ConnectError, match="CERTIFICATE_VERIFY_FAILED"):
+            of_api.get(f"{kubelet}/healthz")
+    options = (f"--server={kubelet}", f"--certificate-authority={ca_file}", "get", "--raw", "/pods")
     assert "PodList" in cluster.kubectl(*options), "kubectl has a client certificate"

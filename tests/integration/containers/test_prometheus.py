@@ -11,7 +11,7 @@ import httpx2
 import pytest
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.machines import cluster_of_machines
-from tests.support.nodes.monitoring import grant_to_account, run_monitored_pod
+from tests.support.nodes.monitoring import grant_to_account, run_monitored_pod, write_kubelet_ca
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
@@ -53,8 +53,8 @@ QUERIES = (
 )
 
 
-def scrape_configs(cluster: Cluster) -> list[dict[str, Any]]:
-    """Return the usual jobs. All verify certificates with the CA that pods get."""
+def scrape_configs(cluster: Cluster, kubelet_ca: Path) -> list[dict[str, Any]]:
+    """Return the usual jobs, which all verify certificates."""
     access = {
         "authorization": {"credentials": grant_to_account(cluster, "prometheus", *RULES)},
         "tls_config": {"ca_file": str(cluster.kubeconfig.with_name("ca.crt"))},
@@ -78,10 +78,11 @@ def scrape_configs(cluster: Cluster) -> list[dict[str, Any]]:
     service = ["__meta_kubernetes_service_name", "__meta_kubernetes_endpoint_port_name"]
     only_api = {"source_labels": service, "action": "keep", "regex": "kubernetes;https"}
     through_api = {"target_label": "__address__", "replacement": cluster.kubernetes_address}
+    direct = {"tls_config": {"ca_file": str(kubelet_ca)}}
     return [
         job("apiserver", "endpoints", "/metrics", only_api),
         job("proxied", "node", "/api/v1/nodes/one/proxy/metrics/cadvisor", through_api),
-        *(job("kubelet", "node", f"/metrics{path}") for path in KUBELET_PATHS),
+        *(job("kubelet", "node", f"/metrics{path}") | direct for path in KUBELET_PATHS),
     ]
 
 
@@ -96,7 +97,8 @@ def test_the_usual_jobs_are_up_and_dashboards_have_data(tmp_path: Path) -> None:
     program, file = require("prometheus"), tmp_path / "prometheus.json"
     with cluster_of_machines(tmp_path, ("one",)) as cluster, httpx2.Client() as client:
         run_monitored_pod(cluster)
-        config = {"global": {"scrape_interval": "3s"}, "scrape_configs": scrape_configs(cluster)}
+        jobs = scrape_configs(cluster, write_kubelet_ca(cluster, tmp_path))
+        config = {"global": {"scrape_interval": "3s"}, "scrape_configs": jobs}
         file.write_text(json.dumps(config))
         options = (f"--config.file={file}", f"--web.listen-address={ADDRESS}")
         with subprocess.Popen([program, *options], cwd=tmp_path) as prometheus:

@@ -13,6 +13,7 @@ from decube.kit.crypto.trust import client_context
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from pathlib import Path
 
     from tests.support.nodes.agent import Cluster
 
@@ -72,11 +73,18 @@ def grant_to_account(cluster: Cluster, name: str, *rules: Mapping[str, object]) 
     return cluster.kubectl("create", "token", name).strip()
 
 
-def client_of(cluster: Cluster, token: str) -> httpx2.Client:
-    """Return a client of the API that trusts only the cluster's CA."""
+def write_kubelet_ca(cluster: Cluster, directory: Path) -> Path:
+    """Write the CA that verifies the port 10250 of nodes, and return its file."""
+    file = directory / "kubelet-ca.crt"
+    file.write_text(cluster.kubectl("get", "--raw", "/decube/v1/kubelet-authority"))
+    return file
+
+
+def client_of(cluster: Cluster, token: str, ca_file: Path | None = None) -> httpx2.Client:
+    """Return a client of the API that trusts only one CA, by default the cluster's."""
     return httpx2.Client(
         base_url=f"https://{cluster.kubernetes_address}",
-        verify=client_context(ca_file=cluster.kubeconfig.with_name("ca.crt")),
+        verify=client_context(ca_file=ca_file or cluster.kubeconfig.with_name("ca.crt")),
         headers={"Authorization": f"Bearer {token}"},
         timeout=WAIT_S_MAX,
     )

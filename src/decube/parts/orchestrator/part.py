@@ -104,7 +104,6 @@ class KubernetesControlPlanePart(Part):
         )
         registry = self._registry = self._new_registry(self._leases)
         self._token_key = options.token_key or derive_token_key(identity.secret)
-        self.node_certificates = NodeCertificateSigner(identity.secret)
         self._usage = ResourceUsageCache(self._clock)
         self._addresses = NetworkPolicyPeerIpPublisher(self._watch_caches)
         self._readiness = ApiServerReadinessTracker(
@@ -135,7 +134,7 @@ class KubernetesControlPlanePart(Part):
             guard=guard,
             clock=self._clock,
             token_key=self._token_key,
-            certificates=self.node_certificates,
+            certificates=NodeCertificateSigner(self._identity.secret),
             usage=self._usage,
             addresses=self._addresses,
             links=links,

@@ -11,10 +11,15 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
 
-from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, sign_public_key
+from decube.kit.crypto.ca import (
+    WRONG_TIME_ZONE,
+    LeafRequest,
+    Validity,
+    derive_additional_root_ca,
+    sign_public_key,
+)
 from decube.kit.crypto.certificates import fingerprint_of, read_certificates, read_csr
 from decube.kit.errors import Invalid
-from decube.kit.net.local_addresses import own_addresses
 from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, NODES_GROUP
@@ -26,9 +31,10 @@ from decube.parts.orchestrator.validation.certificate_requests import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.kit.crypto.ca import CertificateAuthority
+    from decube.kit.crypto.ca import CertificateAuthority, PemKeyPair
     from decube.parts.orchestrator.model.api import CertificateSigningRequestSpec
 
+_KUBELET_CA_NAME: Final = "DeCube kubelets"
 _NODE_VALIDITY: Final = timedelta(days=90)
 _USER_VALIDITY_MAX: Final = timedelta(days=365)
 _USER_VALIDITY_MIN: Final = timedelta(minutes=10)
@@ -37,17 +43,24 @@ _USAGES: Final = frozenset({_CLIENT_AUTH, "digital signature", "key encipherment
 
 
 class NodeCertificateSigner:
-    """Signs the client and serving certificates of agents with the cluster's CA."""
+    """Signs the client certificates of agents, and the serving certificates of their kubelet API.
+
+    The serving certificates have a CA of their own. A node can claim any address, so with the
+    cluster's CA it could pose as an API server to every client.
+    """
 
     def __init__(self, secret: str) -> None:
-        self.api_hosts: frozenset[str] = frozenset()
-        """The configured addresses of the API. A load balancer there is the source of requests."""
         self._secret = secret
 
     @property
     def ca_pem(self) -> bytes:
         """The CA certificate in PEM."""
         return self._certificate_authority.certificate.public_bytes(serialization.Encoding.PEM)
+
+    @property
+    def kubelet_ca_pem(self) -> bytes:
+        """The certificate of the CA of the kubelet APIs, in PEM."""
+        return self._kubelet_ca.certificate
 
     @property
     def ca_fingerprint(self) -> str:
@@ -59,34 +72,14 @@ class NodeCertificateSigner:
         leaf = LeafRequest(
             f"{NODE_USER_PREFIX}{node}", (), server=False, client=True, groups=(NODES_GROUP,)
         )
-        return self._sign_leaf(leaf, request, now)
+        return _sign_node_csr(self._certificate_authority, leaf, request, now)
 
     def sign_serving(self, node: str, request: str, addresses: Sequence[str], now: datetime) -> str:
         """Issue the certificate of a node's kubelet API for IP addresses. Raises `StatusError`."""
         leaf = LeafRequest(
             f"{NODE_USER_PREFIX}{node}", addresses, server=True, client=False, groups=(NODES_GROUP,)
         )
-        return self._sign_leaf(leaf, request, now)
-
-    def select_proven_addresses(self, addresses: Sequence[str], source: str) -> list[str]:
-        """Return those of a node's addresses that its request from the IP `source` proves.
-
-        Clients trust this CA for the API too, so a node must not get the address of a server.
-        """
-        own = {"127.0.0.1", "::1", *own_addresses()}
-        source = source.removeprefix("::ffff:")
-        proven = own if source in own else {source} - self.api_hosts
-        return [address for address in addresses if address in proven]
-
-    def _sign_leaf(self, leaf: LeafRequest, request: str, now: datetime) -> str:
-        try:
-            csr = read_csr(request.encode())
-        except ValueError as error:
-            raise bad_request(str(error)) from error
-        validity = Validity(now, _NODE_VALIDITY, WRONG_TIME_ZONE)
-        return sign_public_key(
-            self._certificate_authority, leaf, validity, csr.public_key()
-        ).decode()
+        return _sign_node_csr(self._kubelet_ca.signer(), leaf, request, now)
 
     def csr_key_matches_certificate(self, node: str, request: str, previous: str) -> bool:
         """Return whether a CSR has the same key as `previous`, an earlier certificate of a node."""
@@ -103,6 +96,19 @@ class NodeCertificateSigner:
     @cached_property
     def _certificate_authority(self) -> CertificateAuthority:
         return derive_ca(self._secret).signer()
+
+    @cached_property
+    def _kubelet_ca(self) -> PemKeyPair:
+        return derive_additional_root_ca(_KUBELET_CA_NAME, self._secret)
+
+
+def _sign_node_csr(ca: CertificateAuthority, leaf: LeafRequest, request: str, now: datetime) -> str:
+    try:
+        csr = read_csr(request.encode())
+    except ValueError as error:
+        raise bad_request(str(error)) from error
+    validity = Validity(now, _NODE_VALIDITY, WRONG_TIME_ZONE)
+    return sign_public_key(ca, leaf, validity, csr.public_key()).decode()
 
 
 class UserCertificateSigner:

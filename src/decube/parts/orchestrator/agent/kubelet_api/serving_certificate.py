@@ -1,4 +1,4 @@
-"""The TLS certificate of the kubelet API, which the cluster's CA signs when it is first needed.
+"""The TLS certificate of the kubelet API, which an API server signs when it is first needed.
 
 It is kept only in memory, and replaced when it is due or the node's addresses change.
 """

@@ -1,6 +1,7 @@
 """The endpoints below `/decube/v1/` through which machines join the cluster.
 
 GET  authority              the CA certificate; public
+GET  kubelet-authority      the certificate of the CA of the kubelet APIs; public
 POST node-tokens            a new join token; for cluster-admins
 POST node-certificates      a client certificate, for a join token or to renew the node's own
 POST kubelet-certificates   the serving certificate of a node's kubelet API
@@ -10,7 +11,7 @@ POST join/ROLE              what a machine needs for its role, for a join token
 from __future__ import annotations
 
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar, cast
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import msgspec
 
@@ -32,11 +33,8 @@ from decube.parts.orchestrator.identity.join_tokens import (
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.validation.formats import subdomain
-from decube.serving.rest.transport.connection import address_of
 
 if TYPE_CHECKING:
-    from litestar.types import Scope
-
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
@@ -47,6 +45,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 JOIN_PATH: Final = "/decube/v1/"
 _CREATED: Final = 201
+_PEM: Final = b"application/x-pem-file"
 
 
 class _JoinTokenRequest(msgspec.Struct, forbid_unknown_fields=True, rename="camel"):
@@ -94,7 +93,9 @@ class NodeJoinHandler:
         """Serve a request for a join token or a node's client certificate. Raises `StatusError`."""
         route = (request.method, request.path.removeprefix(JOIN_PATH))
         if route == ("GET", "authority"):
-            return Response(200, self._certificates.ca_pem, b"application/x-pem-file")
+            return Response(200, self._certificates.ca_pem, _PEM)
+        if route == ("GET", "kubelet-authority"):
+            return Response(200, self._certificates.kubelet_ca_pem, _PEM)
         if route == ("POST", "node-tokens"):
             self._access.authorize_issuing_node_credentials(
                 await self._access.authenticate_request(request)
@@ -147,13 +148,12 @@ class NodeJoinHandler:
             addresses = [str(ip_address(address)) for address in body.addresses]
         except ValueError as error:
             raise bad_request(f"addresses: {error}") from error
-        if request.impersonator is None and node_name_of_user(user) == body.node:
-            source = address_of(cast("Scope", request.scope))
-            addresses = self._certificates.select_proven_addresses(addresses, source)
-        else:  # The agent in a server uses the administrator's kubeconfig.
+        if request.impersonator is not None or node_name_of_user(user) != body.node:
+            # The agent in a server uses the administrator's kubeconfig.
             self._access.authorize_issuing_node_credentials(request.impersonator or user)
         signer, now = self._certificates, self._clock.now()
         certificate = signer.sign_serving(body.node, body.request, addresses, now)
+        # With `ca`, the agent verifies the certificates of its clients.
         return json_response({"certificate": certificate, "ca": signer.ca_pem.decode()}, _CREATED)
 
 

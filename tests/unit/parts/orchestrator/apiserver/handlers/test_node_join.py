@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.x509.verification import PolicyBuilder, Store, VerificationError
 from tests.support.orchestrator.api_servers import JsonResponse, OwnApi, Request
 from tests.support.store.backends import embedded
 
 from decube.kit.crypto.certificates import read_certificates
-from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
 from decube.parts.orchestrator.model.kinds import built_in_kind
 from decube.parts.orchestrator.registry.options import WriteOptions
 
@@ -87,11 +88,21 @@ async def test_a_malformed_token_does_not_stop_the_others(api: OwnApi) -> None:
     assert (await join(api, await token(api))).status == 201
 
 
-def test_a_kubelet_certificate_has_only_addresses_that_the_request_proves() -> None:
-    """With a server's address, a node could pose as the API to all clients."""
-    signer = NodeCertificateSigner("x" * 32)
-    signer.api_hosts = frozenset({"198.51.100.9"})
-    addresses = ["198.51.100.1", "198.51.100.9", "10.96.0.1", "127.0.0.1"]
-    assert signer.select_proven_addresses(addresses, "::ffff:198.51.100.1") == ["198.51.100.1"]
-    assert signer.select_proven_addresses(addresses, "198.51.100.9") == []
-    assert signer.select_proven_addresses(addresses, "127.0.0.1") == ["127.0.0.1"]
+async def test_clients_of_the_api_do_not_trust_the_certificate_of_a_kubelet(api: OwnApi) -> None:
+    """A node that got one for the address of a server could pose as the API."""
+    body = {"node": "new", "request": request_of(KEY), "addresses": ["10.96.0.1"]}
+    issued = (await api.send(Request("POST", "/decube/v1/kubelet-certificates", body))).item
+    (certificate,) = read_certificates(issued["certificate"].encode())
+
+    async def is_trusted_by(authority: str) -> bool:
+        published = await api.exchange(Request("GET", f"/decube/v1/{authority}"))
+        policy = PolicyBuilder().store(Store(read_certificates(published.content)))
+        address = x509.IPAddress(ip_address("10.96.0.1"))
+        try:
+            policy.time(api.clock.now()).build_server_verifier(address).verify(certificate, [])
+        except VerificationError:
+            return False
+        return True
+
+    assert await is_trusted_by("kubelet-authority")
+    assert not await is_trusted_by("authority")
