@@ -240,11 +240,15 @@ class ExtensionClient:
 
 
 def front_proxy_headers(user: User) -> Headers:
-    """Return the headers that name a user, like `SetAuthProxyHeaders`. Raises `StatusError`."""
+    """Return the headers that name a user, like `SetAuthProxyHeaders`. Raises `StatusError`.
+
+    A group that a header cannot carry is left out: users cannot choose the groups of their
+    directory, and never have more permissions without one.
+    """
     headers = [
         (USER_HEADER, user.name),
         *([(UID_HEADER, user.uid)] if user.uid else []),
-        *((GROUP_HEADER, group) for group in user.groups),
+        *((GROUP_HEADER, group) for group in user.groups if _fits_in_header(group)),
         *(
             (EXTRA_HEADER_PREFIX + quote(key, safe=""), value)
             for key, values in user.extra
@@ -252,10 +256,14 @@ def front_proxy_headers(user: User) -> Headers:
         ),
     ]
     for name, value in headers:
-        # The receiver would see another header, or trim the value to the name of another user.
-        if not value.isprintable() or value != value.strip():
+        if not _fits_in_header(value):
             raise bad_request(f"the user's {value!r} cannot be sent in the header {name}")
     return [(name, value.encode().decode("latin-1")) for name, value in headers]
+
+
+def _fits_in_header(value: str) -> bool:
+    """Return False if the receiver could see a second header, or trim a name to another one."""
+    return value.isprintable() and value == value.strip()
 
 
 def _context_that_trusts(target: ExtensionTarget) -> ssl.SSLContext:

@@ -149,8 +149,9 @@ class ExtensionServer:
 
     def path(self, *segments: str, **query: str) -> str:
         """Return a URL below this group version. Empty segments and parameters are left out."""
-        if {".", ".."} & set(segments):
-            raise StatusError("BadRequest", "a name may not be '.' or '..'")
+        # Users choose these names, and Go reads `%2F` as the start of a subresource.
+        if any(segment in (".", "..") or "/" in segment for segment in segments):
+            raise StatusError("BadRequest", "a name may not be '.' or '..', or contain '/'")
         encoded = (quote(segment, safe="*") for segment in (self.group, self.version, *segments))
         path = "/".join(("/apis", *filter(None, encoded)))
         parameters = urlencode({name: value for name, value in query.items() if value})

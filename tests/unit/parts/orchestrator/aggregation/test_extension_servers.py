@@ -66,13 +66,21 @@ async def test_requests_are_authorized_and_name_only_their_real_user(tmp_path: P
         plane.api.guard.forbidden.add("watch")
         for query in ("watch=true", "watch=true&watch=false", "watch="):
             assert (await plane.api.send(Request("GET", f"{FLUNDERS}?{query}"))).status == 403
-        assert (await plane.api.send(Request("GET", f"{BASE}/a/..%2F..%2Fb"))).status == 400
+        for path in ("a/..%2F..%2Fb", "/flunders", "namespaces/default/%2Fflunders"):
+            assert (await plane.api.send(Request("GET", f"{BASE}/{path}"))).status == 400
+        with pytest.raises(StatusError, match="contain '/'"):  # from an owner reference
+            plane.api.aggregator.servers[f"{GROUP}/v1"].object_path("flunders", "default", "a/exec")
 
 
 @pytest.mark.parametrize("name", ["a\r\nX-Remote-Group: system:masters", " admin"])
 def test_a_name_that_a_header_would_change_is_rejected(name: str) -> None:
     with pytest.raises(StatusError, match="cannot be sent"):
         front_proxy_headers(User(name=name, method="token"))
+
+
+def test_an_odd_group_does_not_lock_a_user_out() -> None:
+    user = User(name="ann", groups=("staff ", "Domain\xa0Users", "dev"), method="jwt")
+    assert front_proxy_headers(user) == [("X-Remote-User", "ann"), ("X-Remote-Group", "dev")]
 
 
 async def test_a_dead_server_delays_no_discovery_and_keeps_namespaces(tmp_path: Path) -> None:

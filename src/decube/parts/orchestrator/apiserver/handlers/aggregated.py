@@ -120,8 +120,9 @@ class AggregatedApiHandler:
 def _normalize_url(request: ApiRequest) -> str:
     """Make a request's path and query mean what they mean to Go; return them for forwarding."""
     request.path = quote(unquote_to_bytes(request.path.encode("latin-1")), safe="/:@*,=+$&")
-    if {".", ".."} & set(request.path.split("/")):
-        raise bad_request("the path may not have the segments '.' or '..'")
+    # A server that cleans the path would serve another resource than the authorized one.
+    if "//" in request.path or {".", ".."} & set(request.path.split("/")):
+        raise bad_request("the path may not have an empty segment, '.' or '..'")
     pairs = parse_qsl(request.scope["query_string"].decode("latin-1"), keep_blank_values=True)
     request.query = QueryParameters(reversed(pairs))  # The first of repeated parameters counts.
     if request.query.get("watch", "false").lower() not in ("0", "false"):
