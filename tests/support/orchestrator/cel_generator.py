@@ -82,7 +82,8 @@ _TEMPLATES: Final = {
         | (format.qualifiedName().validate({string}) == null) | isIP({string}) | isCIDR({string})
         | isQuantity({string}) | isSemver({string}, {bool})
         | cidr('10.0.0.0/9').containsIP({string}) | {quantity}.isInteger()
-        | {quantity}.isLessThan({quantity}) | (dyn({strings}) == {strings}) | has(self.?main.number)
+        | {quantity}.isLessThan({quantity}) | (dyn(self.left) == self.words)
+        | has(self.?main.number)
     """,
     "int": """
         0 | 1 | -3 | 7 | self.count | 9223372036854775807 | size({string}) | {strings}.size()

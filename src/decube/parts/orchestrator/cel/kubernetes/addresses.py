@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import math
 import re
 from dataclasses import dataclass
@@ -10,7 +9,7 @@ from functools import partial
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.kubernetes.parsing import declare_parser
+from decube.parts.orchestrator.cel.kubernetes.parsing import declare_parser, quote
 from decube.parts.orchestrator.cel.language.costs import (
     TRAVERSAL_FACTOR,
     Estimate,
@@ -38,7 +37,6 @@ _PREFIX_LENGTH: Final = re.compile(r"0|[1-9][0-9]{0,8}")
 _ADDRESS_BYTES_MAX: Final = 16
 _CIDR_ERROR: Final = "network address parse error during conversion from string"
 _BROADCAST: Final = IPv4Address("255.255.255.255")
-_quoted: Final = partial(json.dumps, ensure_ascii=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +68,7 @@ def _parse_address(text: str) -> IPv4Address | IPv6Address:
     except ValueError:
         has_family = "." in text or ":" in text
         problem = "invalid IP address" if has_family else "unable to parse IP"
-        raise ValueError(f"ParseAddr({_quoted(text)}): {problem}") from None
+        raise ValueError(f"ParseAddr({quote(text)}): {problem}") from None
 
 
 def _parse_ip(text: str) -> IpValue:
@@ -78,11 +76,11 @@ def _parse_ip(text: str) -> IpValue:
         address = _parse_address(text)
     except ValueError as error:
         problem = f"parse error during conversion from string: {error}"
-        raise EvaluationError(f"IP Address {_quoted(text)} {problem}") from None
+        raise EvaluationError(f"IP Address {quote(text)} {problem}") from None
     if "%" in text:
-        raise EvaluationError(f"IP address {_quoted(text)} with zone value is not allowed")
+        raise EvaluationError(f"IP address {quote(text)} with zone value is not allowed")
     if isinstance(address, IPv6Address) and address.ipv4_mapped:
-        raise EvaluationError(f"IPv4-mapped IPv6 address {_quoted(text)} is not allowed")
+        raise EvaluationError(f"IPv4-mapped IPv6 address {quote(text)} is not allowed")
     return IpValue(address)
 
 
@@ -90,10 +88,10 @@ def _parse_cidr(text: str) -> CidrValue:
     try:
         cidr = _parse_prefix(text)
     except ValueError as error:
-        problem = f"netip.ParsePrefix({_quoted(text)}): {error}"
+        problem = f"netip.ParsePrefix({quote(text)}): {error}"
         raise EvaluationError(f"{_CIDR_ERROR}: {_CIDR_ERROR}: {problem}") from None
     if isinstance(cidr.address, IPv6Address) and cidr.address.ipv4_mapped:
-        problem = f"IPv4-mapped IPv6 address {_quoted(text)} is not allowed"
+        problem = f"IPv4-mapped IPv6 address {quote(text)} is not allowed"
         raise EvaluationError(f"{_CIDR_ERROR}: {problem}")
     return cidr
 
@@ -107,7 +105,7 @@ def _parse_prefix(text: str) -> CidrValue:
     if "%" in address_text:
         raise ValueError("IPv6 zones cannot be present in a prefix")
     if not _PREFIX_LENGTH.fullmatch(length):
-        raise ValueError(f"bad bits after slash: {_quoted(length)}")
+        raise ValueError(f"bad bits after slash: {quote(length)}")
     if int(length) > address.max_prefixlen:
         raise ValueError("prefix length out of range")
     return CidrValue(address, int(length))

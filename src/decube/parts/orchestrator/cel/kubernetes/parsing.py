@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.cel.language.costs import (
@@ -18,6 +19,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from decube.parts.orchestrator.cel.language.values import Value
+
+
+def quote(text: str) -> str:
+    """Quote a string for an error message, like Go's `%q`."""
+    return json.dumps(text, ensure_ascii=False)
 
 
 def declare_parser(

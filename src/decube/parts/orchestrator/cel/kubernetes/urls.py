@@ -2,13 +2,12 @@
 
 from __future__ import annotations
 
-import json
 import re
 from dataclasses import dataclass, field, replace
 from typing import Final
-from urllib.parse import quote, unquote, unquote_plus, unquote_to_bytes
+from urllib.parse import quote_from_bytes, unquote, unquote_plus, unquote_to_bytes
 
-from decube.parts.orchestrator.cel.kubernetes.parsing import declare_parser
+from decube.parts.orchestrator.cel.kubernetes.parsing import declare_parser, quote
 from decube.parts.orchestrator.cel.language.costs import estimate_copying_first
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
 from decube.parts.orchestrator.cel.language.meter import spend
@@ -43,7 +42,7 @@ def request_uri_error(text: str) -> str:
     try:
         _split(text)
     except ValueError as error:
-        return f"parse {_quoted(text)}: {error}"
+        return f"parse {quote(text)}: {error}"
     return ""
 
 
@@ -55,7 +54,7 @@ def _parse(text: str) -> UrlValue:
         url = _split(without_fragment, may_omit_scheme=True)
         return replace(url, rest=f"{url.rest}{mark}{fragment}" if fragment else url.rest)
     except ValueError as error:
-        problem = f"parse {_quoted(without_fragment)}: {error}"
+        problem = f"parse {quote(without_fragment)}: {error}"
         raise EvaluationError(f"URL parse error during conversion from string: {problem}") from None
 
 
@@ -86,12 +85,12 @@ def _parse_authority(authority: str) -> str:
         raise ValueError("missing ']' in host")
     port = host[host.rfind(":") :] if ":" in host else ""
     if not _PORT.fullmatch(port := host.rpartition("]")[2] if host.startswith("[") else port):
-        raise ValueError(f"invalid port {_quoted(port)} after host")
+        raise ValueError(f"invalid port {quote(port)} after host")
     _require_valid_escapes(host)
     if match := _ESCAPED_ASCII.search(host):
-        raise ValueError(f"invalid URL escape {_quoted(match[0])}")
+        raise ValueError(f"invalid URL escape {quote(match[0])}")
     if match := _BAD_HOST_CHARACTER.search(host):
-        raise ValueError(f"invalid character {_quoted(match[0])} in host name")
+        raise ValueError(f"invalid character {quote(match[0])} in host name")
     if not _USER.fullmatch(user):
         raise ValueError("net/url: invalid userinfo")
     _require_valid_escapes(user)
@@ -100,11 +99,7 @@ def _parse_authority(authority: str) -> str:
 
 def _require_valid_escapes(text: str) -> None:
     if match := _BAD_ESCAPE.search(text):
-        raise ValueError(f"invalid URL escape {_quoted(match[0])}")
-
-
-def _quoted(text: str) -> str:
-    return json.dumps(text, ensure_ascii=False)
+        raise ValueError(f"invalid URL escape {quote(match[0])}")
 
 
 def _hostname_and_port(url: UrlValue) -> tuple[str, str]:
@@ -119,7 +114,7 @@ def _escaped_path(url: UrlValue) -> str:
     spend(len(url.path))
     if _ESCAPED_PATH.fullmatch(url.path):
         return url.path
-    return quote(unquote_to_bytes(url.path), safe="$&+,/:;=@")
+    return quote_from_bytes(unquote_to_bytes(url.path), safe="$&+,/:;=@")
 
 
 def _parse_query(url: UrlValue) -> dict[str, list[str]]:

@@ -6,7 +6,11 @@ import re
 from dataclasses import dataclass
 from typing import Final
 
-from decube.parts.orchestrator.cel.kubernetes.parsing import declare_comparisons, declare_parser
+from decube.parts.orchestrator.cel.kubernetes.parsing import (
+    declare_comparisons,
+    declare_parser,
+    quote,
+)
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
 from decube.parts.orchestrator.cel.language.meter import spend
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, struct
@@ -43,38 +47,48 @@ def _parse(text: str, should_normalize: bool = False) -> SemverValue:  # noqa: F
     identifiers = tuple(map(_parse_identifier, prerelease.split(".") if dash else ()))
     for part in build.split(".") if plus else ():
         if not _IDENTIFIER.fullmatch(part):
-            problem = f'Invalid character(s) found in build meta data "{part}"'
+            problem = f"Invalid character(s) found in build meta data {quote(part)}"
             raise EvaluationError(problem if part else "Build meta data is empty")
     return SemverValue(numbers, identifiers)
 
 
 def _normalize(text: str) -> str:
-    parts = [_LEADING_ZEROS.sub("", part) for part in text.removeprefix("v").split(".", 2)]
+    parts = [_trim_zeros(part) for part in text.removeprefix("v").split(".", 2)]
     if len(parts) < len(_NUMBER_NAMES) and ("+" in parts[-1] or "-" in parts[-1]):
         raise EvaluationError("short version cannot contain PreRelease/Build meta data")
     return ".".join([*parts, "0", "0"][:3])
 
 
+def _trim_zeros(part: str) -> str:
+    """Remove leading zeros as upstream does, which puts one before what is then no number."""
+    if len(part.encode()) <= 1:
+        return part
+    trimmed = part.lstrip("0")
+    return trimmed if "1" <= trimmed[:1] <= "9" else f"0{trimmed}"
+
+
 def _parse_number(name: str, text: str) -> int:
     if not _DIGITS.fullmatch(text):
-        raise EvaluationError(f'Invalid character(s) found in {name} number "{text}"')
+        raise EvaluationError(f"Invalid character(s) found in {name} number {quote(text)}")
     if _LEADING_ZEROS.match(text):
-        raise EvaluationError(f'{name.title()} number must not contain leading zeroes "{text}"')
+        raise EvaluationError(
+            f"{name.title()} number must not contain leading zeroes {quote(text)}"
+        )
     if not text or len(text) > len(str(INT_MAX)) or int(text) > INT_MAX:
         problem = "value out of range" if text else "invalid syntax"
-        raise EvaluationError(f'strconv.ParseUint: parsing "{text}": {problem}')
+        raise EvaluationError(f"strconv.ParseUint: parsing {quote(text)}: {problem}")
     return int(text)
 
 
 def _parse_identifier(text: str) -> tuple[int, int, str]:
     if not _IDENTIFIER.fullmatch(text):
-        problem = f'Invalid character(s) found in prerelease "{text}"'
+        problem = f"Invalid character(s) found in prerelease {quote(text)}"
         raise EvaluationError(problem if text else "Prerelease is empty")
     if not text.isdigit():
         return 1, 0, text
     if _LEADING_ZEROS.match(text):
         raise EvaluationError(
-            f'Numeric PreRelease version must not contain leading zeroes "{text}"'
+            f"Numeric PreRelease version must not contain leading zeroes {quote(text)}"
         )
     return 0, _parse_number("prerelease", text), ""
 

@@ -128,6 +128,14 @@ def _format_string(value: Value, _: int = 0) -> str:
     return _SCALAR_FORMATS.get(type(value), str)(value)
 
 
+def _format_bytes(data: bytes) -> str:
+    try:
+        return decode_utf8(data)
+    except EvaluationError as error:
+        problem = f'could not convert argument "{error}" to string'
+        raise EvaluationError(f"error during formatting: {problem}") from None
+
+
 def _format_item(value: Value) -> str:
     """Format a value in a list or map, where it looks like its literal."""
     spend(PARSING_STEPS)
@@ -189,7 +197,7 @@ def _find_unformattable(verb: _Verb, node: Node) -> Node | None:
 
 
 _SCALAR_FORMATS: Final[Mapping[type, Callable[[Value], str]]] = {
-    bytes: decode_utf8,
+    bytes: _format_bytes,
     float: format_double,
     Duration: format_duration,
     Timestamp: format_timestamp,
