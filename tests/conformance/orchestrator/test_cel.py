@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.effort
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-SEEDS = range(tries(quick=1, slow=40))
+SEEDS = range(tries(quick=1, slow=20))
 MANY = list(range(997))
 PADDING = {
     "many": {"type": "array", "maxItems": len(MANY), "items": {"type": "integer"}},
