@@ -36,8 +36,10 @@ def open_url(  # noqa: PLR0913 - the parts of a request
     `ValueError` for an invalid URL or header.
     """
     opener = request.OpenerDirector()
-    opener.add_handler(request.ProxyHandler())
-    if url.lower().startswith("https:"):
+    proxies = request.getproxies()
+    opener.add_handler(request.ProxyHandler(proxies))
+    # Loading the system's CAs is slow, so plain HTTP does it only for a proxy with TLS.
+    if _is_https(url) or (tls is None and _is_https(proxies.get("http", ""))):
         opener.add_handler(request.HTTPSHandler(context=tls or client_context()))
     opener.add_handler(request.UnknownHandler())
     if tls is None:
@@ -52,3 +54,7 @@ def open_url(  # noqa: PLR0913 - the parts of a request
         ) from None
     except HTTPException as error:
         raise ConnectionError(f"the response is not valid HTTP: {error}") from error
+
+
+def _is_https(url: str) -> bool:
+    return url.lower().startswith("https:")
