@@ -80,7 +80,7 @@ async def test_short_lived_credentials_are_not_exchanged(server: Server) -> None
     """Otherwise a chain of signed tokens would never end."""
     first = await exchange(server, User(name="bob", method="certificate"))
     second = await server.user(first.text)
-    for origin in (second, User(name="sso:eve", method="jwt")):
+    for origin in (second, User(name="sso:eve", groups=("staff ",), method="jwt")):
         with pytest.raises(Denied, match="can be exchanged"):
             await exchange(server, origin)
 

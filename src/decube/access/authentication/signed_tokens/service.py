@@ -76,12 +76,13 @@ class SignedTokens:
 
         Raises `Invalid`, and `Denied` or `Unauthenticated` for an origin that cannot be exchanged.
         """
-        validate_request(request)
         now_s = int(self._clock.now().timestamp())
         ttl_s, parent = request.ttl_s, ""
         if request.origin is not None:
             ttl_s = min(ttl_s, _max_ttl_s(request.origin, now_s))
             parent = request.origin.credential if request.origin.method == "token" else ""
+        # After the origin, whose rejection is the real cause: an OIDC user's groups can be invalid.
+        validate_request(request)
         key = await self.keys.current()
         token_id, ends_at_s = self._ids.request_id(), now_s + ttl_s
         claims = {
