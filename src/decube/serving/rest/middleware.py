@@ -161,11 +161,12 @@ class RestMiddleware:
         return {**with_peer_identity(scope, credential.facts), "headers": list(headers.items())}
 
     def _find_mounted_app(self, scope: HTTPScope) -> ASGIApp | None:
-        """Return the application mounted at the path's prefix, and strip that prefix."""
+        """Return the application mounted at the path's prefix, and move that to `root_path`."""
         prefix = "/" + scope["path"][1:].partition("/")[0]
         app = self._mounts.get(prefix)
         if app is None:
             return None
+        scope["root_path"] = prefix
         scope["path"] = scope["path"].removeprefix(prefix)
         scope["raw_path"] = scope["raw_path"].removeprefix(prefix.encode())
         return app

@@ -1,6 +1,8 @@
 """A `kubectl logs`, `exec` or proxy request, and the connection on which the agent answers it.
 
-The response is one JSON line with the status and the headers, followed by raw bytes.
+The response is one JSON line with the status and the headers, followed by raw bytes. The body of a
+proxied response is in frames instead, so that the API server can tell whether it is complete: each
+has its length in four bytes, and an empty one is the last.
 """
 
 from __future__ import annotations
@@ -50,6 +52,8 @@ class PodStreamRequest(msgspec.Struct):
     path: str = ""
     port: int = 0
     is_secure: bool = False
+    accepts_frames: bool = False
+    """Whether the API server can read a body in frames. Earlier releases cannot."""
 
 
 class ApiServerStreamConnection:
@@ -59,6 +63,7 @@ class ApiServerStreamConnection:
         self.reader = reader
         self.writer = writer
         self._has_sent_head = False
+        self._is_framed = False
 
     @classmethod
     @asynccontextmanager
@@ -99,10 +104,13 @@ class ApiServerStreamConnection:
             while await self.reader.read(_READ_BYTES):
                 pass
 
-    async def send_response_headers(self, status: int, headers: Sequence[tuple[str, str]]) -> None:
-        """Send the status and headers of the response."""
-        self._has_sent_head = True
-        self.writer.write(msgspec.json.encode((status, headers)) + b"\n")
+    async def send_response_headers(
+        self, status: int, headers: Sequence[tuple[str, str]], *, is_framed: bool = False
+    ) -> None:
+        """Send the status and headers. With `is_framed`, `end_response` must follow the body."""
+        self._has_sent_head, self._is_framed = True, is_framed
+        head = (status, headers, is_framed) if is_framed else (status, headers)
+        self.writer.write(msgspec.json.encode(head) + b"\n")
         await self.writer.drain()
 
     async def send_error(self, error: DecubeError) -> None:
@@ -126,8 +134,14 @@ class ApiServerStreamConnection:
 
     async def send_response_bytes(self, data: bytes) -> None:
         """Send bytes of the response to the API server."""
-        self.writer.write(data)
+        self.writer.write(len(data).to_bytes(4) + data if self._is_framed and data else data)
         await self.writer.drain()
+
+    async def end_response(self) -> None:
+        """Tell the API server that a body in frames is complete."""
+        if self._is_framed:
+            self.writer.write(bytes(4))
+            await self.writer.drain()
 
     async def linger(self) -> None:
         """Discard the input of a client that still sends, until it has read the end and closes.

@@ -58,8 +58,11 @@ async def proxy_http_to_port(
             await relay_between_socket_and_api_server(reader, writer, connection)
             return
         dropped += ("connection", "keep-alive", "trailer", "upgrade")
-        await connection.send_response_headers(status, _without(headers, dropped))
-        if request.method != "HEAD" and status not in _STATUSES_WITHOUT_BODY:
+        has_body = request.method != "HEAD" and status not in _STATUSES_WITHOUT_BODY
+        await connection.send_response_headers(
+            status, _without(headers, dropped), is_framed=has_body and request.accepts_frames
+        )
+        if has_body:
             # Reading from the client detects its disconnect while the pod sends nothing.
             await wait_for_any(
                 _relay_response_body(reader, headers, connection), connection.wait_until_closed()
@@ -98,9 +101,11 @@ async def _read_final_response_head(
 async def _relay_response_body(
     reader: asyncio.StreamReader, headers: Headers, connection: ApiServerStreamConnection
 ) -> None:
+    """Relay a body. One that breaks off gets no end, so the API server aborts its response."""
     with suppress(OSError, EOFError, MalformedMessage):
         async for data in read_response_body(reader, headers):
             await connection.send_response_bytes(data)
+        await connection.end_response()
 
 
 def _without(headers: Headers, names: tuple[str, ...]) -> Headers:

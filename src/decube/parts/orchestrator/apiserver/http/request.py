@@ -71,6 +71,11 @@ class ApiRequest:
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
     @property
+    def original_path(self) -> str:
+        """The path as the client sent it. On the REST port, it starts with `/kubernetes`."""
+        return f"{self.scope.get('root_path', '')}{self.path}"
+
+    @property
     def is_websocket(self) -> bool:
         """Whether the request is a WebSocket handshake."""
         return self.upgrade.lower() == "websocket"

@@ -2,7 +2,8 @@
 
 Nodes need no open port. Each agent keeps one request open, on which it receives tasks. For each
 task it opens a new connection, the link, which starts with a line of JSON: the status and headers
-of the client's response. After that line, bytes are relayed in both directions.
+of the client's response. After that line, bytes are relayed in both directions. The body of a
+proxied response is in frames: each has its length in four bytes, and an empty one is the last.
 """
 
 from __future__ import annotations
@@ -39,6 +40,7 @@ _OPEN_S_MAX: Final = 8.0
 """Below the default `--timeout` of `decube exec`, which would otherwise blame the server."""
 _KEEPALIVE_S: Final = 15.0
 _TASKS_MAX: Final = 100
+_FRAME_LENGTH_BYTES: Final = 4
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
 
@@ -48,6 +50,8 @@ class ResponseStatusAndHeaders(NamedTuple):
 
     status: int
     headers: list[tuple[str, str]]
+    is_framed: bool = False
+    """Whether the body is in frames. Agents of earlier releases never send them."""
 
 
 class AgentConnection:
@@ -57,6 +61,10 @@ class AgentConnection:
         self._received = take_over_connection(cast("LitestarScope", scope))
         self._send = send
         self._buffer = b""
+        self._is_framed = False
+        self._frame_bytes_left = 0
+        self.is_incomplete = False
+        """Whether the last frame of a body is still missing."""
         self.closed = asyncio.Event()
 
     async def read_response_headers(self) -> ResponseStatusAndHeaders:
@@ -69,10 +77,32 @@ class AgentConnection:
                 )
             self._buffer += chunk
         line, _, self._buffer = self._buffer.partition(b"\n")
-        return msgspec.json.decode(line, type=ResponseStatusAndHeaders)
+        head = msgspec.json.decode(line, type=ResponseStatusAndHeaders)
+        self._is_framed = self.is_incomplete = head.is_framed
+        return head
 
     async def read(self) -> bytes:
         """Return the next bytes from the agent, b"" at the end of the stream."""
+        return await (self._read_from_frame() if self._is_framed else self._read_raw())
+
+    async def _read_from_frame(self) -> bytes:
+        if not self._frame_bytes_left:
+            start = b""
+            while len(start) < _FRAME_LENGTH_BYTES:
+                if not (data := await self._read_raw()):
+                    return b""
+                start += data
+            length, self._buffer = start[:_FRAME_LENGTH_BYTES], start[_FRAME_LENGTH_BYTES:]
+            self._frame_bytes_left = int.from_bytes(length)
+            if not self._frame_bytes_left:
+                self.is_incomplete = False
+                return b""
+        data = await self._read_raw()
+        data, self._buffer = data[: self._frame_bytes_left], data[self._frame_bytes_left :]
+        self._frame_bytes_left -= len(data)
+        return data
+
+    async def _read_raw(self) -> bytes:
         if self._buffer:
             buffered, self._buffer = self._buffer, b""
             return buffered
@@ -163,7 +193,10 @@ async def relay_agent_response_to_client(link: AgentConnection, scope: Scope, se
             on_disconnect(litestar, link.close)
             await send({"type": _START, "status": head.status, "headers": fields})
             await _relay_agent_bytes_to_client(link, send)
-            await send({"type": _BODY, "body": b""})
+            if link.is_incomplete:
+                abort_connection(litestar)
+            else:
+                await send({"type": _BODY, "body": b""})
             return
         received = take_over_connection(litestar)
         await send({"type": _START, "status": _SWITCHING, "headers": fields})

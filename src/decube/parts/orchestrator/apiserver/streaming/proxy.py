@@ -89,7 +89,7 @@ class ProxyHandler:
         path, query = proxied_path(target, request), request.scope["query_string"].decode("latin-1")
         if not path and request.method in ("GET", "HEAD") and not request.upgrade:
             # Relative links in the page need the slash.
-            location = f"{request.path}/{query and '?'}{query}".encode("latin-1")
+            location = f"{request.original_path}/{query and '?'}{query}".encode("latin-1")
             return Response(_MOVED_PERMANENTLY, b"", b"text/plain", [(b"location", location)])
         body = await request.read_body()
         task: dict[str, Any] = {
@@ -102,12 +102,13 @@ class ProxyHandler:
             "path": path or "/",
             "port": backend.port,
             "is_secure": address.scheme == "https",
+            "accepts_frames": True,
         }
         link = await self._links.open(backend.node, task)
         request.cleanup_callbacks.callback(link.close)
         if body:
             await link.write(body)
-        return _relay_with_rewritten_links(link, backend, request.path.removesuffix(path))
+        return _relay_with_rewritten_links(link, backend, request.original_path.removesuffix(path))
 
     async def _resolve_backend(
         self, target: ResourceRequest, address: _ProxySchemeNamePort
@@ -188,7 +189,7 @@ def _forwarded_headers(request: ApiRequest, body_bytes: int) -> dict[str, list[s
         field = name.decode("latin-1")
         if field not in _DROPPED_HEADERS and not field.startswith("impersonate-"):
             headers.setdefault(field, []).append(value.decode("latin-1"))
-    headers["x-forwarded-uri"] = [request.path]
+    headers["x-forwarded-uri"] = [request.original_path]
     if client := address_of(cast("Scope", request.scope)):
         headers["x-forwarded-for"] = [", ".join([*headers.get("x-forwarded-for", ()), client])]
     if body_bytes or request.method not in ("GET", "HEAD"):
