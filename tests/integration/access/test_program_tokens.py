@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
-from decube.access.authentication.rate_limit import FAILURES_MAX
 from decube.client.local_token import local_token
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, TOKENS, USER
 from decube.client.signed_token import SignedToken
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Exhausted, Unauthenticated, Unavailable
+from decube.kit.net.rate_limit import FAILURES_MAX
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess

@@ -19,7 +19,6 @@ from decube.access.authentication.bearer_tokens.types import PREFIX
 from decube.access.authentication.certificates import CertificateUsers
 from decube.access.authentication.issuers.service import Issuers
 from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, parse_jwt, token_error
-from decube.access.authentication.rate_limit import FailureLimiter
 from decube.access.authentication.signed_tokens.service import ISSUER, SignedTokens
 from decube.access.authentication.token_cache import HeaderCache, VerifiedTokenCache
 from decube.access.freshness import FreshnessChecker
@@ -27,6 +26,7 @@ from decube.access.users import ANONYMOUS
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted, Unauthenticated
 from decube.kit.ids import RandomIds
+from decube.kit.net.rate_limit import FailureLimiter
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

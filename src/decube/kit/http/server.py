@@ -41,6 +41,8 @@ class Request(NamedTuple):
     """By lower-case name. Of a repeated header, only the last value."""
     peer_certificate: Mapping[str, Any] | None = None
     """The client's verified certificate, as `ssl` decodes it."""
+    peer_address: str = ""
+    """The client's IP address."""
 
     @classmethod
     def parse(cls, method: str, target: str, headers: Mapping[str, str]) -> Request:
@@ -128,6 +130,7 @@ class HttpServer:
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
         parser = _RequestParser(self._limits.request_bytes_max)
+        peer = writer.get_extra_info("peername")
         keep_alive = True
         while keep_alive:
             try:
@@ -141,7 +144,10 @@ class HttpServer:
                 return
             if request is None:
                 return
-            request = request._replace(peer_certificate=writer.get_extra_info("peercert"))
+            request = request._replace(
+                peer_certificate=writer.get_extra_info("peercert"),
+                peer_address=peer[0] if peer else "",
+            )
             response = await self._handle_request(request)
             if not isinstance(response, Response):
                 await _stream_json_lines(writer, response)

@@ -13,10 +13,10 @@ from tests.support.access.certificates import TestCa
 from tests.support.store.backends import embedded
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
-from decube.access.authentication.rate_limit import FAILURES_MAX
 from decube.access.guard import RequestCredentials
 from decube.access.users import ANONYMOUS, User
 from decube.kit.errors import Exhausted, Unauthenticated
+from decube.kit.net.rate_limit import FAILURES_MAX
 from decube.store.metered import MeteredStore
 
 if TYPE_CHECKING:

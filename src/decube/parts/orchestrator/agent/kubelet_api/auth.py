@@ -7,10 +7,12 @@ A SubjectAccessReview then decides on a subresource of the Node. Anonymous reque
 from __future__ import annotations
 
 import hashlib
+import math
 import ssl
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.kit.errors import DecubeError, Denied, Unauthenticated, Unavailable
+from decube.kit.errors import DecubeError, Denied, Exhausted, Unauthenticated, Unavailable
+from decube.kit.net.rate_limit import FailureLimiter
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -37,7 +39,7 @@ _REVIEW_S_MAX: Final = 8.0
 
 
 class _Decision(NamedTuple):
-    """A cached result. An empty `user` means that the credential was not accepted."""
+    """A cached result for a credential that was accepted."""
 
     user: str
     is_allowed: bool
@@ -52,9 +54,10 @@ class DelegatingAuthorizer:
         self._node = node
         self._clock = clock
         self._decisions: dict[tuple[bytes, tuple[str, ...]], _Decision] = {}
+        self._invalid_tokens = FailureLimiter(clock)
 
     async def authorize(self, request: Request) -> None:
-        """Raise `Unauthenticated` or `Denied`, or `Unavailable` if no API server decides."""
+        """Raise `Unauthenticated`, `Denied` or `Exhausted`; `Unavailable` if no server decides."""
         subresources = _SUBRESOURCES.get(request.path[1:].partition("/")[0], ("proxy",))
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
         token = token.strip() if scheme.lower() == "bearer" else ""
@@ -63,16 +66,26 @@ class DelegatingAuthorizer:
             raise Unauthenticated("the request needs a bearer token or a client certificate")
         key = (hashlib.sha256(repr((token, user)).encode()).digest(), subresources)
         decision = self._decisions.get(key)
+        if decision is None and token:
+            self._throttle_reviews(request.peer_address)
         if decision is None or decision.expires_s <= self._clock.monotonic_s():
-            decision = await self._decide(user or await self._review_token(token), subresources)
+            if not (user := user or await self._review_token(token)):
+                self._decisions.pop(key, None)
+                self._invalid_tokens.count(request.peer_address)
+                raise Unauthenticated("the token is not valid")
+            decision = await self._decide(user, subresources)
             if len(self._decisions) >= _DECISIONS_MAX:
                 del self._decisions[next(iter(self._decisions))]
             self._decisions[key] = decision
-        if not decision.user:
-            raise Unauthenticated("the token is not valid")
         if not decision.is_allowed:
             resources = " or ".join(f"nodes/{name}" for name in subresources)
             raise Denied(f'user "{decision.user}" cannot get {resources} of node "{self._node}"')
+
+    def _throttle_reviews(self, address: str) -> None:
+        """Raise `Exhausted` for an address with many invalid tokens, which each cost a review."""
+        if wait_s := math.ceil(self._invalid_tokens.wait_s(address)):
+            message = f"this address has sent too many invalid tokens: wait {wait_s} s"
+            raise Exhausted(message, retry_after_s=wait_s)
 
     def _user_of_certificate(self, certificate: Mapping[str, Any] | None) -> dict[str, Any] | None:
         """Return the `UserInfo` of a verified certificate. A connection can outlast it."""

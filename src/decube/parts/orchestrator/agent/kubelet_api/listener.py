@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from collections import Counter
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
 
 _TLS_HANDSHAKE_RECORD: Final = b"\x16"
 _TLS_CONNECTIONS_MAX: Final = 200
+_TLS_CONNECTIONS_PER_ADDRESS_MAX: Final = 32
 _TLS_LIMITS: Final = ServerLimits(64 << 10, 90.0, _TLS_CONNECTIONS_MAX, keep_alive=True)
 _HANDSHAKE_S_MAX: Final = 10.0
 _BIND_RETRY_S: Final = 10.0
@@ -57,7 +59,7 @@ class KubeletPortListener:
         self._plain = HttpServer(health, HEALTH_CHECK_LIMITS)
         self._secure = HttpServer(self._authorize_and_respond, _TLS_LIMITS)
         self._connections: set[asyncio.Task[None]] = set()
-        self._tls_connection_count = 0
+        self._tls_connections_by_address: Counter[str] = Counter()
 
     async def run(self, host: str, port: int) -> None:
         """Serve until cancelled. While the port is taken, only `nodes/proxy` reaches the API."""
@@ -112,13 +114,24 @@ class KubeletPortListener:
             first_byte = await _peek_first_byte(connection)
         if first_byte != _TLS_HANDSHAKE_RECORD:
             await self._plain.serve(*await _open_streams(connection, None))
-        elif self._tls_connection_count < _TLS_CONNECTIONS_MAX:
-            self._tls_connection_count += 1
-            try:
-                context = await self._certificate.ensure_tls_context()
-                await self._secure.serve(*await _open_streams(connection, context))
-            finally:
-                self._tls_connection_count -= 1
+        else:
+            await self._serve_tls_within_limits(connection)
+
+    async def _serve_tls_within_limits(self, connection: socket.socket) -> None:
+        address, counts = connection.getpeername()[0], self._tls_connections_by_address
+        if (
+            counts.total() >= _TLS_CONNECTIONS_MAX
+            or counts[address] >= _TLS_CONNECTIONS_PER_ADDRESS_MAX
+        ):
+            return
+        counts[address] += 1
+        try:
+            context = await self._certificate.ensure_tls_context()
+            await self._secure.serve(*await _open_streams(connection, context))
+        finally:
+            counts[address] -= 1
+            if not counts[address]:
+                del counts[address]
 
     async def _authorize_and_respond(self, request: Request) -> Response:
         await self._authorizer.authorize(request)

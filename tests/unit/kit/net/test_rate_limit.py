@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from decube.access.authentication import rate_limit
-from decube.access.authentication.rate_limit import FAILURES_MAX, FORGIVE_S, FailureLimiter
 from decube.kit.clock import ManualClock
+from decube.kit.net import rate_limit
+from decube.kit.net.rate_limit import FAILURES_MAX, FORGIVE_S, FailureLimiter
 
 
 def fail(found: FailureLimiter, address: str, times: int) -> None:

@@ -1,8 +1,8 @@
 """Rate-limits addresses with many failed authentications.
 
 Each address may fail `FAILURES_MAX` times, and once more every `FORGIVE_S`. Above that, a failure
-is `Exhausted` with the time to wait, and causes no reads from the store. Credentials are always
-checked first, so that a valid one works from any address: many users can share one behind NAT or a
+is `Exhausted` with the time to wait, and causes no reads or reviews. Callers check known
+credentials first, so that they work from any address: many users can share one behind NAT or a
 proxy. The limit protects the server's time and its logs; secrets are too long to be guessed.
 """
 
