@@ -6,6 +6,7 @@ import base64
 import socket
 from typing import TYPE_CHECKING, Any
 
+import httpx2
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 from tests.support.network.websocket import BINARY, CLOSE, TEXT, websocket_to
@@ -18,8 +19,6 @@ from decube.kit.crypto.trust import client_context
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-
-    import httpx2
 
 pytestmark = pytest.mark.slow
 
@@ -119,6 +118,19 @@ def test_a_proxy_passes_all_methods_and_keeps_links_below_itself(admin: httpx2.C
     assert admin.head(f"{base}/").headers["content-length"] == "25"
     for method in ("OPTIONS", "PUT", "DELETE"):
         assert admin.request(method, f"{base}/cgi-bin/chunks").text == f"{method} in chunks"
+
+
+def test_links_on_the_rest_port_keep_its_prefix(cluster: Cluster, admin: httpx2.Client) -> None:
+    base = f"/kubernetes{POD}:8080/proxy"
+    url = f"http://{cluster.rest_address}{base}"
+    assert admin.get(f"{url}/").text == f'<a href="{base}/next">next</a>\n'
+    assert admin.get(url).headers["location"] == f"{base}/"
+
+
+@pytest.mark.parametrize("framing", ["Transfer-Encoding=chunked", "Content-Length=100"])
+def test_a_truncated_response_does_not_look_complete(admin: httpx2.Client, framing: str) -> None:
+    with pytest.raises(httpx2.RemoteProtocolError, match="without sending complete message body"):
+        admin.get(f"{POD}:8080/proxy/cgi-bin/truncated?{framing}")
 
 
 def test_a_proxy_passes_an_upgrade(cluster: Cluster, admin: httpx2.Client) -> None:

@@ -4,16 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import json
+import select
 import shutil
+import socket
 import urllib.request
+from contextlib import ExitStack
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 import httpx2
 import pytest
 from tests.support.nodes.agent import Agent, Cluster
-from tests.support.nodes.monitoring import client_of, grant_to_account, write_kubelet_ca
-from tests.support.waiting import wait_until
+from tests.support.nodes.monitoring import client_of, grant_to_account, write_service_account_ca
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.client.kubernetes.kubeconfig import (
     load_client_config,
@@ -23,6 +26,7 @@ from decube.client.kubernetes.kubeconfig import (
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.crypto.ca import LeafRequest, Validity, issue_certificate
+from decube.kit.crypto.trust import client_context
 from decube.parts.orchestrator.agent.bootstrap import renew_certificate
 from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
 from decube.parts.orchestrator.identity.files import derive_ca
@@ -171,10 +175,12 @@ def test_an_agent_reports_its_health() -> None:
 def test_the_kubelet_port_serves_only_what_a_client_may_read(
     cluster: Cluster, tmp_path: Path
 ) -> None:
-    kubelet, ca_file = "https://127.0.0.1:10250", write_kubelet_ca(cluster, tmp_path)
+    kubelet = "https://127.0.0.1:10250"
+    tls = client_context(ca_file=write_service_account_ca(cluster, tmp_path))
+    tls.check_hostname = False  # The certificate has no loopback address.
     rule = {"apiGroups": [""], "resources": ["nodes/metrics", "nodes/healthz"], "verbs": ["get"]}
     token = grant_to_account(cluster, "scraper", rule)
-    with client_of(cluster, token, ca_file) as scraper:
+    with client_of(cluster, token, tls) as scraper:
         wait_until(lambda: scraper.get(f"{kubelet}/healthz").text == "ok", "the role applies")
         assert "node_cpu_usage_seconds_total" in scraper.get(f"{kubelet}/metrics/resource").text
         for path in ("/pods", "/stats/summary", "/logs/", "/configz", "/other"):
@@ -185,7 +191,23 @@ def test_the_kubelet_port_serves_only_what_a_client_may_read(
             assert scraper.get(f"{kubelet}/healthz", headers=headers).status_code == 401
     with client_of(cluster, token) as of_api:
         assert of_api.get("/api/v1/nodes/one/proxy/metrics").status_code == 403
-        with pytest.raises(httpx2.ConnectError, match="CERTIFICATE_VERIFY_FAILED"):
+        with pytest.raises(httpx2.ConnectError, match="unable to get local issuer"):
             of_api.get(f"{kubelet}/healthz")
-    options = (f"--server={kubelet}", f"--certificate-authority={ca_file}", "get", "--raw", "/pods")
+    options = (f"--server={kubelet}", "--insecure-skip-tls-verify", "get", "--raw", "/pods")
     assert "PodList" in cluster.kubectl(*options), "kubectl has a client certificate"
+
+
+def test_one_address_cannot_take_all_connections_of_the_kubelet_port(cluster: Cluster) -> None:
+    with ExitStack() as stack:
+        idle = [
+            stack.enter_context(
+                socket.create_connection(("127.0.0.1", 10250), 10, ("127.0.0.2", 0))
+            )
+            for _ in range(33)
+        ]
+        for connection in idle:
+            connection.sendall(b"\x16")  # the start of a handshake
+        closed, _, _ = select.select(idle, [], [], WAIT_S_MAX)
+        assert len(closed) == 1
+        options = ("--server=https://127.0.0.1:10250", "--insecure-skip-tls-verify")
+        assert cluster.kubectl(*options, "get", "--raw", "/healthz") == "ok"

@@ -11,7 +11,11 @@ import httpx2
 import pytest
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.machines import cluster_of_machines
-from tests.support.nodes.monitoring import grant_to_account, run_monitored_pod, write_kubelet_ca
+from tests.support.nodes.monitoring import (
+    grant_to_account,
+    run_monitored_pod,
+    write_service_account_ca,
+)
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
@@ -53,11 +57,11 @@ QUERIES = (
 )
 
 
-def scrape_configs(cluster: Cluster, kubelet_ca: Path) -> list[dict[str, Any]]:
-    """Return the usual jobs, which all verify certificates."""
+def scrape_configs(cluster: Cluster, ca_file: Path) -> list[dict[str, Any]]:
+    """Return the usual jobs. All verify certificates with the `ca.crt` that pods get."""
     access = {
         "authorization": {"credentials": grant_to_account(cluster, "prometheus", *RULES)},
-        "tls_config": {"ca_file": str(cluster.kubeconfig.with_name("ca.crt"))},
+        "tls_config": {"ca_file": str(ca_file)},
     }
 
     def job(name: str, role: str, path: str, *relabelings: dict[str, Any]) -> dict[str, Any]:
@@ -78,11 +82,10 @@ def scrape_configs(cluster: Cluster, kubelet_ca: Path) -> list[dict[str, Any]]:
     service = ["__meta_kubernetes_service_name", "__meta_kubernetes_endpoint_port_name"]
     only_api = {"source_labels": service, "action": "keep", "regex": "kubernetes;https"}
     through_api = {"target_label": "__address__", "replacement": cluster.kubernetes_address}
-    direct = {"tls_config": {"ca_file": str(kubelet_ca)}}
     return [
         job("apiserver", "endpoints", "/metrics", only_api),
         job("proxied", "node", "/api/v1/nodes/one/proxy/metrics/cadvisor", through_api),
-        *(job("kubelet", "node", f"/metrics{path}") | direct for path in KUBELET_PATHS),
+        *(job("kubelet", "node", f"/metrics{path}") for path in KUBELET_PATHS),
     ]
 
 
@@ -97,7 +100,7 @@ def test_the_usual_jobs_are_up_and_dashboards_have_data(tmp_path: Path) -> None:
     program, file = require("prometheus"), tmp_path / "prometheus.json"
     with cluster_of_machines(tmp_path, ("one",)) as cluster, httpx2.Client() as client:
         run_monitored_pod(cluster)
-        jobs = scrape_configs(cluster, write_kubelet_ca(cluster, tmp_path))
+        jobs = scrape_configs(cluster, write_service_account_ca(cluster, tmp_path))
         config = {"global": {"scrape_interval": "3s"}, "scrape_configs": jobs}
         file.write_text(json.dumps(config))
         options = (f"--config.file={file}", f"--web.listen-address={ADDRESS}")

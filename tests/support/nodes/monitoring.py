@@ -12,6 +12,7 @@ from tests.support.waiting import WAIT_S_MAX
 from decube.kit.crypto.trust import client_context
 
 if TYPE_CHECKING:
+    import ssl
     from collections.abc import Mapping
     from pathlib import Path
 
@@ -24,7 +25,11 @@ cat > cgi-bin/chunks <<'END'
 printf 'Content-Type: text/plain\r\nTransfer-Encoding: chunked\r\n\r\n'
 printf '%x\r\n%s\r\na;note\r\n in chunks\r\n0\r\n\r\n' ${#REQUEST_METHOD} $REQUEST_METHOD
 END
-chmod +x cgi-bin/chunks; echo started
+cat > cgi-bin/truncated <<'END'
+#!/bin/sh
+printf 'Content-Type: text/plain\r\n%s\r\n\r\n4\r\nhalf\r\n' "$(echo $QUERY_STRING | tr = :)"
+END
+chmod +x cgi-bin/*; echo started
 nc -ll -p 8081 -e sh -c "printf 'HTTP/1.1 101 Switching\r\nUpgrade: echo\r\n\r\n'; cat" &
 exec httpd -f -p 8080
 """
@@ -73,18 +78,19 @@ def grant_to_account(cluster: Cluster, name: str, *rules: Mapping[str, object]) 
     return cluster.kubectl("create", "token", name).strip()
 
 
-def write_kubelet_ca(cluster: Cluster, directory: Path) -> Path:
-    """Write the CA that verifies the port 10250 of nodes, and return its file."""
-    file = directory / "kubelet-ca.crt"
-    file.write_text(cluster.kubectl("get", "--raw", "/decube/v1/kubelet-authority"))
+def write_service_account_ca(cluster: Cluster, directory: Path) -> Path:
+    """Write the `ca.crt` that pods get, and return its file."""
+    file = directory / "service-account-ca.crt"
+    config_map = cluster.kubectl("get", "configmap", "kube-root-ca.crt", "-o", "json")
+    file.write_text(json.loads(config_map)["data"]["ca.crt"])
     return file
 
 
-def client_of(cluster: Cluster, token: str, ca_file: Path | None = None) -> httpx2.Client:
-    """Return a client of the API that trusts only one CA, by default the cluster's."""
+def client_of(cluster: Cluster, token: str, tls: ssl.SSLContext | None = None) -> httpx2.Client:
+    """Return a client of the API, which by default trusts only the cluster's CA."""
     return httpx2.Client(
         base_url=f"https://{cluster.kubernetes_address}",
-        verify=client_context(ca_file=ca_file or cluster.kubeconfig.with_name("ca.crt")),
+        verify=tls or client_context(ca_file=cluster.kubeconfig.with_name("ca.crt")),
         headers={"Authorization": f"Bearer {token}"},
         timeout=WAIT_S_MAX,
     )

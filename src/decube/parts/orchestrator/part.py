@@ -231,6 +231,7 @@ class KubernetesControlPlanePart(Part):
         config = ControllerConfig(
             ca_certificate=self._identity.ca_pem,
             client_ca_certificate=self._options.client_ca_pem,
+            kubelet_ca_certificate=self._identity.kubelet_ca_pem,
             token_key=self._token_key,
             user_certificates=UserCertificateSigner(
                 lambda: derive_ca(self._identity.secret).signer()

@@ -26,6 +26,8 @@ class ControllerConfig:
     """The PEM certificate of the CA that signed the API server's certificate."""
     client_ca_certificate: str = ""
     """That of the CA of client certificates, if it is another one."""
+    kubelet_ca_certificate: str = ""
+    """That of the CA of the kubelet APIs."""
     token_key: TokenSigningKey
     user_certificates: UserCertificateSigner
     api_servers: Callable[[], Sequence[ApiServerAddress]]
@@ -34,3 +36,11 @@ class ControllerConfig:
     terminal_pods_max: int = 0
     node_grace_s: float = NODE_MONITOR_GRACE_S
     networks: ClusterNetworks = DEFAULT_NETWORKS
+
+    @property
+    def service_account_ca_bundle(self) -> str:
+        """The `ca.crt` of service accounts, with which scrapers also verify the kubelet APIs.
+
+        The API server's CA is first, for clients that read only one certificate.
+        """
+        return self.ca_certificate + self.kubelet_ca_certificate

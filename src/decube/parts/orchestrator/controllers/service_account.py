@@ -89,14 +89,14 @@ class ServiceAccountController(Controller[Namespace]):
 
 
 class RootCaPublisherController(Controller[Namespace]):
-    """Publishes the CA certificate as the ConfigMap `kube-root-ca.crt` in every namespace."""
+    """Publishes the CA bundle as the ConfigMap `kube-root-ca.crt` in every namespace."""
 
     name = "root-ca-certificate-publisher-controller"
     kind = NAMESPACES
     watches = (Watch(CONFIG_MAPS, _map_named_object_to_its_namespace(ROOT_CA_CONFIG_MAP)),)
 
-    def __init__(self, ca_certificate: str) -> None:
-        self._data = {"ca.crt": ca_certificate}
+    def __init__(self, ca_bundle: str) -> None:
+        self._data = {"ca.crt": ca_bundle}
 
     @override
     def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
@@ -113,9 +113,9 @@ class RootCaPublisherController(Controller[Namespace]):
             return Plan([CreateStep(CONFIG_MAPS, config_map)])
         if config_map.get("data") == self._data:
             return Plan()
-        return Plan([plan_update(config_map, self._with_ca_certificate)])
+        return Plan([plan_update(config_map, self._with_ca_bundle)])
 
-    def _with_ca_certificate(self, config_map: ConfigMap) -> ConfigMap:
+    def _with_ca_bundle(self, config_map: ConfigMap) -> ConfigMap:
         return {**config_map, "data": self._data}
 
 
@@ -151,9 +151,9 @@ class ServiceAccountTokenController(Controller[Secret]):
         Watch(SERVICE_ACCOUNTS, _map_to_token_secrets_in_namespace),
     )
 
-    def __init__(self, token_key: TokenSigningKey, ca_certificate: str) -> None:
+    def __init__(self, token_key: TokenSigningKey, ca_bundle: str) -> None:
         self._token_key = token_key
-        self._ca_certificate = ca_certificate
+        self._ca_bundle = ca_bundle
 
     @override
     def plan(self, secret: Secret, snapshot: Snapshot) -> Plan:
@@ -170,7 +170,7 @@ class ServiceAccountTokenController(Controller[Secret]):
             return Plan([plan_delete(secret)])
         stored, values = (
             secret.get("data", {}),
-            {"ca.crt": self._ca_certificate, "namespace": namespace},
+            {"ca.crt": self._ca_bundle, "namespace": namespace},
         )
         if not stored.get("token"):
             values["token"] = issue_legacy_token(self._token_key, account, name_of(secret))

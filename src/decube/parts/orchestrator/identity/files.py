@@ -22,6 +22,7 @@ from decube.kit.crypto.ca import (
     WRONG_TIME_ZONE,
     LeafRequest,
     Validity,
+    derive_additional_root_ca,
     derive_root_ca,
     issue_certificate,
     traditional_key_pem,
@@ -42,6 +43,7 @@ SERVER_NAME: Final = "kube-apiserver"
 
 _CA_NAME: Final = "DeCube Kubernetes"
 _ETCD_CA_NAME: Final = "DeCube etcd clients"
+_KUBELET_CA_NAME: Final = "DeCube kubelets"
 _ADMINISTRATOR: Final = "decube-admin"
 _VALIDITY: Final = timedelta(days=365)
 
@@ -51,6 +53,8 @@ class ClusterSecretAndCa(NamedTuple):
 
     secret: str
     ca_pem: str
+    kubelet_ca_pem: str = ""
+    """The certificate of the CA of the kubelet APIs. envtest has none."""
 
 
 class CredentialFileWriter:
@@ -69,7 +73,11 @@ class CredentialFileWriter:
 
     def cluster_secret_and_ca(self) -> ClusterSecretAndCa:
         """Return the cluster's CA certificate and the secret from which its keys are derived."""
-        return ClusterSecretAndCa(self.secret, derive_ca(self.secret).certificate.decode())
+        return ClusterSecretAndCa(
+            self.secret,
+            derive_ca(self.secret).certificate.decode(),
+            derive_kubelet_ca(self.secret).certificate.decode(),
+        )
 
     def write_serving_certificate(self, hosts: Sequence[str], now: datetime) -> ListenerTls:
         """Issue and write the serving certificate for `hosts`, and return the TLS settings.
@@ -126,3 +134,9 @@ class CredentialFileWriter:
 def derive_ca(secret: str) -> PemKeyPair:
     """Derive the cluster's CA from the secret that its servers share. The result is cached."""
     return derive_root_ca(_CA_NAME, secret)
+
+
+@cache
+def derive_kubelet_ca(secret: str) -> PemKeyPair:
+    """Derive the CA that signs the serving certificates of kubelet APIs. The result is cached."""
+    return derive_additional_root_ca(_KUBELET_CA_NAME, secret)

@@ -3,24 +3,20 @@
 from __future__ import annotations
 
 import base64
+from contextlib import suppress
 from datetime import datetime, timedelta
 from functools import cached_property
+from ipaddress import IPv4Address, IPv6Address, ip_network
 from typing import TYPE_CHECKING, Final
 
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
 
-from decube.kit.crypto.ca import (
-    WRONG_TIME_ZONE,
-    LeafRequest,
-    Validity,
-    derive_additional_root_ca,
-    sign_public_key,
-)
+from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, sign_public_key
 from decube.kit.crypto.certificates import fingerprint_of, read_certificates, read_csr
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.identity.files import derive_ca
+from decube.parts.orchestrator.identity.files import derive_ca, derive_kubelet_ca
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, NODES_GROUP
 from decube.parts.orchestrator.validation.certificate_requests import (
@@ -31,10 +27,11 @@ from decube.parts.orchestrator.validation.certificate_requests import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.kit.crypto.ca import CertificateAuthority, PemKeyPair
+    from decube.kit.crypto.ca import CertificateAuthority
     from decube.parts.orchestrator.model.api import CertificateSigningRequestSpec
 
-_KUBELET_CA_NAME: Final = "DeCube kubelets"
+_LOCAL_OR_MAPPED_CIDRS: Final = ("0.0.0.0/8", "127.0.0.0/8", "::/8")
+"""Addresses that lead to the client's own machine, or that Go reads as an IPv4 address."""
 _NODE_VALIDITY: Final = timedelta(days=90)
 _USER_VALIDITY_MAX: Final = timedelta(days=365)
 _USER_VALIDITY_MIN: Final = timedelta(minutes=10)
@@ -46,7 +43,8 @@ class NodeCertificateSigner:
     """Signs the client certificates of agents, and the serving certificates of their kubelet API.
 
     The serving certificates have a CA of their own. A node can claim any address, so with the
-    cluster's CA it could pose as an API server to every client.
+    cluster's CA it could pose as an API server to every client. Pods trust both CAs, so a serving
+    certificate never has a name or address by which they reach the Service `kubernetes`.
     """
 
     def __init__(self, secret: str) -> None:
@@ -60,7 +58,7 @@ class NodeCertificateSigner:
     @property
     def kubelet_ca_pem(self) -> bytes:
         """The certificate of the CA of the kubelet APIs, in PEM."""
-        return self._kubelet_ca.certificate
+        return derive_kubelet_ca(self._secret).certificate
 
     @property
     def ca_fingerprint(self) -> str:
@@ -74,12 +72,25 @@ class NodeCertificateSigner:
         )
         return _sign_node_csr(self._certificate_authority, leaf, request, now)
 
-    def sign_serving(self, node: str, request: str, addresses: Sequence[str], now: datetime) -> str:
-        """Issue the certificate of a node's kubelet API for IP addresses. Raises `StatusError`."""
+    def sign_serving(
+        self,
+        node: str,
+        request: str,
+        addresses: Sequence[IPv4Address | IPv6Address],
+        service_cidrs: Sequence[str],
+        now: datetime,
+    ) -> str:
+        """Issue the certificate of a node's kubelet API. Raises `StatusError`.
+
+        Loopback addresses and those in `service_cidrs` are only left out: a node that has no other
+        still serves the clients that skip the verification.
+        """
+        excluded = (*_LOCAL_OR_MAPPED_CIDRS, *service_cidrs)
+        hosts = [str(address) for address in addresses if not _is_in_any_cidr(address, excluded)]
         leaf = LeafRequest(
-            f"{NODE_USER_PREFIX}{node}", addresses, server=True, client=False, groups=(NODES_GROUP,)
+            f"{NODE_USER_PREFIX}{node}", hosts, server=True, client=False, groups=(NODES_GROUP,)
         )
-        return _sign_node_csr(self._kubelet_ca.signer(), leaf, request, now)
+        return _sign_node_csr(derive_kubelet_ca(self._secret).signer(), leaf, request, now)
 
     def csr_key_matches_certificate(self, node: str, request: str, previous: str) -> bool:
         """Return whether a CSR has the same key as `previous`, an earlier certificate of a node."""
@@ -97,9 +108,13 @@ class NodeCertificateSigner:
     def _certificate_authority(self) -> CertificateAuthority:
         return derive_ca(self._secret).signer()
 
-    @cached_property
-    def _kubelet_ca(self) -> PemKeyPair:
-        return derive_additional_root_ca(_KUBELET_CA_NAME, self._secret)
+
+def _is_in_any_cidr(address: IPv4Address | IPv6Address, cidrs: Sequence[str]) -> bool:
+    for cidr in cidrs:
+        with suppress(ValueError):  # Earlier releases stored ServiceCIDRs without validation.
+            if address in ip_network(cidr, strict=False):
+                return True
+    return False
 
 
 def _sign_node_csr(ca: CertificateAuthority, leaf: LeafRequest, request: str, now: datetime) -> str:

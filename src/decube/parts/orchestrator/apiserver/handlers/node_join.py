@@ -31,6 +31,7 @@ from decube.parts.orchestrator.identity.join_tokens import (
     user_of_join_token,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.kinds import SERVICE_CIDRS
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.validation.formats import subdomain
 
@@ -82,6 +83,8 @@ class NodeJoinHandler:
     ) -> None:
         self._access = access
         self._certificates = certificates
+        self._networks = registry.networks
+        self._listers = listers
         self._clock = clock
         # Deriving the CA is slow, and envtest never needs it.
         self._tokens = JoinTokenManager(
@@ -145,16 +148,24 @@ class NodeJoinHandler:
         _validate_node_name(body.node)
         request.object_name = body.node
         try:
-            addresses = [str(ip_address(address)) for address in body.addresses]
+            addresses = [ip_address(address) for address in body.addresses]
         except ValueError as error:
             raise bad_request(f"addresses: {error}") from error
         if request.impersonator is not None or node_name_of_user(user) != body.node:
             # The agent in a server uses the administrator's kubeconfig.
             self._access.authorize_issuing_node_credentials(request.impersonator or user)
+        service_cidrs = await self._list_service_cidrs()
         signer, now = self._certificates, self._clock.now()
-        certificate = signer.sign_serving(body.node, body.request, addresses, now)
+        certificate = signer.sign_serving(body.node, body.request, addresses, service_cidrs, now)
         # With `ca`, the agent verifies the certificates of its clients.
         return json_response({"certificate": certificate, "ca": signer.ca_pem.decode()}, _CREATED)
+
+    async def _list_service_cidrs(self) -> list[str]:
+        """Return the cluster's own Service networks, and those that ServiceCIDRs add."""
+        cidrs = list(self._networks.service_cidrs)
+        for added in await self._listers.list_objects(SERVICE_CIDRS):
+            cidrs += added.get("spec", {}).get("cidrs") or ()
+        return cidrs
 
 
 def _bearer_token(request: ApiRequest) -> str:

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 @pytest.fixture
 async def api() -> AsyncIterator[OwnApi]:
     async with embedded() as store:
-        made = OwnApi(store)
+        made = OwnApi(store, with_admission=True)
         await made.start()
         system = {"metadata": {"name": "kube-system"}}
         await made.registry.create(built_in_kind("v1", "Namespace"), system, WriteOptions())
@@ -88,16 +88,33 @@ async def test_a_malformed_token_does_not_stop_the_others(api: OwnApi) -> None:
     assert (await join(api, await token(api))).status == 201
 
 
-async def test_clients_of_the_api_do_not_trust_the_certificate_of_a_kubelet(api: OwnApi) -> None:
-    """A node that got one for the address of a server could pose as the API."""
-    body = {"node": "new", "request": request_of(KEY), "addresses": ["10.96.0.1"]}
+async def kubelet_certificate(api: OwnApi, *addresses: str) -> x509.Certificate:
+    body = {"node": "new", "request": request_of(KEY), "addresses": addresses}
     issued = (await api.send(Request("POST", "/decube/v1/kubelet-certificates", body))).item
-    (certificate,) = read_certificates(issued["certificate"].encode())
+    return read_certificates(issued["certificate"].encode())[0]
+
+
+async def test_a_kubelet_certificate_never_names_the_api_as_pods_do(api: OwnApi) -> None:
+    """Pods trust the kubelets' CA."""
+    added = {"metadata": {"name": "more"}, "spec": {"cidrs": ["10.50.0.0/24"]}}
+    created = await api.send(Request("POST", "/apis/networking.k8s.io/v1/servicecidrs", added))
+    assert created.status == 201
+    reserved = ("10.96.0.1", "::ffff:10.96.0.1", "10.50.0.1", "127.0.0.6", "::1%lo", "::")
+    certificate = await kubelet_certificate(api, *reserved, "192.0.2.1", "2001:db8::1")
+    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    assert [str(name.value) for name in names] == ["192.0.2.1", "2001:db8::1"]
+    body = {"node": "new", "request": request_of(KEY), "addresses": ["kubernetes.default.svc"]}
+    assert (await api.send(Request("POST", "/decube/v1/kubelet-certificates", body))).status == 400
+
+
+async def test_kubeconfigs_do_not_trust_the_certificate_of_a_kubelet(api: OwnApi) -> None:
+    """A node that got one for the address of a server could pose as the API."""
+    certificate = await kubelet_certificate(api, "192.0.2.1")
 
     async def is_trusted_by(authority: str) -> bool:
         published = await api.exchange(Request("GET", f"/decube/v1/{authority}"))
         policy = PolicyBuilder().store(Store(read_certificates(published.content)))
-        address = x509.IPAddress(ip_address("10.96.0.1"))
+        address = x509.IPAddress(ip_address("192.0.2.1"))
         try:
             policy.time(api.clock.now()).build_server_verifier(address).verify(certificate, [])
         except VerificationError:
