@@ -55,7 +55,6 @@ Only Kubernetes rejects these:
 - '^StorageClass: create \.allowedTopologies\[0\]( = \{\}|\.matchLabelExpressions (removed|= \[\]))'
 - '^ValidatingAdmissionPolicy: (status \.status\.typeChecking|(create|update) \.spec\.paramKind)'
 - '^VolumeAttachment: status \.status\.attachError\.errorCode = -1'
-- '^Job: status \.'
 Only DeCube rejects these:
 - '^LimitRange: create with \{.name.: ..\}'
 - '^Node: update \.spec\.podCIDRs'
@@ -71,8 +70,8 @@ Managed fields differ in who owns defaults and empty values, and in times:
 - '^\w+: create \S+ (= (\[\]|\{\}|..)|removed): .*managedFields'
 - '^Pod: status \.status( |\.observedGeneration ).*managedFields'
 - '^Widget: .*managedFields'
-Kubernetes sends one more MODIFIED event, for a first update without changes or before the removal of a pod:
-- '^(Job|Pod|PersistentVolumeClaim): watch: '
+Kubernetes sends one more MODIFIED event, for a first update without changes:
+- '^(Job|PersistentVolumeClaim): watch: '
 Tables differ in details that kubectl does not show, or show no Go struct:
 - ': scale as a table: \.body\.columnDefinitions'
 - '^IPAddress: .*\.cells: '

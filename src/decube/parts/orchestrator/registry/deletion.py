@@ -11,6 +11,8 @@ from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+import msgspec
+
 from decube.kit.errors import Exhausted
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, not_found
@@ -36,7 +38,7 @@ from decube.parts.orchestrator.registry.storage.unreadable import (
 )
 from decube.parts.orchestrator.registry.storage.versioned_store import store_with_version_conversion
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
-from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put
+from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -105,6 +107,8 @@ class ObjectDeleter:
             is_gone = isinstance(write, Delete)
             if write is None or options.dry_run:
                 return item, is_gone
+            marked = await self._end_grace_period(store, kind, row, item) if is_gone else None
+            row = marked or row
             try:
                 outcome = await compare_and_swap(store, row, write, extra, frees_space=True)
             except Exhausted as error:
@@ -121,10 +125,32 @@ class ObjectDeleter:
             if isinstance(outcome, int):
                 item["metadata"]["resourceVersion"] = str(outcome)
                 return item, is_gone
+            if outcome is None and marked:
+                return item, True  # An update has removed it as soon as its grace period was over.
             if outcome is None:
                 raise not_found(kind, key[1])
             row = outcome
         raise conflict(kind, key[1])
+
+    async def _end_grace_period(
+        self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
+    ) -> KeyValue | None:
+        """Store a grace period of zero in a terminating pod, so that watches see it as MODIFIED.
+
+        Returns the new row, or None if nothing was stored. The removal does not depend on it.
+        """
+        if not item["metadata"].get("deletionGracePeriodSeconds"):
+            return None
+        now = rfc3339(self._clock.now())
+        item["metadata"] |= {"deletionTimestamp": now, "deletionGracePeriodSeconds": 0}
+        write = Put(row.key, encode_update_for_storage(kind, item, row), row.lease)
+        try:
+            outcome = await compare_and_swap(store, row, write, frees_space=True)
+        except Exhausted:
+            return None
+        if not isinstance(outcome, int):
+            return None
+        return msgspec.structs.replace(row, value=write.value, mod_revision=Revision(outcome))
 
     def _build_delete_or_terminate_operation(
         self, kind: ResourceKind, row: KeyValue, item: Object, options: DeleteOptions

@@ -7,14 +7,11 @@ from collections import Counter
 from copy import deepcopy
 from typing import TYPE_CHECKING, Any
 
-from decube.parts.orchestrator.model.errors import (
-    invalid,
-)
+from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
-from decube.parts.orchestrator.model.kinds import (
-    CUSTOM_RESOURCE_DEFINITIONS,
-)
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.parts.orchestrator.registry.field_manager import (
     record_managed_fields_of_update,
 )
@@ -26,7 +23,6 @@ from decube.parts.orchestrator.validation.metadata import (
 
 if TYPE_CHECKING:
     from decube.model.cluster_networks import ClusterNetworks
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.strategies.base import Strategy
@@ -60,45 +56,51 @@ def prepare_and_validate_update(
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     elif is_mutated:
         strategy.prepare_for_status_update(new, old)
-    if errors := _validate_update(attributes.kind, new, old, subresource):
-        errors = _without_errors_of_stored_object(attributes.kind, old, subresource, errors)
+    if errors := _validate_update(attributes, new, old):
+        errors = _without_errors_of_stored_object(attributes, errors)
     if not errors and not subresource:
         attributes.options.add_warnings(strategy.warnings_on_update(new, old))
     return errors
 
 
-def _validate_update(
-    kind: ResourceKind, new: Object, old: Object, subresource: str
-) -> FieldErrorList:
-    strategy, errors = strategy_of(kind), FieldErrorList()
+def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) -> FieldErrorList:
+    strategy, errors = strategy_of(attributes.kind), FieldErrorList()
+    subresource, user = attributes.options.subresource, attributes.options.user
     validate_object_meta_update(new["metadata"], old["metadata"], errors)
     if subresource == "status":
         strategy.validate_status_update(new, old, errors)
+        if user is not None and not node_name_of_user(user):
+            strategy.validate_status_transition(new, old, errors)
     elif subresource:
         strategy.validate_subresource_update(new, old, subresource, errors)
     else:
         strategy.validate_update(new, old, errors)
-    return strategy.prepend_metadata_errors(kind, new, errors)
+    return strategy.prepend_metadata_errors(attributes.kind, new, errors)
 
 
 def _without_errors_of_stored_object(
-    kind: ResourceKind, old: Object, subresource: str, errors: FieldErrorList
+    attributes: AdmissionAttributes, errors: FieldErrorList
 ) -> FieldErrorList:
     """Drop the errors that the stored object has too, so that stricter rules leave it writable.
 
     Custom resources have their own ratcheting, and an unchanged CRD is expensive to validate.
     """
+    kind = attributes.kind
     if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:
         return errors
-    stored = deepcopy(old)
+    stored = deepcopy(attributes.old or {})
     strategy_of(kind).set_defaults(stored)
-    tolerated = Counter(map(_without_indexes, _validate_update(kind, stored, old, subresource)))
+    # Both are compared with the defaulted object. Otherwise a default that it lacks would look
+    # like a change of an immutable field, and the same error would hide a real change.
+    of_update = _validate_update(attributes, attributes.new or {}, stored)
+    tolerated = Counter(map(_without_indexes, _validate_update(attributes, stored, stored)))
+    fields = {error.field for error in errors}
     remaining = FieldErrorList()
-    for error in errors:
+    for error in of_update:
         tolerated[key := _without_indexes(error)] -= 1
-        if tolerated[key] < 0:
+        if tolerated[key] < 0 and error.field in fields:
             remaining.append(error)
-    return remaining
+    return errors if of_update.is_truncated else remaining
 
 
 def _without_indexes(error: FieldError) -> tuple[str, str]:

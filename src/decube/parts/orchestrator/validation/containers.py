@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.pods import is_sidecar
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
+from decube.parts.orchestrator.model.restart_policies import RESTART_ACTIONS
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.environment import set_env_defaults, validate_env
 from decube.parts.orchestrator.validation.images import PULL_POLICIES, default_pull_policy
@@ -44,7 +45,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 _TERMINATION_MESSAGE_POLICIES: Final = ("File", "FallbackToLogsOnError")
 _RESTART_POLICIES: Final = frozenset({"Always", "Never", "OnFailure"})
-_RESTART_ACTIONS: Final = ("Restart", "RestartAllContainers")
 _RESIZE_POLICIES: Final = frozenset({"NotRequired", "RestartContainer"})
 _RESIZABLE_RESOURCES: Final = frozenset({"cpu", "memory"})
 _FORBIDDEN_FOR_EPHEMERAL: Final = ("ports", *PROBES, "lifecycle", "resizePolicy", "restartPolicy")
@@ -212,8 +212,8 @@ def _validate_restart_policy(
         errors.unsupported(f"{path}.restartPolicy", policy, _RESTART_POLICIES)
     for index, rule in enumerate(rules):
         rule_path = f"{path}.restartPolicyRules[{index}]"
-        if (action := rule.get("action", "")) not in _RESTART_ACTIONS:
-            errors.unsupported(f"{rule_path}.action", action, _RESTART_ACTIONS)
+        if (action := rule.get("action", "")) not in RESTART_ACTIONS:
+            errors.unsupported(f"{rule_path}.action", action, RESTART_ACTIONS)
         if "exitCodes" not in rule:
             errors.required(f"{rule_path}.exitCodes", "must be specified")
         elif (operator := rule["exitCodes"].get("operator", "")) not in ("In", "NotIn"):

@@ -6,13 +6,12 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.metadata import annotations_of
-from decube.parts.orchestrator.model.pods import all_containers
+from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, all_containers
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod, PodTemplateSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 
-_MIRROR: Final = "kubernetes.io/config.mirror"
 _DELETION_COST: Final = "controller.kubernetes.io/pod-deletion-cost"
 _APP_ARMOR_PREFIX: Final = "container.apparmor.security.beta.kubernetes.io/"
 _APP_ARMOR_PROFILE: Final = re.compile(r"|runtime/default|unconfined|localhost/.*")
@@ -24,9 +23,9 @@ def validate_pod_annotations(pod: Pod | PodTemplateSpec, path: str, errors: Fiel
     annotations, spec = pod.get("metadata", {}).get("annotations"), pod["spec"]
     if not annotations:
         return
-    if _MIRROR in annotations and not spec.get("nodeName"):
+    if MIRROR_ANNOTATION in annotations and not spec.get("nodeName"):
         detail = "must set spec.nodeName if mirror pod annotation is set"
-        errors.invalid(f"{path}[{_MIRROR}]", annotations[_MIRROR], detail)
+        errors.invalid(f"{path}[{MIRROR_ANNOTATION}]", annotations[MIRROR_ANNOTATION], detail)
     cost = annotations.get(_DELETION_COST, "0")
     if not (_INTEGER.fullmatch(cost) and -(2**31) <= int(cost) < 2**31):
         errors.invalid(f"{path}[{_DELETION_COST}]", cost, "must be a 32bit integer")
@@ -46,7 +45,11 @@ def validate_pod_annotations_update(pod: Pod, old_pod: Pod, errors: FieldErrorLi
     if new == old:
         return
     for key in sorted(new.keys() | old.keys()):
-        if new.get(key) != old.get(key) and (key == _MIRROR or key.startswith(_APP_ARMOR_PREFIX)):
+        if new.get(key) != old.get(key) and (
+            key == MIRROR_ANNOTATION or key.startswith(_APP_ARMOR_PREFIX)
+        ):
             change = "remove or update" if key in old else "add"
-            subject = "mirror pod annotation" if key == _MIRROR else "AppArmor annotations"
+            subject = (
+                "mirror pod annotation" if key == MIRROR_ANNOTATION else "AppArmor annotations"
+            )
             errors.forbidden(f"metadata.annotations[{key}]", f"may not {change} {subject}")

@@ -18,7 +18,6 @@ import msgspec
 
 from decube.kit.errors import Internal, system_reason
 from decube.parts.orchestrator.agent.runtime.resources import pod_resources
-from decube.parts.orchestrator.agent.runtime.restart_rules import should_restart_container
 from decube.parts.orchestrator.model.api import ResourceRequirements
 from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.resize import (
@@ -29,6 +28,7 @@ from decube.parts.orchestrator.model.resize import (
     resources_of,
     with_resources,
 )
+from decube.parts.orchestrator.model.restart_policies import should_restart_container
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -17,7 +17,6 @@ from decube.parts.orchestrator.agent.runtime.environment import (
 )
 from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
 from decube.parts.orchestrator.agent.runtime.resources import container_resources, oom_score_adj
-from decube.parts.orchestrator.agent.runtime.restart_rules import RESTART_ACTIONS
 from decube.parts.orchestrator.agent.runtime.security_context import (
     container_security_options,
     sandbox_security_options,
@@ -30,6 +29,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
 )
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import host_ports_of
+from decube.parts.orchestrator.model.restart_policies import RESTART_ACTIONS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -9,16 +9,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.agent.runtime.restart_rules import (
-    current_restart_round,
-    should_restart_container,
-)
+from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_round
 from decube.parts.orchestrator.agent.runtime.state import (
     PodRuntimeState,
     containers_and_sidecars_to_stop,
     restart_backoff_s,
 )
 from decube.parts.orchestrator.model.pods import is_sidecar, is_terminal
+from decube.parts.orchestrator.model.restart_policies import should_restart_container
 
 if TYPE_CHECKING:
     from collections.abc import Callable

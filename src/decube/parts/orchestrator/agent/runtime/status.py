@@ -8,10 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.runtime.plan import is_pod_finished
 from decube.parts.orchestrator.agent.runtime.reported_state import STATUS_UNKNOWN
-from decube.parts.orchestrator.agent.runtime.restart_rules import (
-    current_restart_round,
-    may_restart_all_containers,
-)
+from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_round
 from decube.parts.orchestrator.agent.runtime.state import (
     RECURSIVE_READ_ONLY_ANNOTATION,
     PodRuntimeState,
@@ -25,6 +22,7 @@ from decube.parts.orchestrator.model.conditions import (
 )
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar, is_terminal, phase_of
+from decube.parts.orchestrator.model.restart_policies import may_restart_all_containers
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -124,12 +124,15 @@ def _new_daemon_set_status(
         "updatedNumberScheduled": sum(map(rollout.is_pod_updated, scheduled)),
         "numberAvailable": available,
         "numberUnavailable": rollout.desired_count - available,
-        "collisionCount": collision_count,
     }
-    return {
+    status: DaemonSetStatus = {
         "currentNumberScheduled": len(scheduled),
         "numberMisscheduled": len(occupied) - len(scheduled),
         "desiredNumberScheduled": rollout.desired_count,
         "numberReady": sum(map(is_ready, scheduled)),
         **omit_empty_fields(optional),
     }
+    # Validation rejects its removal, even if it is 0.
+    if collision_count or "collisionCount" in daemon_set.get("status", {}):
+        status["collisionCount"] = collision_count
+    return status

@@ -129,6 +129,15 @@ class Strategy(Generic[ObjectT]):
     def validate_status_update(self, obj: ObjectT, old: ObjectT, errors: FieldErrorList, /) -> None:
         """Validate an update through the status subresource."""
 
+    def validate_status_transition(
+        self, obj: ObjectT, old: ObjectT, errors: FieldErrorList, /
+    ) -> None:
+        """Validate that an updated status follows the kind's life cycle.
+
+        Agents and built-in controllers are exempt. They report what has happened, so a rejected
+        status would stay outdated for ever.
+        """
+
     def prepend_metadata_errors(
         self, kind: ResourceKind, obj: Object, errors: FieldErrorList, /
     ) -> FieldErrorList:

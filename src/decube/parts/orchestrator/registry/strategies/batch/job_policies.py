@@ -32,7 +32,7 @@ _PATTERNS_MAX: Final = 20
 _ACTIONS: Final = frozenset({"Count", "FailIndex", "FailJob", "Ignore"})
 _OPERATORS: Final = frozenset({"In", "NotIn"})
 _CONDITION_STATUSES: Final = frozenset({"False", "True", "Unknown"})
-_INDEXES: Final = re.compile(r"\d+(-\d+)?(,\d+(-\d+)?)*", re.ASCII)
+_INDEXES: Final = re.compile(r"\d{1,18}(-\d{1,18})?(,\d{1,18}(-\d{1,18})?)*", re.ASCII)
 
 
 def validate_pod_failure_policy(
@@ -142,7 +142,7 @@ def validate_success_policy(
         if count is None and indexes is None:
             detail = "at least one of succeededCount or succeededIndexes must be specified"
             errors.required(rule_path, detail)
-        problem = _completion_indexes_error(indexes or "", completions)
+        problem = completion_indexes_error(indexes or "", completions)
         if problem:
             detail = f"error parsing succeededIndexes: {problem}"
             errors.invalid(f"{rule_path}.succeededIndexes", indexes, detail)
@@ -160,7 +160,7 @@ def validate_success_policy(
             errors.invalid(f"{rule_path}.succeededCount", count, detail)
 
 
-def _completion_indexes_error(indexes: str, completions: int) -> str:
+def completion_indexes_error(indexes: str, completions: int) -> str:
     """Return the error message for completion indexes such as `1,3-5`, "" if they are valid."""
     if not indexes:
         return ""

@@ -14,6 +14,9 @@ from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
     validate_pod_failure_policy,
     validate_success_policy,
 )
+from decube.parts.orchestrator.registry.strategies.batch.job_status import (
+    validate_job_status_transition,
+)
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
     validate_immutable_fields,
     validate_selector_matches_template,
@@ -143,6 +146,10 @@ class JobStrategy(Strategy[Job]):
         """Validate that the counts of pods are not negative."""
         counts = ("active", "succeeded", "failed", "ready", "terminating")
         validate_non_negative(job["status"], counts, "status", errors)
+
+    def validate_status_transition(self, job: Job, old: Job, errors: FieldErrorList) -> None:
+        """Validate the status that an external controller writes."""
+        validate_job_status_transition(job, old, errors)
 
     def warnings(self, job: Job) -> Iterator[str]:
         """Warn about the spec."""

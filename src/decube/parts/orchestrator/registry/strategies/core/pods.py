@@ -15,6 +15,9 @@ from decube.parts.orchestrator.registry.strategies.base import (
     copy_or_remove_field,
 )
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.container_states import (
+    validate_container_state_transitions,
+)
 from decube.parts.orchestrator.validation.pod_annotations import validate_pod_annotations_update
 from decube.parts.orchestrator.validation.pod_level_resources import (
     set_default_pod_level_resources,
@@ -148,6 +151,10 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         qos = pod.get("status", {}).get("qosClass")
         if qos != old.get("status", {}).get("qosClass"):
             errors.invalid("status.qosClass", qos, IMMUTABLE)
+
+    def validate_status_transition(self, pod: Pod, old: Pod, errors: FieldErrorList) -> None:
+        """Validate that terminated containers stay terminated unless they may restart."""
+        validate_container_state_transitions(pod, old, errors)
 
     def deletion_grace_period_s(self, pod: Pod, requested_s: int | None) -> int:
         """Return the grace period of a deletion: 0 for an unscheduled or terminal pod."""

@@ -1,0 +1,39 @@
+"""Decides by `restartPolicy` and `restartPolicyRules` whether exited containers start again."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Container, Pod
+
+RESTART_ALL_CONTAINERS: Final = "RestartAllContainers"
+RESTART_ACTIONS: Final = ("Restart", RESTART_ALL_CONTAINERS)
+
+
+def may_restart_all_containers(pod: Pod) -> bool:
+    """Return whether a pod has a rule with the action `RestartAllContainers`."""
+    return any(
+        rule.get("action") == RESTART_ALL_CONTAINERS
+        for container in init_and_regular_containers(pod["spec"])
+        for rule in container.get("restartPolicyRules", ())
+    )
+
+
+def should_restart_container(container: Container, pod_policy: str, exit_code: int) -> bool:
+    """Return whether an exited container starts again, like `podutil.ContainerShouldRestart`."""
+    if matching_restart_action(container, exit_code):
+        return True
+    policy = container.get("restartPolicy", pod_policy)
+    return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
+
+
+def matching_restart_action(container: Container, exit_code: int) -> str:
+    """Return the action of the first rule that matches an exit code, or ""."""
+    for rule in container.get("restartPolicyRules", ()):
+        codes = rule.get("exitCodes", {})
+        if (exit_code in codes.get("values", ())) == (codes.get("operator") == "In"):
+            return rule.get("action", "")
+    return ""

@@ -1,0 +1,159 @@
+"""Validation of a Job's status and of its changes, like `ValidateJobStatusUpdate`."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from itertools import pairwise
+from typing import TYPE_CHECKING, Final, cast
+
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, OMITTED, FieldErrorList
+from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
+    completion_indexes_error,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.parts.orchestrator.model.api import Job, JobSpec, JobStatus
+    from decube.parts.orchestrator.model.metadata import Object
+
+_CONDITIONS: Final = "status.conditions"
+_TERMINAL: Final = ("Failed", "Complete", "FailureTarget")
+_CONTRADICTIONS: Final = (
+    ("Complete", "Failed"),
+    ("Complete", "FailureTarget"),
+    ("SuccessCriteriaMet", "Failed"),
+    ("SuccessCriteriaMet", "FailureTarget"),
+)
+_PREREQUISITES: Final = {"Failed": "FailureTarget", "Complete": "SuccessCriteriaMet"}
+
+
+def validate_job_status_transition(job: Job, old: Job, errors: FieldErrorList) -> None:
+    """Validate that a Job's new status is consistent, and undoes nothing that is final."""
+    spec, status, old_status = job["spec"], job["status"], old.get("status", {})
+    _validate_conditions(status, old_status, errors)
+    _validate_times(spec, status, old_status, errors)
+    _validate_pod_counts(spec, status, old_status, errors)
+    _validate_uncounted_pods(status, errors)
+    _validate_indexes(spec, status, errors)
+
+
+def _true_conditions(status: JobStatus) -> set[str]:
+    return {item["type"] for item in status.get("conditions", ()) if item["status"] == "True"}
+
+
+def _is_finished(status: JobStatus) -> bool:
+    return not _true_conditions(status).isdisjoint(_PREREQUISITES)
+
+
+def _validate_conditions(status: JobStatus, old_status: JobStatus, errors: FieldErrorList) -> None:
+    def reject(detail: str) -> None:
+        errors.invalid(_CONDITIONS, OMITTED, detail)
+
+    types, old_types = _true_conditions(status), _true_conditions(old_status)
+    for first, second in _CONTRADICTIONS:
+        if {first, second} <= types:
+            reject(f"cannot set {first}=True and {second}=true conditions")
+    for name, prerequisite in _PREREQUISITES.items():
+        if name in types and prerequisite not in types:
+            reject(f"cannot set {name}=True condition without the {prerequisite}=true condition")
+    for name in _TERMINAL:
+        if name in old_types - types:
+            reject(f"cannot disable the terminal {name}=True condition")
+    if "SuccessCriteriaMet" in old_types - types:
+        reject("cannot disable the SuccessCriteriaMet=True condition")
+    if "Complete" in old_types and "SuccessCriteriaMet" in types - old_types:
+        reject("cannot set SuccessCriteriaMet=True for Job already has Complete=true conditions")
+
+
+def _validate_times(
+    spec: JobSpec, status: JobStatus, old_status: JobStatus, errors: FieldErrorList
+) -> None:
+    start, end, path = (
+        status.get("startTime"),
+        status.get("completionTime"),
+        "status.completionTime",
+    )
+    is_complete = "Complete" in _true_conditions(status)
+    if end and not is_complete:
+        errors.invalid(
+            path, end, "cannot set completionTime when there is no Complete=True condition"
+        )
+    if is_complete and not end:
+        errors.required(path, "completionTime is required for Complete jobs")
+    if start and end and datetime.fromisoformat(end) < datetime.fromisoformat(start):
+        errors.invalid(path, end, "must be equal to or after `startTime`")
+    if end and old_status.get("completionTime") not in (None, end):
+        errors.invalid(path, end, IMMUTABLE)
+    is_suspended = spec.get("suspend")
+    if _is_finished(status) and not start and not (is_suspended and spec.get("completions") == 0):
+        errors.required("status.startTime", "startTime is required for finished job")
+    is_resuming = (
+        "Suspended" in _true_conditions(old_status)
+        and find_condition(status.get("conditions"), "Suspended").get("status") == "False"
+    )
+    if old_status.get("startTime") not in (None, start) and not is_suspended and not is_resuming:
+        errors.invalid("status.startTime", start, f"{IMMUTABLE} for unsuspended job once set")
+
+
+def _validate_pod_counts(
+    spec: JobSpec, status: JobStatus, old_status: JobStatus, errors: FieldErrorList
+) -> None:
+    counts, old_counts = cast("Object", status), cast("Object", old_status)
+    for name in ("active", "terminating") if _is_finished(status) else ():
+        if counts.get(name, 0) > 0:
+            errors.invalid(f"status.{name}", counts[name], f"{name}>0 is invalid for finished job")
+    if "ready" in status and status["ready"] > status.get("active", 0):
+        errors.invalid("status.ready", status["ready"], "cannot set more ready pods than active")
+    is_elastic = spec.get("completionMode") == "Indexed" and (
+        spec.get("completions") == spec.get("parallelism")
+    )
+    for name in ("failed",) if is_elastic else ("failed", "succeeded"):
+        if (count := counts.get(name, 0)) < old_counts.get(name, 0):
+            errors.invalid(f"status.{name}", count, f"cannot decrease the {name} counter")
+
+
+def _validate_uncounted_pods(status: JobStatus, errors: FieldErrorList) -> None:
+    uncounted = cast("Object", status.get("uncountedTerminatedPods", {}))
+    path = "status.uncountedTerminatedPods"
+    seen: set[str] = set()
+    for name in ("succeeded", "failed"):
+        for index, uid in enumerate(uncounted.get(name, ())):
+            if not uid:
+                errors.invalid(f"{path}.{name}[{index}]", uid, "must not be empty")
+            elif uid in seen:
+                errors.duplicate(f"{path}.{name}[{index}]", uid)
+            seen.add(uid)
+    if seen and _is_finished(status):
+        errors.invalid(path, uncounted, "must be empty for finished job")
+
+
+def _validate_indexes(spec: JobSpec, status: JobStatus, errors: FieldErrorList) -> None:
+    completed, failed = status.get("completedIndexes", ""), status.get("failedIndexes", "")
+    if completed and spec.get("completionMode") != "Indexed":
+        detail = "cannot set non-empty completedIndexes when non-indexed completion mode"
+        errors.invalid("status.completedIndexes", completed, detail)
+    if "failedIndexes" in status and "backoffLimitPerIndex" not in spec:
+        detail = "cannot set non-null failedIndexes when backoffLimitPerIndex is null"
+        errors.invalid("status.failedIndexes", failed, detail)
+    if "completions" not in spec:
+        return
+    intervals: list[tuple[int, int]] = []
+    for name, indexes in (("completedIndexes", completed), ("failedIndexes", failed)):
+        if problem := completion_indexes_error(indexes, spec["completions"]):
+            errors.invalid(f"status.{name}", indexes, f"error parsing {name}: {problem}")
+        else:
+            intervals += _parse_intervals(indexes)
+    for (_, last), (first, _) in pairwise(sorted(intervals)):
+        if first <= last:
+            detail = f"failedIndexes and completedIndexes overlap at index: {first}"
+            errors.invalid("status.failedIndexes", failed, detail)
+            return
+
+
+def _parse_intervals(indexes: str) -> Iterator[tuple[int, int]]:
+    """Yield the first and the last index of each interval in a valid text such as `1,3-5`."""
+    for interval in filter(None, indexes.split(",")):
+        first, _, last = interval.partition("-")
+        yield int(first), int(last or first)
