@@ -111,8 +111,7 @@ def test_a_secret_gets_a_token_that_ends_with_it(server: Orchestrator) -> None:
 
     wait_until(lambda: "token" in data(), "the Secret has a token")
     cluster_ca = server.kubeconfig.with_name("ca.crt").read_text()
-    kubelet_ca = server.kubectl("get", "--raw", "/decube/v1/kubelet-authority")
-    assert base64.b64decode(data()["ca.crt"]).decode() == cluster_ca + kubelet_ca
+    assert base64.b64decode(data()["ca.crt"]).decode() == cluster_ca
     token = base64.b64decode(data()["token"]).decode()
     assert call(server, token, "/api")[0] == 200
     server.kubectl("delete", "secret", "lasting")

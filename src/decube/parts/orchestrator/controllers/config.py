@@ -39,7 +39,7 @@ class ControllerConfig:
 
     @property
     def service_account_ca_bundle(self) -> str:
-        """The `ca.crt` of service accounts, with which scrapers also verify the kubelet APIs.
+        """The `ca.crt` that pods mount, with which scrapers also verify the kubelet APIs.
 
         The API server's CA is first, for clients that read only one certificate.
         """

@@ -113,7 +113,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         ResourceQuotaController(caches),
         RootCaPublisherController(config.service_account_ca_bundle),
         ServiceAccountController(),
-        ServiceAccountTokenController(config.token_key, config.service_account_ca_bundle),
+        ServiceAccountTokenController(config.token_key, config.ca_certificate),
         ServiceCIDRController(),
         StatefulSetController(),
         VolumeProtectionController(),

@@ -151,9 +151,9 @@ class ServiceAccountTokenController(Controller[Secret]):
         Watch(SERVICE_ACCOUNTS, _map_to_token_secrets_in_namespace),
     )
 
-    def __init__(self, token_key: TokenSigningKey, ca_bundle: str) -> None:
+    def __init__(self, token_key: TokenSigningKey, ca_certificate: str) -> None:
         self._token_key = token_key
-        self._ca_bundle = ca_bundle
+        self._ca_certificate = ca_certificate
 
     @override
     def plan(self, secret: Secret, snapshot: Snapshot) -> Plan:
@@ -170,7 +170,7 @@ class ServiceAccountTokenController(Controller[Secret]):
             return Plan([plan_delete(secret)])
         stored, values = (
             secret.get("data", {}),
-            {"ca.crt": self._ca_bundle, "namespace": namespace},
+            {"ca.crt": self._ca_certificate, "namespace": namespace},
         )
         if not stored.get("token"):
             values["token"] = issue_legacy_token(self._token_key, account, name_of(secret))
