@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.access.authorization.types import GROUP as RBAC_GROUP
 from decube.access.users import ADMINISTRATORS, User
+from decube.kit.durations import parse_duration
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
 from decube.parts.orchestrator.apiserver.auth.escalation import RbacEscalationChecker
@@ -38,6 +39,7 @@ from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS, InFl
 from decube.parts.orchestrator.apiserver.http.options import parse_write_options
 from decube.parts.orchestrator.apiserver.http.request_info import (
     ResourceRequest,
+    parse_request_info,
     resolve_resource_request,
 )
 from decube.parts.orchestrator.apiserver.http.responses import (
@@ -56,7 +58,7 @@ from decube.parts.orchestrator.apiserver.streaming.handler import (
 from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
 from decube.parts.orchestrator.identity.revocations import TokenRevocationCache
 from decube.parts.orchestrator.identity.token_key import KEYS_PATH, TokenSigningKey
-from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import API_SERVICES
 from decube.parts.orchestrator.model.networks import NETWORKS_PATH
 from decube.parts.orchestrator.model.version import GIT_VERSION
@@ -153,6 +155,8 @@ class Router:
 
     async def route(self, request: ApiRequest) -> Response | ChunkedResponse | HijackedResponse:
         """Authenticate, authorize and handle a request. Raises `StatusError`."""
+        if request.query.get("timeout"):
+            _validate_timeout(request)
         if public := self._serve_version_or_health(request):
             return public
         if request.path.startswith(JOIN_PATH):
@@ -178,7 +182,7 @@ class Router:
                 self._catalogue, request.method, request.path, request.query
             )
         if target is None:
-            self.access.authorize_non_resource_url(user, request)
+            self.access.authorize_unresolved_request(user, request)
             return await self._serve_non_resource_url(request)
         request.target = target
         self.access.authorize_request(user, target, request.query)
@@ -309,7 +313,16 @@ class Router:
         if request.path.rstrip("/") == "/version":
             return json_response(VERSION)
         if request.path.startswith(PROBE_PATHS):
-            return health_endpoint_response(
-                request.path, request.query.get("exclude", ""), self._readiness
-            )
+            return health_endpoint_response(request.path, request.query, self._readiness)
         return None
+
+
+def _validate_timeout(request: ApiRequest) -> None:
+    """Raise `StatusError` for an invalid `timeout`, like `withRequestDeadline`."""
+    try:
+        parse_duration(request.query["timeout"])
+    except ValueError as error:
+        info = parse_request_info(request.method, request.path, request.query)
+        # Long-running requests ignore the parameter, and a proxy passes it on.
+        if info.verb != "watch" and info.subresource not in STREAMING_SUBRESOURCES:
+            raise bad_request(f"invalid timeout specified in the request URL - {error}") from error

@@ -41,10 +41,13 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     new_controller_reference,
     object_reference,
+    uid_of,
 )
 from decube.parts.orchestrator.registry.strategies.batch.schedules import CronJobSchedule
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
 
 SCHEDULED_TIMESTAMP: Final = "batch.kubernetes.io/cronjob-scheduled-timestamp"
@@ -68,7 +71,8 @@ class CronJobController(Controller[CronJob]):
         status = _new_cron_job_status(cron_job, jobs)
         if status != cron_job.get("status", {}):
             # The status must record the times of Jobs before those Jobs can be pruned.
-            return Plan([plan_status_update(cron_job, status)], 0.0)
+            events = list(_events_for_ended_jobs(cron_job, status, jobs))
+            return Plan([plan_status_update(cron_job, status)], 0.0, events)
         if is_terminating(cron_job):
             return Plan()
         steps = [
@@ -118,6 +122,22 @@ def _new_cron_job_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
         "lastSuccessfulTime": max([*success_times, old.get("lastSuccessfulTime", "")]),
     }
     return omit_empty_fields(status)
+
+
+def _events_for_ended_jobs(
+    cron_job: CronJob, status: CronJobStatus, jobs: list[Job]
+) -> Iterator[EventToRecord]:
+    """Yield an event for each Job in `status.active` that has finished or was deleted by others."""
+    old, jobs_by_uid = cron_job.get("status", {}), {uid_of(job): job for job in jobs}
+    has_new_job = status.get("lastScheduleTime") != old.get("lastScheduleTime")
+    is_replaced = has_new_job and cron_job["spec"].get("concurrencyPolicy") == "Replace"
+    for reference in old.get("active", ()):
+        job, name = jobs_by_uid.get(reference.get("uid", "")), reference.get("name", "")
+        if job is None and not is_replaced:
+            yield EventToRecord("MissingJob", f"Active job went missing: {name}")
+        elif job is not None and (finished := job_finished_condition(job)):
+            message = f"Saw completed job: {name}, condition: {finished['type']}"
+            yield EventToRecord("SawCompletedJob", message)
 
 
 def _plan_old_job_deletes(

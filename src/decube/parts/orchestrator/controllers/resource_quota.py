@@ -22,6 +22,7 @@ from decube.parts.orchestrator.model.api import ResourceQuota, ResourceQuotaStat
 from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
     PODS,
+    RESOURCE_CLAIMS,
     RESOURCE_QUOTAS,
     SERVICES,
     ResourceKind,
@@ -45,7 +46,12 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
 
-_EVALUATED_KINDS: Final[tuple[ResourceKind, ...]] = (PODS, PERSISTENT_VOLUME_CLAIMS, SERVICES)
+_EVALUATED_KINDS: Final[tuple[ResourceKind, ...]] = (
+    PODS,
+    PERSISTENT_VOLUME_CLAIMS,
+    SERVICES,
+    RESOURCE_CLAIMS,
+)
 """The kinds whose usage depends on the content of each object. All others are only counted."""
 _RECOUNT_S: Final = 5.0
 

@@ -56,6 +56,7 @@ class CustomResourceVersion(msgspec.Struct, frozen=True, eq=False, dict=True, we
     conversion: ConversionWebhookConfig | None = None
     """None for the conversion strategy `None`, which only changes `apiVersion`."""
     deprecation_warning: str = ""
+    storage_version: str = ""
 
     @cached_property
     def schema_digest(self) -> str:

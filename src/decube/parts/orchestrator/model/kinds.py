@@ -224,6 +224,7 @@ REPLICATION_CONTROLLERS: Final[ResourceKind[api.ReplicationController]] = built_
     "v1", "ReplicationController"
 )
 REPLICA_SETS: Final[ResourceKind[api.ReplicaSet]] = built_in_kind("apps/v1", "ReplicaSet")
+RESOURCE_CLAIMS: Final[ResourceKind] = built_in_kind("resource.k8s.io/v1", "ResourceClaim")
 RESOURCE_QUOTAS: Final[ResourceKind[api.ResourceQuota]] = built_in_kind("v1", "ResourceQuota")
 ROLES: Final[ResourceKind[api.Role]] = built_in_kind("rbac.authorization.k8s.io/v1", "Role")
 ROLE_BINDINGS: Final[ResourceKind[api.RoleBinding]] = built_in_kind(

@@ -243,6 +243,11 @@ class ObjectCreator:
         attributes.new = item
         await finish_validation(attributes, errors)
         await self._admission.validate(attributes)
+        # In Kubernetes this is an error of the storage: it comes last, and not in a dry run.
+        if not options.is_dry_run and item["metadata"].pop("resourceVersion", "") not in ("", "0"):
+            raise StatusError(
+                "InternalError", "resourceVersion should not be set on objects to be created"
+            )
         return item
 
     async def _commit_new_object(
@@ -293,11 +298,6 @@ def _decode_and_default(
 ) -> Object:
     """Decode and default a new object, as mutating admission sees it. Raises `StatusError`."""
     item = decode_request_object(kind, body, options)
-    # In Kubernetes this is an error of the storage, which a dry run does not reach.
-    if not options.is_dry_run and item["metadata"].pop("resourceVersion", "") not in ("", "0"):
-        raise StatusError(
-            "InternalError", "resourceVersion should not be set on objects to be created"
-        )
     init_system_metadata(item["metadata"], *uid_and_time)
     _reject_oversized_object(item, weight)
     strategy_of(kind).set_defaults(item)

@@ -117,3 +117,14 @@ def test_a_half_hour_clock_change_loses_no_jobs(day: str) -> None:
     schedule = CronJobSchedule("*/10 9 * * *", zone)
     assert schedule.next_schedule_time(start, start) == nine
     assert schedule.most_recent_schedule_time(start, nine + timedelta(minutes=5)) == nine
+
+
+def test_the_end_of_an_active_job_is_an_event() -> None:
+    item = cron_job()
+    finished, deleted, running = job(item, -2, "Failed"), job(item, -1), job(item, 0)
+    item["status"] = {"active": [active["metadata"] for active in (finished, deleted, running)]}
+    events = CronJobController().plan(item, snapshot_of(NOW, item, finished, running)).events
+    assert [(event.reason, event.message) for event in events] == [
+        ("SawCompletedJob", f"Saw completed job: c-{MINUTE - 2}, condition: Failed"),
+        ("MissingJob", f"Active job went missing: c-{MINUTE - 1}"),
+    ]

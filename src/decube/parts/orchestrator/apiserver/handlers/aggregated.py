@@ -21,12 +21,10 @@ from decube.parts.orchestrator.aggregation.connection import network_errors_as_u
 from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter
 from decube.parts.orchestrator.apiserver.http.request_info import (
     QueryParameters,
-    ResourceRequest,
-    parse_request_info,
+    parse_resource_request,
 )
 from decube.parts.orchestrator.apiserver.http.responses import HijackedResponse, Response
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.serving.rest.transport.connection import (
     abort_connection,
     address_of,
@@ -83,7 +81,7 @@ class AggregatedApiHandler:
     ) -> Response | HijackedResponse:
         """Proxy a request to an extension server, and return the response. Raises `StatusError`."""
         path = _normalize_url(request)
-        target = _resource_request(request)
+        target = parse_resource_request(request.method, request.path, request.query)
         if target is None:
             self._access.authorize_non_resource_url(user, request)
         else:
@@ -128,22 +126,6 @@ def _normalize_url(request: ApiRequest) -> str:
     if request.query.get("watch", "false").lower() not in ("0", "false"):
         request.query["watch"] = "true"
     return f"{request.path}?{urlencode(pairs)}" if pairs else request.path
-
-
-def _resource_request(request: ApiRequest) -> ResourceRequest | None:
-    """Return what a request needs permission for; None for a discovery or OpenAPI document."""
-    info = parse_request_info(request.method, request.path, request.query)
-    if not info.resource:
-        return None
-    kind: ResourceKind = ResourceKind(
-        group=info.group,
-        version=info.version,
-        resource=info.resource,
-        kind="",
-        is_namespaced=bool(info.namespace),
-        verbs=(),
-    )
-    return ResourceRequest(kind, info.verb, info.namespace, info.name, info.subresource)
 
 
 def _headers_for_extension_server(request: ApiRequest) -> list[tuple[str, str]]:

@@ -6,10 +6,13 @@ respond are marked `Stale`, and the legacy list of each version is proxied befor
 
 from __future__ import annotations
 
+import base64
+import hashlib
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
 from decube.parts.orchestrator.registry.custom.definitions import version_sort_key
+from decube.parts.orchestrator.registry.storage.versions import storage_group_and_version
 from decube.parts.orchestrator.registry.strategies.apiregistration import (
     BUILT_IN_PRIORITY,
     CUSTOM_PRIORITY,
@@ -219,6 +222,7 @@ def _legacy_discovery_entries(kind: ResourceKind) -> Iterable[dict[str, Any]]:
         "verbs": kind.verbs,
         **({"shortNames": kind.short_names} if kind.short_names else {}),
         **({"categories": kind.categories} if kind.categories else {}),
+        **({"storageVersionHash": _storage_version_hash(kind)} if "watch" in kind.verbs else {}),
     }
     for subresource in kind.subresources.values():
         group, version = _split_api_version(subresource.api_version)
@@ -235,6 +239,13 @@ def _legacy_discovery_entries(kind: ResourceKind) -> Iterable[dict[str, Any]]:
             "verbs": subresource.verbs,
             **group_version,
         }
+
+
+def _storage_version_hash(kind: ResourceKind) -> str:
+    """Return the value whose change tells migrators to rewrite objects: `StorageVersionHash`."""
+    group, version = storage_group_and_version(kind)
+    digest = hashlib.sha256(f"{group}/{version}/{kind.kind}".encode()).digest()
+    return base64.b64encode(digest[:8]).decode()
 
 
 def _split_api_version(api_version: str) -> tuple[str, str]:

@@ -47,4 +47,4 @@ class MetricsHandler:
         return page.encode()
 
     def _passes(self, probe: str) -> int:
-        return int(health_endpoint_response(f"/{probe}", "", self._readiness).status == _OK)
+        return int(health_endpoint_response(f"/{probe}", {}, self._readiness).status == _OK)

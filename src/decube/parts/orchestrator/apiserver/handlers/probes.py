@@ -17,6 +17,8 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.apiserver.http.responses import Response, add_warning_headers
 
 if TYPE_CHECKING:
+    from collections.abc import Mapping
+
     from decube.parts.orchestrator.health import ApiServerReadinessTracker
 
 _LIVE: Final = "/livez"
@@ -24,24 +26,34 @@ _READY: Final = "/readyz"
 PROBE_PATHS: Final = ("/healthz", _LIVE, _READY)
 _TEXT: Final = b"text/plain; charset=utf-8"
 _OK, _FAILED = 200, 500
+_NOT_BOOTSTRAPPED: Final = "the first objects are missing, or the roles of users are unknown"
 
 
 def health_endpoint_response(
-    path: str, excluded: str, readiness: ApiServerReadinessTracker
+    path: str, query: Mapping[str, str], readiness: ApiServerReadinessTracker
 ) -> Response:
-    """Respond to `/livez`, `/healthz` or `/readyz`, ignoring the etcd alarm `excluded`."""
+    """Respond to `/livez`, `/healthz` or `/readyz`, ignoring the etcd alarm in `exclude`."""
     server, is_liveness = readiness.server, path.startswith(_LIVE)
-    failure = warning = ""
+    excluded, warning = query.get("exclude", ""), ""
+    failures = {"ping": "", "etcd": ""}
     if server is not None:
         alarm = "" if is_liveness or server.alarm() == excluded else server.alarm()
-        failure = server.stopped() or (alarm and f"ALARM {alarm}")
+        failures["etcd"] = server.stopped() or (alarm and f"ALARM {alarm}")
         warning = "" if is_liveness or excluded else server.degraded()
-    if not failure and path.startswith(_READY) and not readiness.is_ready:
-        failure = "the first objects are missing, or the roles of users are unknown"
-    if failure:
-        return Response(_FAILED, failure.encode(), _TEXT)
-    if warning:
-        return add_warning_headers(
-            Response(_OK, f"degraded: {warning}".encode(), _TEXT), (warning,)
-        )
-    return Response(_OK, b"ok", _TEXT)
+    if path.startswith(_READY):
+        failures["bootstrap"] = "" if readiness.is_ready else _NOT_BOOTSTRAPPED
+    failure = next(filter(None, failures.values()), "")
+    text = failure or (f"degraded: {warning}" if warning else "ok")
+    if "verbose" in query:
+        text = _format_checks(path.split("/")[1], failures)
+    response = Response(_FAILED if failure else _OK, text.encode(), _TEXT)
+    return add_warning_headers(response, (warning,)) if warning and not failure else response
+
+
+def _format_checks(endpoint: str, failures: dict[str, str]) -> str:
+    """Return a line for each check and one for the result, like `handleRootHealth`."""
+    lines = (
+        f"[-]{name} failed: {failure}\n" if failure else f"[+]{name} ok\n"
+        for name, failure in failures.items()
+    )
+    return f"{''.join(lines)}{endpoint} check {'failed' if any(failures.values()) else 'passed'}\n"

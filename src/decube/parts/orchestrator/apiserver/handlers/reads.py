@@ -7,7 +7,10 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.kit.offload import offload
-from decube.parts.orchestrator.apiserver.http.content import representation_from_accept_header
+from decube.parts.orchestrator.apiserver.http.content import (
+    prefers_protobuf,
+    representation_from_accept_header,
+)
 from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.options import validate_list_options
 from decube.parts.orchestrator.apiserver.http.responses import (
@@ -391,6 +394,7 @@ class _ListEncoder:
     def __init__(self, kind: ResourceKind, request: ApiRequest, now: datetime) -> None:
         self._kind = kind
         self._representation = representation_from_accept_header(request.header(b"accept"))
+        self._prefers_protobuf = prefers_protobuf(request.header(b"accept"))
         self._include = request.query.get("includeObject", "")
         self._now = now
         # As in Kubernetes, only the items of custom resources repeat `kind` and `apiVersion`.
@@ -443,6 +447,9 @@ class _ListEncoder:
                 partial_object_metadata(decode_stored_object(kind, row.value, row.mod_revision))
                 for row in rows
             ]
+            if self._prefers_protobuf:
+                # Items have no kind in protobuf, so they equal what client-go gets and watches.
+                items = [{"metadata": item["metadata"]} for item in items]
             return msgspec.json.encode(items)[1:-1]
         return b",".join([self._encode_item(kind, row.value, row.mod_revision) for row in rows])
 

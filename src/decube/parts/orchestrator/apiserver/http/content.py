@@ -119,6 +119,11 @@ async def _decode_json_body(content: bytes) -> DecodedRequestBody:
     return body
 
 
+def prefers_protobuf(accept: str) -> bool:
+    """Return whether kube-apiserver would respond with protobuf to this `Accept` header."""
+    return accept.startswith(_PROTOBUF)
+
+
 def representation_from_accept_header(accept: str) -> Representation:
     """Choose from `Accept` between full objects, `Table` and metadata. Raises `StatusError`."""
     for media_range in accept.split(","):
@@ -133,6 +138,8 @@ def representation_from_accept_header(accept: str) -> Representation:
             return "PartialObjectMetadata"
         if not requested:
             return "object"
+    if accept.strip().lower() == _PROTOBUF:
+        return "object"  # client-go decodes by the response's content type, which is JSON.
     raise StatusError(
         "NotAcceptable",
         "only the following media types are accepted: application/json",

@@ -16,9 +16,9 @@ from urllib.parse import parse_qsl, unquote
 from decube.kit.documents.limits import DIGITS_MAX
 from decube.parts.orchestrator.apiserver.http.responses import path_not_found_error
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.kinds import ResourceKind
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 _VERBS: Final = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
@@ -136,6 +136,27 @@ def parse_request_info(method: str, path: str, query: QueryParameters) -> Reques
     elif not name:
         verb = {"get": "list", "delete": "deletecollection"}.get(verb, verb)
     return RequestInfo(verb, group, version, resource, subresource, namespace, name)
+
+
+def parse_resource_request(
+    method: str, path: str, query: QueryParameters
+) -> ResourceRequest | None:
+    """Return what a request for an aggregated or unknown resource needs permission for.
+
+    None for a non-resource URL, such as a discovery document.
+    """
+    info = parse_request_info(method, path, query)
+    if not info.resource:
+        return None
+    kind: ResourceKind = ResourceKind(
+        group=info.group,
+        version=info.version,
+        resource=info.resource,
+        kind="",
+        is_namespaced=bool(info.namespace),
+        verbs=(),
+    )
+    return ResourceRequest(kind, info.verb, info.namespace, info.name, info.subresource)
 
 
 def _is_namespaced_resource(

@@ -8,6 +8,7 @@ update replaces pods from the highest ordinal down to `partition`.
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING
 
@@ -26,9 +27,13 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     warning_event,
     with_events_to_record,
 )
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
+    is_claim_being_deleted,
+    with_retention_owner,
+)
 from decube.parts.orchestrator.controllers.stateful_set.pods import (
     claims_from_templates,
-    desired_claim_owners,
     desired_ordinals,
     new_stateful_pod,
     ordinal_of,
@@ -50,7 +55,6 @@ from decube.parts.orchestrator.controllers.workloads.pods import (
     seconds_until_pod_available,
 )
 from decube.parts.orchestrator.model.api import (
-    OwnerReference,
     PersistentVolumeClaim,
     Pod,
     StatefulSet,
@@ -62,13 +66,21 @@ from decube.parts.orchestrator.model.kinds import (
     PODS,
     STATEFUL_SETS,
 )
-from decube.parts.orchestrator.model.metadata import is_terminating, key_of, name_of, with_metadata
+from decube.parts.orchestrator.model.metadata import ObjectKey, is_terminating, key_of, name_of
 from decube.parts.orchestrator.model.pods import is_ready, is_terminal, phase_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+
+
+def _map_claim_to_stateful_sets(claim: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
+    """Map a claim by its name, `<template>-<StatefulSet>-<ordinal>`: it can have any owner."""
+    without_ordinal = claim.name.rpartition("-")[0]
+    for stateful_set in snapshot.list_undecoded_objects(STATEFUL_SETS, claim.namespace):
+        if without_ordinal.endswith(f"-{stateful_set.name}"):
+            yield stateful_set.key
 
 
 class StatefulSetController(Controller[StatefulSet]):
@@ -76,8 +88,11 @@ class StatefulSetController(Controller[StatefulSet]):
 
     name = "statefulset-controller"
     kind = STATEFUL_SETS
-    owns = (PODS, PERSISTENT_VOLUME_CLAIMS, CONTROLLER_REVISIONS)
-    watches = tuple(watch_orphans_for_adoption(owned_kind, STATEFUL_SETS) for owned_kind in owns)
+    owns = (PODS, CONTROLLER_REVISIONS)
+    watches = (
+        *(watch_orphans_for_adoption(owned_kind, STATEFUL_SETS) for owned_kind in owns),
+        Watch(PERSISTENT_VOLUME_CLAIMS, _map_claim_to_stateful_sets),
+    )
 
     @override
     def plan(self, stateful_set: StatefulSet, snapshot: Snapshot) -> Plan:
@@ -195,6 +210,9 @@ class _StatefulSetRolloutPlanner:
 
     def _plan_pod_and_claim_creates(self, ordinal: int) -> list[Step]:
         """Create a pod's PVCs, then the pod, from the old or new template as `partition` says."""
+        pod_name = f"{name_of(self._stateful_set)}-{ordinal}"
+        if any(is_claim_being_deleted(claim, pod_name) for claim in self._existing_claims(ordinal)):
+            return []
         strategy, template = self._spec["updateStrategy"], self._spec["template"]
         rolling_update = strategy.get("rollingUpdate")
         partition = self._stateful_set.get("status", {}).get("currentReplicas", 0)
@@ -238,16 +256,15 @@ class _StatefulSetRolloutPlanner:
     def plan_claim_owner_updates(self) -> Iterator[Step]:
         """Update the owner references of claims to match `persistentVolumeClaimRetentionPolicy`."""
         for ordinal, pod in self._pods.items():
-            desired = desired_claim_owners(self._stateful_set, ordinal, pod)
-            for template in claims_from_templates(self._stateful_set, ordinal).values():
-                claim = self._snapshot.get(PERSISTENT_VOLUME_CLAIMS, *key_of(template))
-                if claim is None:
-                    continue
-                owners = claim["metadata"].get("ownerReferences", [])
-                managed = [owner for owner in owners if owner["kind"] in ("StatefulSet", "Pod")]
-                if managed != desired:
-                    foreign = [owner for owner in owners if owner not in managed]
-                    yield _plan_claim_owner_update(claim, [*foreign, *desired])
+            mutate = partial(with_retention_owner, stateful_set=self._stateful_set, pod=pod)
+            for claim in self._existing_claims(ordinal):
+                if mutate(claim) is not claim:
+                    yield plan_update(claim, mutate)
+
+    def _existing_claims(self, ordinal: int) -> Iterator[PersistentVolumeClaim]:
+        for template in claims_from_templates(self._stateful_set, ordinal).values():
+            if claim := self._snapshot.get(PERSISTENT_VOLUME_CLAIMS, *key_of(template)):
+                yield claim
 
     def calculate_status(self) -> StatefulSetStatus:
         """Return the StatefulSet's new status, advancing `currentRevision` once an update ends."""
@@ -271,7 +288,3 @@ class _StatefulSetRolloutPlanner:
             "collisionCount": self._history.collision_count,
             "availableReplicas": sum(self.seconds_until_pod_available(pod) == 0 for pod in ready),
         }
-
-
-def _plan_claim_owner_update(claim: PersistentVolumeClaim, owners: list[OwnerReference]) -> Step:
-    return plan_update(claim, lambda current: with_metadata(current, {"ownerReferences": owners}))

@@ -13,12 +13,10 @@ from decube.parts.orchestrator.model.metadata import (
     labels_of,
     name_of,
     namespace_of,
-    new_controller_reference,
 )
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
-        OwnerReference,
         PersistentVolumeClaim,
         Pod,
         PodTemplateSpec,
@@ -85,15 +83,3 @@ def claims_from_templates(
         }
         for template in stateful_set["spec"].get("volumeClaimTemplates", ())
     }
-
-
-def desired_claim_owners(stateful_set: StatefulSet, ordinal: int, pod: Pod) -> list[OwnerReference]:
-    """Return the owners that `persistentVolumeClaimRetentionPolicy` requires on a pod's claims."""
-    policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy", {})
-    if ordinal in desired_ordinals(stateful_set):
-        return (
-            [new_controller_reference(stateful_set)]
-            if policy.get("whenDeleted") == "Delete"
-            else []
-        )
-    return [new_controller_reference(pod)] if policy.get("whenScaled") == "Delete" else []

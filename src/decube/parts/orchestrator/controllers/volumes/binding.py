@@ -202,6 +202,10 @@ def _plan_next_binding_write(claim: PersistentVolumeClaim, volume: PersistentVol
         "accessModes": volume["spec"]["accessModes"],
         "capacity": claim["status"].get("capacity") or volume["spec"]["capacity"],
     }
+    attributes_class = volume["spec"].get("volumeAttributesClassName")
+    if attributes_class and claim["status"]["phase"] == "Pending":
+        # After the binding, the field belongs to the driver's resizer.
+        status["currentVolumeAttributesClassName"] = attributes_class
     return Plan([] if status == claim["status"] else [plan_status_update(claim, status)])
 
 

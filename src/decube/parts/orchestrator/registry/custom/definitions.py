@@ -229,4 +229,5 @@ def _build_custom_resource_version(
         is_terminating=bool(definition.metadata.deletion_timestamp),
         conversion=None if webhook is None else ConversionWebhookConfig(storage_version, webhook),
         deprecation_warning=warning,
+        storage_version=storage_version,
     )

@@ -6,10 +6,16 @@ DeCube's REST API nothing at all.
 
 from __future__ import annotations
 
+from collections import Counter
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, cast
 
-from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS, SERVICES
+from decube.parts.orchestrator.model.kinds import (
+    PERSISTENT_VOLUME_CLAIMS,
+    PODS,
+    RESOURCE_CLAIMS,
+    SERVICES,
+)
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.model.resize import reserved_requests_and_limits
@@ -25,7 +31,6 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.api import (
         PersistentVolumeClaim,
-        PersistentVolumeClaimSpec,
         Pod,
         PodAffinityTerm,
         PodSpec,
@@ -35,7 +40,7 @@ if TYPE_CHECKING:
         ServiceSpec,
     )
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import AnyObject
+    from decube.parts.orchestrator.model.metadata import AnyObject, Object
 
 _ONE: Final = parse_quantity("1")
 _ZERO: Final = Quantity(0)
@@ -50,6 +55,8 @@ _POD_RESOURCES: Final = frozenset(
 )
 
 _BEST_EFFORT: Final = "BestEffort"
+_DEVICES_PER_CLAIM_MAX: Final = 32
+"""A request for all devices of a class is charged with this number."""
 
 
 def object_count_usage(kind: ResourceKind) -> ResourceList:
@@ -69,7 +76,9 @@ def quota_usage_of_object(kind: ResourceKind, item: AnyObject, now: datetime) ->
     if kind is SERVICES:
         return counts | _service_quota_usage(cast("Service", item)["spec"])
     if kind is PERSISTENT_VOLUME_CLAIMS:
-        return counts | _pvc_quota_usage(cast("PersistentVolumeClaim", item)["spec"])
+        return counts | _pvc_quota_usage(cast("PersistentVolumeClaim", item))
+    if kind is RESOURCE_CLAIMS:
+        return counts | _device_quota_usage(cast("Object", item))
     return counts
 
 
@@ -88,13 +97,38 @@ def quota_resources_consumed_by_kind(
     )
 
 
-def _pvc_quota_usage(spec: PersistentVolumeClaimSpec) -> ResourceList:
-    size = parse_resources(spec.get("resources", {}).get("requests")).get("storage", _ZERO)
+def _pvc_quota_usage(claim: PersistentVolumeClaim) -> ResourceList:
+    spec = claim["spec"]
+    # After a failed expansion, the request can be lowered below what the driver has allocated.
+    sizes = (
+        parse_resources(resources).get("storage", _ZERO)
+        for resources in (
+            spec.get("resources", {}).get("requests"),
+            claim.get("status", {}).get("allocatedResources"),
+        )
+    )
+    size = max(sizes, key=lambda quantity: quantity.nano)
     usage = {"persistentvolumeclaims": _ONE, "requests.storage": size}
     if class_name := spec.get("storageClassName"):
         prefix = f"{class_name}.storageclass.storage.k8s.io/"
         usage |= {prefix + name: amount for name, amount in usage.items()}
     return usage
+
+
+def _device_quota_usage(claim: Object) -> ResourceList:
+    """Return the most devices of each class that a ResourceClaim can be allocated."""
+    totals: Counter[str] = Counter()
+    for request in claim["spec"].get("devices", {}).get("requests") or ():
+        largest: Counter[str] = Counter()
+        for alternative in filter(None, request.get("firstAvailable") or [request.get("exactly")]):
+            wants_all = alternative.get("allocationMode") == "All"
+            count = _DEVICES_PER_CLAIM_MAX if wants_all else alternative.get("count", 1)
+            largest |= Counter({alternative.get("deviceClassName", ""): count})
+        totals += largest
+    return {
+        f"{class_name}.deviceclass.resource.k8s.io/devices": parse_quantity(str(total))
+        for class_name, total in totals.items()
+    }
 
 
 def _service_quota_usage(spec: ServiceSpec) -> ResourceList:
@@ -143,10 +177,8 @@ def _matches_quota_scope(
 ) -> bool:
     scope = requirement["scopeName"]
     if kind is PERSISTENT_VOLUME_CLAIMS and scope == "VolumeAttributesClass":
-        claim = cast("PersistentVolumeClaim", item)
-        return _scope_requirement_matches_class_name(
-            requirement, claim["spec"].get("volumeAttributesClassName", "")
-        )
+        names = _volume_attributes_class_names(cast("PersistentVolumeClaim", item)) or {""}
+        return any(_scope_requirement_matches_class_name(requirement, name) for name in names)
     if kind is not PODS:
         return False
     spec = cast("Pod", item)["spec"]
@@ -164,6 +196,17 @@ def _matches_quota_scope(
         "BestEffort": is_best_effort,
         "NotBestEffort": not is_best_effort,
     }.get(scope, False)
+
+
+def _volume_attributes_class_names(claim: PersistentVolumeClaim) -> set[str]:
+    """Return the classes that a claim counts for: several while its volume is being modified."""
+    status = claim.get("status", {})
+    names = (
+        claim["spec"].get("volumeAttributesClassName"),
+        status.get("currentVolumeAttributesClassName"),
+        status.get("modifyVolumeStatus", {}).get("targetVolumeAttributesClassName"),
+    )
+    return {name for name in names if name}
 
 
 def _scope_requirement_matches_class_name(

@@ -67,6 +67,15 @@ def is_v1_autoscaler(kind: ResourceKind) -> bool:
     return (kind.group, kind.version) == ("autoscaling", "v1")
 
 
+def storage_group_and_version(kind: ResourceKind) -> tuple[str, str]:
+    """Return the API group and version in which the objects of a kind are stored."""
+    if kind.custom is not None:
+        return kind.group, kind.custom.storage_version
+    if kind.group == EVENTS_GROUP:
+        return "", "v1"
+    return kind.group, "v2" if is_v1_autoscaler(kind) else kind.version
+
+
 def autoscaler_v2_to_v1(autoscaler: Object) -> Object:
     """Convert a HorizontalPodAutoscaler from `autoscaling/v2` to `autoscaling/v1`."""
     spec, status = {**autoscaler["spec"]}, {**autoscaler.get("status", {})}

@@ -1,0 +1,65 @@
+"""Implements a StatefulSet's `persistentVolumeClaimRetentionPolicy` with owner references.
+
+The garbage collector deletes a claim together with its owner: the pod after a scale-down, or else
+the StatefulSet. A claim that has another controller is never given either owner.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.parts.orchestrator.controllers.stateful_set.pods import desired_ordinals, ordinal_of
+from decube.parts.orchestrator.model.metadata import (
+    is_terminating,
+    new_controller_reference,
+    with_metadata,
+)
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import (
+        OwnerReference,
+        PersistentVolumeClaim,
+        Pod,
+        StatefulSet,
+    )
+
+
+def with_retention_owner(
+    claim: PersistentVolumeClaim, stateful_set: StatefulSet, pod: Pod
+) -> PersistentVolumeClaim:
+    """Return a pod's claim with the owner of the policy, like `updateClaimOwnerRefForSetAndPod`.
+
+    Returns the same object if nothing changes.
+    """
+    owners = claim["metadata"].get("ownerReferences", [])
+    uids = {
+        _kind_and_name(reference): reference["uid"]
+        for reference in map(new_controller_reference, (stateful_set, pod))
+    }
+    own = [owner for owner in owners if _kind_and_name(owner) in uids]
+    if any(owner["uid"] != uids[_kind_and_name(owner)] for owner in own):
+        return claim  # It belongs to a deleted namesake, and the garbage collector deletes it.
+    foreign = [owner for owner in owners if owner not in own]
+    has_other_controller = any(owner.get("controller") for owner in foreign)
+    desired = [] if has_other_controller else _owners_required_by_policy(stateful_set, pod)
+    if own == desired:
+        return claim
+    return with_metadata(claim, {"ownerReferences": [*foreign, *desired]})
+
+
+def is_claim_being_deleted(claim: PersistentVolumeClaim, missing_pod_name: str) -> bool:
+    """Return whether a claim is terminating, or owned by a former pod, like `PodClaimIsStale`."""
+    owners = claim["metadata"].get("ownerReferences", ())
+    return is_terminating(claim) or ("v1", "Pod", missing_pod_name) in map(_kind_and_name, owners)
+
+
+def _owners_required_by_policy(stateful_set: StatefulSet, pod: Pod) -> list[OwnerReference]:
+    policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy", {})
+    is_scaled_down = ordinal_of(stateful_set, pod) not in desired_ordinals(stateful_set)
+    if is_scaled_down and policy.get("whenScaled") == "Delete":
+        return [new_controller_reference(pod)]
+    return [new_controller_reference(stateful_set)] if policy.get("whenDeleted") == "Delete" else []
+
+
+def _kind_and_name(owner: OwnerReference) -> tuple[str, str, str]:
+    return owner["apiVersion"], owner["kind"], owner["name"]

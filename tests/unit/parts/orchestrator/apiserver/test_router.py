@@ -1,0 +1,62 @@
+"""Parameters and headers that apply to all resources, and paths that name none."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.orchestrator.api_servers import OwnApi, Request
+from tests.support.store.backends import embedded
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+PROTOBUF = "application/vnd.kubernetes.protobuf"
+
+
+@pytest.fixture
+async def api() -> AsyncIterator[OwnApi]:
+    async with embedded() as store:
+        started = OwnApi(store)
+        await started.start()
+        yield started
+
+
+async def test_an_invalid_timeout_is_rejected_except_for_long_running_requests(api: OwnApi) -> None:
+    paths = ("/version", "/api/v1/namespaces/default/pods/absent/proxy/")
+    responses = [await api.send(Request("GET", f"{path}?timeout=soon")) for path in paths]
+    assert [response.status for response in responses] == [400, 404]
+    assert (await api.send(Request("GET", "/version?timeout=3m"))).status == 200
+
+
+async def test_a_client_that_asks_for_protobuf_gets_equivalent_json(api: OwnApi) -> None:
+    assert (await api.send(Request("GET", "/api/v1/namespaces", accept=PROTOBUF))).status == 200
+    form = "as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
+    accept = f"{PROTOBUF};{form},application/json;{form}"
+    listed = await api.send(Request("GET", "/api/v1/namespaces", accept=accept))
+    assert [list(item) for item in listed.item["items"]] == [["metadata"]]
+
+
+async def test_a_missing_resource_is_not_found_for_a_user_who_may_use_it(api: OwnApi) -> None:
+    """It needed permission for its path, so a missing CRD looked like a missing role."""
+    api.guard.forbidden = {"get"}
+    widgets = "/apis/example.com/v1/widgets"
+    assert (await api.send(Request("GET", widgets))).status == 404
+    assert (await api.send(Request("GET", f"{widgets}/a"))).status == 403
+
+
+async def test_a_verbose_probe_lists_its_checks(api: OwnApi) -> None:
+    live = await api.exchange(Request("GET", "/livez?verbose"))
+    assert live.content == b"[+]ping ok\n[+]etcd ok\nlivez check passed\n"
+    ready = await api.exchange(Request("GET", "/readyz?verbose"))
+    assert (ready.status, b"[-]bootstrap failed" in ready.content) == (500, True)
+
+
+async def test_discovery_has_the_hash_of_the_storage_version(api: OwnApi) -> None:
+    async def hash_of(path: str, name: str) -> object:
+        resources = (await api.send(Request("GET", path))).item["resources"]
+        return {entry["name"]: entry.get("storageVersionHash") for entry in resources}[name]
+
+    assert await hash_of("/api/v1", "pods") == "xPOwRZ+Yhw8="
+    assert await hash_of("/apis/events.k8s.io/v1", "events") == await hash_of("/api/v1", "events")
+    assert await hash_of("/api/v1", "bindings") is None

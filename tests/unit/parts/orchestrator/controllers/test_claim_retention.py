@@ -1,0 +1,78 @@
+"""The owners of a StatefulSet's claims follow `persistentVolumeClaimRetentionPolicy`."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+
+import pytest
+from tests.support.orchestrator.controllers import Json, snapshot_of
+
+from decube.parts.orchestrator.controllers.runtime.plan import CreateStep
+from decube.parts.orchestrator.controllers.stateful_set.claim_retention import with_retention_owner
+from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.metadata import new_controller_reference
+
+
+def new_object(api_version: str, kind: str, name: str, **metadata: object) -> Json:
+    identity = {"name": name, "namespace": "default", "uid": name, "generation": 1}
+    return {"apiVersion": api_version, "kind": kind, "metadata": {**identity, **metadata}}
+
+
+def stateful_set(replicas: int, **policy: str) -> Json:
+    spec = {
+        "replicas": replicas,
+        "selector": {"matchLabels": {"app": "db"}},
+        "podManagementPolicy": "OrderedReady",
+        "revisionHistoryLimit": 10,
+        "updateStrategy": {"type": "OnDelete"},
+        "template": {"metadata": {"labels": {"app": "db"}}, "spec": {"containers": []}},
+        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {}}],
+        "persistentVolumeClaimRetentionPolicy": policy,
+    }
+    return {**new_object("apps/v1", "StatefulSet", "db"), "spec": spec}
+
+
+def claim(**metadata: object) -> Json:
+    return {**new_object("v1", "PersistentVolumeClaim", "data-db-0", **metadata), "spec": {}}
+
+
+POD = new_object("v1", "Pod", "db-0")
+BY_POD, BY_SET = new_controller_reference(POD), new_controller_reference(stateful_set(1))
+BY_OTHER_SET = new_controller_reference(new_object("apps/v1", "StatefulSet", "other"))
+PLAIN_OWNER = {**BY_OTHER_SET, "controller": False}
+
+
+@pytest.mark.parametrize(
+    ("item", "owners", "expected"),
+    [
+        (stateful_set(1, whenDeleted="Delete"), [PLAIN_OWNER], [PLAIN_OWNER, BY_SET]),
+        (stateful_set(1, whenDeleted="Delete"), [{**BY_SET, "controller": False}], [BY_SET]),
+        (stateful_set(0, whenDeleted="Delete"), [BY_SET], [BY_SET]),
+        (stateful_set(0, whenDeleted="Delete", whenScaled="Delete"), [BY_SET], [BY_POD]),
+        (stateful_set(1, whenScaled="Delete"), [BY_POD], []),
+        (stateful_set(0, whenScaled="Delete"), [BY_OTHER_SET], [BY_OTHER_SET]),
+        (stateful_set(1), [{**BY_SET, "uid": "former"}], [{**BY_SET, "uid": "former"}]),
+    ],
+)
+def test_a_claim_gets_the_owner_of_the_policy(item: Json, owners: Json, expected: Json) -> None:
+    """References to other StatefulSets were removed, and claims of other controllers were taken."""
+    updated = with_retention_owner(claim(ownerReferences=owners), item, POD)
+    assert updated["metadata"]["ownerReferences"] == expected
+
+
+@pytest.mark.parametrize(
+    ("existing", "is_created"),
+    [
+        (claim(), True),
+        (claim(ownerReferences=[BY_POD]), False),
+        (claim(deletionTimestamp="2026-01-01T00:00:00Z"), False),
+    ],
+)
+def test_a_pod_waits_until_its_former_claim_is_deleted(existing: Json, *, is_created: bool) -> None:
+    item = stateful_set(1, whenScaled="Delete")
+    plan = StatefulSetController().plan(
+        item, snapshot_of(datetime(2026, 1, 1, tzinfo=UTC), item, existing)
+    )
+    created = [step.kind for step in plan.steps if isinstance(step, CreateStep)]
+    assert (PODS in created) is is_created
