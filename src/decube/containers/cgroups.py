@@ -10,6 +10,7 @@ reads that when the runtime first names the slice, and stops the slice after its
 
 from __future__ import annotations
 
+import asyncio
 import math
 import os
 import shutil
@@ -75,14 +76,15 @@ class PodCgroup:
 
     async def resize(self, driver: CgroupDriver, resources: Resources) -> None:
         """Change the limits of a running pod. Raises `DecubeError`."""
-        self.ensure_limits(driver, resources)
+        # The write of a lower memory limit blocks until the kernel has reclaimed the excess.
+        await asyncio.to_thread(self.ensure_limits, driver, resources)
         if driver == "systemd":  # It would go back to the unit as it has loaded it.
             properties = _slice_properties(_with_quota_in_whole_percents(resources))
             await run_program("systemctl", "set-property", "--runtime", self._slice, *properties)
 
     def remove(self) -> None:
         """Remove the cgroup of either driver, after the pod's last sandbox has stopped."""
-        shutil.rmtree(_UNIT_PROPERTIES / f"{self._slice}.d", ignore_errors=True)
+        self._remove_drop_ins()
         with suppress(OSError):
             (_UNITS / self._slice).unlink()
         for hierarchy in _hierarchies():
@@ -95,8 +97,12 @@ class PodCgroup:
         if unit.exists() and unit.read_text() == content:
             return
         unit.write_text(content)
+        self._remove_drop_ins()  # Those of an earlier resize would override the unit.
         # systemd finds new units by this time, which the kernel only advances once per tick.
         os.utime(_UNITS, ns=(time.time_ns(),) * 2)
+
+    def _remove_drop_ins(self) -> None:
+        shutil.rmtree(_UNIT_PROPERTIES / f"{self._slice}.d", ignore_errors=True)
 
 
 def remove_container_cgroups(container_id: str) -> None:
