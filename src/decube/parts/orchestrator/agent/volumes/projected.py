@@ -155,7 +155,7 @@ async def _files_of_projection_source(
         )
     if bundle := source.get("clusterTrustBundle"):
         found = await references.list_cluster_trust_bundles(_bundle_selector(bundle))
-        return {bundle["path"]: _credential_file(pod, trust_anchors(bundle, found), mode)}
+        return {bundle.get("path", ""): _credential_file(pod, trust_anchors(bundle, found), mode)}
     if source and "podCertificate" not in source:
         raise PodConfigError(
             f"this node does not support {next(iter(source))} in a projected volume"
@@ -250,8 +250,10 @@ def write_volume_files_atomically(
 ) -> bool:
     """Atomically replace the files of a volume, and return whether they have changed.
 
-    The files become readable for `group`, unless that is -1.
+    The files become readable for `group`, unless that is -1. Raises `PodConfigError`.
     """
+    for name in files:
+        _verify_path_is_in_volume(name)
     directory.mkdir(parents=True, exist_ok=True)
     if _read_volume_files(directory) == {name: content.data for name, content in files.items()}:
         return False
@@ -291,8 +293,18 @@ def has_volume_files(directory: Path) -> bool:
 
 
 def read_volume_file(directory: Path, name: str) -> bytes:
-    """Return the current content of one file of a volume. Raises `OSError`."""
+    """Return the current content of one file of a volume. Raises `OSError`, `PodConfigError`."""
+    _verify_path_is_in_volume(name)
     return (directory / _DATA_LINK / name).read_bytes()
+
+
+def _verify_path_is_in_volume(name: str) -> None:
+    """Raise `PodConfigError` unless a path names a file in a volume, like `validatePath`.
+
+    Earlier releases stored pods without validating the paths of certificates and trust bundles.
+    """
+    if not name or name.startswith(("/", "..")) or ".." in name.split("/") or "\0" in name:
+        raise PodConfigError(f"{name!r} is not a valid path for a file in a volume")
 
 
 def _read_volume_files(directory: Path) -> dict[str, bytes] | None:

@@ -2,20 +2,29 @@
 
 from __future__ import annotations
 
-from typing import Any
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from decube.containers.features import RuntimeFeatures
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.nfs import nfs_export
-from decube.parts.orchestrator.agent.volumes.projected import trust_anchors
+from decube.parts.orchestrator.agent.volumes.projected import (
+    ProjectedFile,
+    read_volume_file,
+    trust_anchors,
+    write_volume_files_atomically,
+)
 from decube.parts.orchestrator.agent.volumes.sources import (
     huge_page_size_of_medium,
     is_recursive_read_only,
     may_relabel,
 )
 from decube.parts.orchestrator.model.local_volumes import LOCAL_PROVISIONER, PROVISIONED_BY
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 
 def pem(text: str) -> str:
@@ -44,6 +53,19 @@ def test_trust_anchors_are_selected_and_distinct(source: dict[str, Any], expecte
 def test_a_missing_trust_bundle_is_an_error() -> None:
     with pytest.raises(PodConfigError, match="no ClusterTrustBundle matches"):
         trust_anchors({"name": "absent"}, [])
+
+
+@pytest.mark.parametrize("path", ["{root}/file", "../../file", "a/../../../file", "a\0b", ""])
+def test_no_file_outside_of_a_volume_is_read_or_written(tmp_path: Path, path: str) -> None:
+    outside, volume, name = tmp_path / "file", tmp_path / "volume", path.format(root=tmp_path)
+    outside.write_text("kept")
+    with pytest.raises(PodConfigError, match="not a valid path"):
+        write_volume_files_atomically(
+            volume, {name: ProjectedFile(b"", 0o644)}, datetime(2026, 1, 1, tzinfo=UTC), -1
+        )
+    with pytest.raises(PodConfigError, match="not a valid path"):
+        read_volume_file(volume, name)
+    assert outside.read_text() == "kept"
 
 
 def test_an_nfs_export_has_its_options_and_brackets_for_ipv6() -> None:
