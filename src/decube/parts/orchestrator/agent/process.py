@@ -39,8 +39,9 @@ from decube.parts.orchestrator.agent.health import (
     send_legacy_registry_heartbeats,
 )
 from decube.parts.orchestrator.agent.image_sources import ImageSourceManager
-from decube.parts.orchestrator.agent.kubelet_api.api import KubeletApi, NodeSources
+from decube.parts.orchestrator.agent.kubelet_api.api import KubeletApi
 from decube.parts.orchestrator.agent.kubelet_api.listener import KubeletPortListener
+from decube.parts.orchestrator.agent.kubelet_api.sources import NodeSources
 from decube.parts.orchestrator.agent.network.cni_config import (
     CniPaths,
     has_no_third_party_cni_config,

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.kit.http.server import Request
-    from decube.parts.orchestrator.agent.kubelet_api.api import NodeSources
+    from decube.parts.orchestrator.agent.kubelet_api.sources import NodeSources
     from decube.parts.orchestrator.model.api import Pod
 
 _TEXT: Final = "text/plain; charset=utf-8"

@@ -16,6 +16,7 @@ from decube.client.http_client import HttpClient
 from decube.containers.rpc import is_unreachable
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.http.messages import MalformedMessage
+from decube.kit.http.server import Request
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.streams.connection import (
     ApiServerStreamConnection,
@@ -139,7 +140,7 @@ class PodStreamingServer:
                     elif request.kind in ("proxy", "node"):
                         await proxy_http_to_port(request, self._node, connection)
                     elif request.kind == "kubelet":
-                        await self._kubelet.serve_proxied_request(request, connection)
+                        await _serve_kubelet_request(request, self._kubelet, connection)
                     elif request.kind == "tunnel":
                         await tunnel_tcp_to_pod(request, self._node, connection)
                     else:
@@ -148,3 +149,17 @@ class PodStreamingServer:
                     await connection.send_error(explain_runtime_outage(error, self._node.name))
         except (OSError, DecubeError, EOFError, MalformedMessage) as error:
             _log.debug("a stream ended early", kind=request.kind, error=str(error))
+
+
+async def _serve_kubelet_request(
+    request: PodStreamRequest, kubelet: KubeletApi, connection: ApiServerStreamConnection
+) -> None:
+    """Serve `nodes/proxy`, which the API server has authorized. Raises `DecubeError`."""
+    headers = {name: ", ".join(values) for name, values in request.headers.items()}
+    target = f"{request.path}?{request.query}"
+    response = await kubelet.respond(Request.parse(request.method, target, headers))
+    length = ("Content-Length", str(len(response.body)))
+    await connection.send_response_headers(
+        response.status, [("Content-Type", response.media_type), length, *response.headers]
+    )
+    await connection.send_response_bytes(response.body)

@@ -1,0 +1,18 @@
+"""What the kubelet API needs of the agent that serves it."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.agent.options import AgentOptions
+    from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
+    from decube.parts.orchestrator.agent.pods.manager import PodManager
+
+
+class NodeSources(NamedTuple):
+    """The components of an agent that the kubelet API reports on."""
+
+    node: PodWorkerDependencies
+    pods: PodManager
+    options: AgentOptions
