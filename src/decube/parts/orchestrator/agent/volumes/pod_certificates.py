@@ -47,6 +47,8 @@ _CLOCK_CHECK_INTERVAL_S: Final = 60.0
 """Certificates expire by the wall clock, which can jump."""
 _REFRESH_SPREAD_S: Final = 300
 """Pods that started together do not all ask their signer at the same moment."""
+_REFRESH_INTERVAL_MIN: Final = timedelta(minutes=1)
+"""For a node whose clock is hours ahead, each new certificate is due at once."""
 _OVERDUE_AFTER: Final = timedelta(minutes=10)
 
 
@@ -90,7 +92,8 @@ class PodCertificateIssuer:
             self.has_outcome.set()
             on_issued()
             spread = timedelta(seconds=zlib.crc32(key) % _REFRESH_SPREAD_S)
-            await self._sleep_until(datetime.fromisoformat(status["beginRefreshAt"]) + spread)
+            due = datetime.fromisoformat(status["beginRefreshAt"]) + spread
+            await self._sleep_until(max(due, self._clock.now() + _REFRESH_INTERVAL_MIN))
             warnings = asyncio.create_task(
                 self._warn_of_expiry(status), name="pod-certificate-expiry"
             )

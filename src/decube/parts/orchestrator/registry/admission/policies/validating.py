@@ -43,6 +43,8 @@ class _PolicyViolation(NamedTuple):
 
     message: str
     reason: Reason = "Invalid"
+    always_denies: bool = False
+    """As in `addConfigError`, the error of a binding ignores its `validationActions`."""
 
 
 class ValidatingPolicyDispatcher:
@@ -81,7 +83,8 @@ class ValidatingPolicyDispatcher:
         try:
             params = await collect_policy_params(policy.source, binding, attributes, self._listers)
         except BindingMisconfigured as error:
-            return _violations_of_errors(policy, [f"failed to configure binding: {error}"])
+            errors = _violations_of_errors(policy, [f"failed to configure binding: {error}"])
+            return [violation._replace(always_denies=True) for violation in errors]
         converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)
         namespace = None
         if attributes.kind.is_namespaced:
@@ -156,8 +159,9 @@ def _warn_audit_and_yield_denials(
     violations: list[_PolicyViolation],
 ) -> Iterator[StatusError]:
     """Warn about, log or deny each policy violation, as the binding's `validationActions` say."""
-    actions, name = binding["spec"]["validationActions"], name_of(binding)
+    name = name_of(binding)
     for violation in violations:
+        actions = ["Deny"] if violation.always_denies else binding["spec"]["validationActions"]
         source = f"ValidatingAdmissionPolicy '{policy.name}' with binding '{name}'"
         if "Deny" in actions:
             message = f"{source} denied request: {violation.message}"

@@ -75,6 +75,19 @@ async def test_a_policy_compares_objects_with_its_parameters() -> None:
     )
 
 
+async def test_a_missing_parameter_denies_even_if_the_binding_only_warns() -> None:
+    """The request passed with a warning, although `parameterNotFoundAction` is `Deny`."""
+    spec = {
+        "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
+        "validations": [{"expression": "true"}],
+    }
+    reference = {"name": "absent", "parameterNotFoundAction": "Deny"}
+    async with registry_with_admission() as registry:
+        await configure(registry, spec, paramRef=reference, validationActions=["Warn"])
+        with pytest.raises(StatusError, match="failed to configure binding"):
+            await create(registry, "any", a="1")
+
+
 async def test_a_binding_can_warn_instead() -> None:
     spec = {"validations": [{"expression": "has(object.data.a)"}]}
     async with registry_with_admission() as registry:
