@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import itertools
+import math
 import os
 import re
 import signal
@@ -26,8 +27,8 @@ if TYPE_CHECKING:
     from tools.conformance.lab import Lab
     from tools.ginkgo import Spec
 
-_SHARE_SPECS_MAX: Final = 100
-"""Their names have to fit into one argument."""
+_SHARE_SPECS_MAX: Final = 12
+"""Larger shares delay the end of a run, and each share costs a process seconds of CPU time."""
 _SLOW_PROCESSES_MAX: Final = 8
 _CLEANUP_S_MAX: Final = 120.0
 _LINE_BYTES_MAX: Final = 64 << 20
@@ -84,22 +85,27 @@ class SpecRunner:
         others = [name for name in self._names if not is_slow(name) and not is_serial(name)]
         async with asyncio.TaskGroup() as tasks:
             # Slow specs mostly wait, so they do not count as processes.
-            tasks.create_task(self._run_side_by_side(lab, slow, _SLOW_PROCESSES_MAX))
-            tasks.create_task(self._run_side_by_side(lab, others, self._limits.processes))
+            tasks.create_task(self._run_shares(lab, slow, _SLOW_PROCESSES_MAX))
+            tasks.create_task(self._run_shares(lab, others, self._limits.processes))
             if serial_lab is not lab:
-                tasks.create_task(self._run_in_turn(serial_lab, serial))
+                tasks.create_task(self._run_shares(serial_lab, serial, 1))
         if serial_lab is lab:
-            await self._run_in_turn(lab, serial)
+            await self._run_shares(lab, serial, 1)
 
-    async def _run_side_by_side(self, lab: Lab, names: Sequence[str], processes: int) -> None:
+    async def _run_shares(self, lab: Lab, names: Sequence[str], processes: int) -> None:
+        """Divide specs into shares, and run at most this many processes at a time."""
+        slots = asyncio.Semaphore(processes)
+
+        async def run_share(share: Sequence[str]) -> None:
+            async with slots:
+                while waiting := [name for name in share if name not in self._results]:
+                    await self._run_process(lab, waiting)
+
+        count = max(processes, math.ceil(len(names) / _SHARE_SPECS_MAX))
         async with asyncio.TaskGroup() as tasks:
-            # Neighbours take similar times, so they go to different processes.
-            for first in range(processes):
-                tasks.create_task(self._run_in_turn(lab, names[first::processes]))
-
-    async def _run_in_turn(self, lab: Lab, names: Sequence[str]) -> None:
-        while waiting := [name for name in names if name not in self._results]:
-            await self._run_process(lab, waiting[:_SHARE_SPECS_MAX])
+            # Neighbours take similar times, so they go to different shares.
+            for first in range(count):
+                tasks.create_task(run_share(names[first::count]))
 
     async def _run_process(self, lab: Lab, names: Sequence[str]) -> None:
         """Run one process, and record a result for at least one of its specs."""
