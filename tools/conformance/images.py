@@ -41,6 +41,8 @@ _AGNHOST_USER: Final = b"user-defined-in-image:x:1000:1000::/home:/bin/sh\n"
 _AGNHOST_GROUPS: Final = (
     b"user-defined-in-image:x:1000:\ngroup-defined-in-image:x:50000:user-defined-in-image\n"
 )
+# The spec of image volumes looks for the name of the original's distribution in this file.
+_OS_RELEASE: Final = b'PRETTY_NAME="Debian packages that stand in for Alpine Linux"\n'
 _NGINX_CONFIG: Final = b"""user nobody nogroup; pid /run/nginx.pid; error_log stderr; events {}
 http { access_log /dev/stdout; server { listen 80; root /usr/share/nginx/html; } }
 """
@@ -137,6 +139,7 @@ class _E2EImages:
             "agnhost-2": Link("agnhost"),
             "uploads": Directory(),
             "var/run": Link("/run"),
+            "etc/os-release": File(_OS_RELEASE),
             "etc/passwd": File(_USERS + _AGNHOST_USER),
             "etc/group": File(_GROUPS + _AGNHOST_GROUPS),
         }
