@@ -110,7 +110,7 @@ async def test_objects_are_converted_for_reads_and_writes(
         assert (await own.send(create)).status == 201
         established = Request("PATCH", f"{DEFINITIONS}/boxes.example.com/status", status, MERGE)
         assert (await own.send(established)).status == 200
-        wait_until(lambda: real.send(Request("GET", NEW)).status == 200, "boxes are served")
+        wait_until(lambda: real.exchange(Request("GET", NEW)).status == 200, "boxes are served")
         for request in (
             Request("POST", OLD, {**box, "spec": {"size": "1x2"}}),
             Request("GET", f"{NEW}/a"),
@@ -144,5 +144,10 @@ async def test_objects_are_converted_for_reads_and_writes(
         (row,) = (await store.range(RangeRequest(range=KeyRange(key)))).kvs
         assert json.loads(row.value)["spec"] == {"width": 3, "height": 6}
         assert (await own.send(Request("DELETE", f"{OLD}/a"))).status == 200
+        # The selector of a `deletecollection` saw the stored version, and matched nothing.
+        await own.send(Request("POST", OLD, {**box, "spec": {"size": "1x2"}}))
+        deleted = await own.send(Request("DELETE", f"{OLD}?fieldSelector=spec.size%3D1x2"))
+        assert [item["spec"] for item in deleted.item["items"]] == [{"size": "1x2"}]
+        assert (await own.send(Request("GET", f"{NEW}/a"))).status == 404
     # The real server outlives the webhook, which it would call again and again.
     assert real.send(Request("DELETE", f"{DEFINITIONS}/boxes.example.com")).status == 200

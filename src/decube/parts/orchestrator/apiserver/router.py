@@ -147,7 +147,7 @@ class Router:
         self._registry = registry
         self._huge_writes = asyncio.Semaphore(_HUGE_WRITES_MAX)
         self._writes = WriteHandler(registry, LeaseRenewalCache(store))
-        self._deletions = DeleteHandler(store, registry, clock)
+        self._deletions = DeleteHandler(store, registry, listers.converter, clock)
         self._scale = ScaleHandler(registry, clock)
         self._evictions = EvictionHandler(store, registry, clock)
         self._pod_streams = PodStreamHandler(registry, addresses, links)

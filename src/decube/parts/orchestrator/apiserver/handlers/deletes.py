@@ -20,6 +20,9 @@ from decube.parts.orchestrator.model.metadata import Object, uid_of
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import parse_delete_options
 from decube.parts.orchestrator.registry.storage.listing import ListIterator
+from decube.parts.orchestrator.registry.storage.versioned_store import (
+    store_with_version_conversion,
+)
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -31,6 +34,7 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
     from decube.store.protocol import Store
 
 _RETURN_DELETED_OBJECT: Final = frozenset(
@@ -65,8 +69,11 @@ _CREATED, _ACCEPTED = 201, 202
 class DeleteHandler:
     """Deletes single objects and collections."""
 
-    def __init__(self, store: Store, registry: Registry, clock: Clock) -> None:
+    def __init__(
+        self, store: Store, registry: Registry, converter: CustomResourceConverter, clock: Clock
+    ) -> None:
         self._store = store
+        self._converter = converter
         self._clock = clock
         self._registry = registry
 
@@ -114,7 +121,8 @@ class DeleteHandler:
         The list is read again at the revision before the deletion, to save memory.
         """
         kind, query = target.kind, parse_list_query(target, request.query)
-        listing = ListIterator(self._store, kind, query)
+        store = store_with_version_conversion(self._store, kind, self._converter)
+        listing = ListIterator(store, kind, query)
         while not listing.is_complete:
             keys = [row.key for row in await listing.next_chunk()]
             if query.selection.matches_everything:  # no selector can match an unreadable row
@@ -127,7 +135,7 @@ class DeleteHandler:
                     if error.reason != "NotFound":
                         raise
         at_list_revision = msgspec.structs.replace(query, revision=listing.revision)
-        deleted = ListIterator(self._store, kind, at_list_revision)
+        deleted = ListIterator(store, kind, at_list_revision)
         return await list_response(kind, deleted, request, self._clock.now())
 
 
