@@ -41,9 +41,9 @@ def run_specs(options: argparse.Namespace) -> int:
                 serial_lab = Lab(f"{options.name}-serial")
                 labs.enter_context(serial_lab.started())
         logs = Path(tempfile.mkdtemp(prefix="run-", dir=lab.logs))
-        print(f"running {len(names)} specs; logs are in {logs}", flush=True)
         runner = SpecRunner(names, Limits(options.processes, options.spec_timeout), logs)
         with suppress(KeyboardInterrupt):
+            print(f"running {len(names)} specs; logs are in {logs}", flush=True)
             asyncio.run(runner.run(lab, serial_lab))
             if options.page:
                 options.page.write_text(report.page(runner.results))
