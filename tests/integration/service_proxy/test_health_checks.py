@@ -1,11 +1,11 @@
-"""Balancers learn at the `healthCheckNodePort` whether a node has endpoints."""
+"""Balancers learn whether a node has endpoints, and whether its proxy works."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 from contextlib import suppress
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.orchestrator.server import Orchestrator
@@ -20,13 +20,13 @@ from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVIC
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
 from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy
+from decube.parts.orchestrator.service_proxy.proxy_health import HEALTH_PORT
 
-if TYPE_CHECKING:
-    from pathlib import Path
+CLOSE_WAIT_TIMEOUT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 
 
 async def response_at(port: int) -> tuple[int, int] | None:
-    """Return the status and the number of endpoints, None if the port is closed."""
+    """Return the status and `localEndpoints` or `nodeEligible`, None if the port is closed."""
     with suppress(ConnectionError):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         writer.write(b"GET /healthz HTTP/1.1\r\nhost: node\r\n\r\n")
@@ -35,7 +35,8 @@ async def response_at(port: int) -> tuple[int, int] | None:
         finally:
             writer.close()
         if head:
-            return int(head.split()[1]), json.loads(body)["localEndpoints"]
+            field = "nodeEligible" if port == HEALTH_PORT else "localEndpoints"
+            return int(head.split()[1]), json.loads(body)[field]
     return None
 
 
@@ -63,6 +64,11 @@ async def check(api: KubernetesClient) -> None:
         await wait_for(port, (200, 1))
         await api.call("DELETE", SERVICES.path("default", "web"))
         await wait_for(port, None)
+        await wait_for(HEALTH_PORT, (200, True))
+        assert CLOSE_WAIT_TIMEOUT.read_text() == "3600\n"  # noqa: ASYNC240
+        taint = {"key": "ToBeDeletedByClusterAutoscaler", "effect": "NoSchedule"}
+        await api.patch(NODES, "", "one", {"spec": {"taints": [taint]}})
+        await wait_for(HEALTH_PORT, (503, False))
     finally:
         proxy.cancel()
         await asyncio.wait([proxy])

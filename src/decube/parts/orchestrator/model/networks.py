@@ -77,6 +77,8 @@ NODE_PORTS: Final = AllocationRange(
 )
 NETWORKS_PATH: Final = "/decube/v1/networks"
 """Where the API server tells agents the cluster's networks and domain."""
+HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
+"""Marks the Endpoints and EndpointSlices that proxies ignore."""
 SERVICE_NAME: Final = "kubernetes.io/service-name"
 """The label that names the Service of an EndpointSlice."""
 

@@ -1,8 +1,10 @@
-"""Deletes stale UDP conntrack entries, which would keep sending packets to removed endpoints."""
+"""Tunes conntrack, and deletes stale UDP entries that would send packets to removed endpoints."""
 
 from __future__ import annotations
 
 import re
+from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Unavailable
@@ -17,6 +19,8 @@ if TYPE_CHECKING:
 _ENTRY: Final = re.compile(
     r" dst=(\S+) sport=\d+ dport=(\d+) .*?\bsrc=(\S+) dst=\S+ sport=(\d+) dport=\d+"
 )
+_CLOSE_WAIT_TIMEOUT: Final = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
+_CLOSE_WAIT_S_KERNEL_DEFAULT, _CLOSE_WAIT_S = "60", "3600"
 
 
 class ConntrackEntry(NamedTuple):
@@ -24,6 +28,16 @@ class ConntrackEntry(NamedTuple):
 
     address: str
     endpoint: str
+
+
+def raise_close_wait_timeout() -> None:
+    """Keep the NAT of half-closed TCP connections for an hour, as kube-proxy does.
+
+    A value that an administrator has set stays, and so does that of a restricted machine.
+    """
+    with suppress(OSError):
+        if _CLOSE_WAIT_TIMEOUT.read_text().strip() == _CLOSE_WAIT_S_KERNEL_DEFAULT:
+            _CLOSE_WAIT_TIMEOUT.write_text(_CLOSE_WAIT_S)
 
 
 async def clean_stale_entries(family: IpFamily, endpoints: Mapping[str, Collection[str]]) -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.net.addresses import Address
 from decube.kit.net.ip_families import IPV4, ip_family_of
 from decube.parts.orchestrator.model.metadata import labels_of
+from decube.parts.orchestrator.model.networks import HEADLESS_LABEL
 from decube.parts.orchestrator.model.nodes import LABEL_ZONE
 from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
 from decube.parts.orchestrator.service_proxy.frontends import (
@@ -73,9 +74,13 @@ class DesiredProxyState:
             self._dirty[key] = None
 
     def update_endpoint_slices(self, changes: Iterable[Change[EndpointSlice]]) -> None:
-        """Record added, updated and deleted EndpointSlices."""
+        """Record added, updated and deleted EndpointSlices, except those labelled as headless."""
         for key, endpoint_slice in changes:
-            is_ours = endpoint_slice and endpoint_slice.get("addressType") == self.family
+            is_ours = (
+                endpoint_slice is not None
+                and endpoint_slice.get("addressType") == self.family
+                and HEADLESS_LABEL not in labels_of(endpoint_slice)
+            )
             for service in self._slices.update_or_delete_slice(
                 key, endpoint_slice if is_ours else None
             ):

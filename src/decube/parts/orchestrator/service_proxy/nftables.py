@@ -16,7 +16,10 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.service_proxy.change_set import NftablesChangeSet
-from decube.parts.orchestrator.service_proxy.conntrack import clean_stale_entries
+from decube.parts.orchestrator.service_proxy.conntrack import (
+    clean_stale_entries,
+    raise_close_wait_timeout,
+)
 from decube.parts.orchestrator.service_proxy.netlink import (
     can_send_elements_by_netlink,
     encode_batch,
@@ -120,6 +123,8 @@ class NftablesProxier:
             empty_table = nft_script_for_empty_table(family, self._missing_features)
             creation = commit_transaction((empty_table, next(deltas).to_nft_script()))
             await _commit_transactions_pipelined(deltas, asyncio.ensure_future(creation))
+        if is_full_sync:
+            raise_close_wait_timeout()  # Only now has the kernel loaded conntrack for certain.
         self.is_synced = True
 
     def _nft_scripts_replacing_table(

@@ -26,6 +26,7 @@ from decube.parts.orchestrator.service_proxy.health_checks import HealthCheckSer
 from decube.parts.orchestrator.service_proxy.nft import is_nft_installed
 from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
+from decube.parts.orchestrator.service_proxy.proxy_health import ProxyHealthServer
 from decube.parts.orchestrator.service_proxy.table import TABLE_NAME
 from decube.parts.orchestrator.service_proxy.userspace import UserspaceProxier
 
@@ -67,6 +68,8 @@ class ServiceProxy:
         self._clock = clock
         self._problems = problems
         self._proxies = [_SingleStackProxy(node, family) for family in families]
+        mode = "nftables" if is_nft_installed() else "userspace"
+        self._health = ProxyHealthServer(node, families, mode, clock)
         self._unsynced: set[object] = {nodes, informers.services, informers.slices}
 
     async def run(self) -> None:
@@ -82,7 +85,10 @@ class ServiceProxy:
                 _log.warning("services are slow until nftables is installed")
             for proxy in self._proxies:
                 stack.callback(proxy.close)
+            stack.callback(self._health.close)
+            await self._health.listen()
             async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(self._watch_node_eligibility(), name="proxy-watch")
                 for watch in (
                     self._watch(self._nodes, DesiredProxyState.update_node),
                     self._watch(informers.services, DesiredProxyState.update_services),
@@ -104,6 +110,10 @@ class ServiceProxy:
             self._unsynced.discard(informer)
             self._request_sync()
 
+    async def _watch_node_eligibility(self) -> None:
+        async for changes in self._nodes.changes():
+            self._health.update_node(changes)
+
     def _request_sync(self) -> None:
         # Wait for all caches: a Service without its endpoints would reject connections.
         if not self._unsynced:
@@ -122,6 +132,7 @@ class ServiceProxy:
             await proxy.needs_sync.wait()
             proxy.needs_sync.clear()
             await proxy.sync()
+            self._health.record_sync(proxy.desired.family, has_succeeded=not proxy.sync_error)
             self._report_problems()
             if proxy.sync_error:
                 proxy.needs_sync.set()

@@ -155,3 +155,12 @@ def test_each_family_has_its_own_frontends_and_source_ranges() -> None:
         "fd00:96::20 . 6 . 80": ServiceFrontend(("fd00:1::2 . 8080",), has_cluster_endpoints=True),
         "fd00:99::1 . 6 . 80": DROPPING_FRONTEND,
     }
+
+
+def test_a_slice_that_is_labelled_as_headless_is_ignored(desired: DesiredProxyState) -> None:
+    headless = slice_of("web", endpoint(OWN, "one"))
+    headless["metadata"]["labels"]["service.kubernetes.io/headless"] = ""
+    desired.update_services(changes(service()))
+    desired.update_endpoint_slices(changes(headless))
+    desired.recompute_dirty_service_batch()
+    assert desired.frontends[WEB] == ServiceFrontend(())

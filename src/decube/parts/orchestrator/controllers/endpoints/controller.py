@@ -60,7 +60,7 @@ from decube.parts.orchestrator.model.metadata import (
     object_reference,
     with_metadata,
 )
-from decube.parts.orchestrator.model.networks import SERVICE_NAME
+from decube.parts.orchestrator.model.networks import HEADLESS_LABEL, SERVICE_NAME
 from decube.parts.orchestrator.model.nodes import LABEL_ZONE
 from decube.parts.orchestrator.model.pods import is_ready, is_sidecar, is_terminal, ready_condition
 
@@ -72,7 +72,6 @@ if TYPE_CHECKING:
 ENDPOINTS_MANAGED_BY: Final = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 """The label of the Endpoints objects that this controller creates."""
 LAST_CHANGE_TRIGGER_TIME: Final = "endpoints.kubernetes.io/last-change-trigger-time"
-_HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
 _OVER_CAPACITY: Final = "endpoints.kubernetes.io/over-capacity"
 _ADDRESSES_MAX: Final = 1000
 """The capacity of an Endpoints object. EndpointSlices always have all addresses."""
@@ -317,9 +316,9 @@ def _labels_from_service(service: Service, own_labels: Mapping[str, str]) -> dic
     They are the Service's labels, `own_labels`, and the label that marks a headless Service.
     """
     labels = {**labels_of(service), **own_labels}
-    labels.pop(_HEADLESS_LABEL, None)
+    labels.pop(HEADLESS_LABEL, None)
     if service["spec"].get("clusterIP", "None") == "None":
-        labels[_HEADLESS_LABEL] = ""
+        labels[HEADLESS_LABEL] = ""
     return labels
 
 

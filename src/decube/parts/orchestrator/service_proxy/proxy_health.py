@@ -1,0 +1,109 @@
+"""Serves the proxy's own health on kube-proxy's ports, like its `ProxyHealthServer`.
+
+Load balancers ask port 10256 whether a node can take the traffic of Services whose
+`externalTrafficPolicy` is `Cluster`. Port 10249 is for programs on the node itself.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from decube.kit.errors import system_reason
+from decube.kit.http.server import (
+    HEALTH_CHECK_LIMITS,
+    HttpServer,
+    Request,
+    Response,
+    json_response,
+)
+from decube.kit.net.addresses import ALL_INTERFACES
+from decube.kit.net.ip_families import IPV6
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.taints import taints_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from decube.client.kubernetes.informer import Change
+    from decube.kit.clock import Clock
+    from decube.kit.net.ip_families import IpFamily
+    from decube.parts.orchestrator.model.api import Node
+
+HEALTH_PORT: Final = 10256
+STATUS_PORT: Final = 10249
+_TO_BE_DELETED_TAINT: Final = "ToBeDeletedByClusterAutoscaler"
+_NEVER: Final = "0001-01-01T00:00:00Z"
+_TEXT: Final = "text/plain; charset=utf-8"
+_log = structlog.get_logger("decube.service_proxy")
+
+
+class ProxyHealthServer:
+    """Responds to `/livez`, `/healthz` and `/proxyMode`.
+
+    `/livez` fails while the rules of an IP family are not up to date. `/healthz` also fails while
+    the node is being removed, so that load balancers drain it.
+    """
+
+    def __init__(self, node: str, families: Iterable[IpFamily], mode: str, clock: Clock) -> None:
+        self._node = node
+        self._mode = mode
+        self._clock = clock
+        self._is_synced_by_family = dict.fromkeys(families, False)
+        self._last_updated = _NEVER
+        self._is_node_eligible = False
+        self._listeners: list[asyncio.Server] = []
+
+    async def listen(self) -> None:
+        """Open the ports. One that another program has, such as a CNI plugin, is left to it."""
+        hosts = ["::" if family == IPV6 else ALL_INTERFACES for family in self._is_synced_by_family]
+        http = HttpServer(self._respond, HEALTH_CHECK_LIMITS)
+        for host, port in (*((host, HEALTH_PORT) for host in hosts), ("127.0.0.1", STATUS_PORT)):
+            try:
+                self._listeners.append(await asyncio.start_server(http.serve, host, port))
+            except OSError as error:
+                reason = system_reason(error)
+                _log.warning("cannot open a health port of the proxy", port=port, error=reason)
+
+    def close(self) -> None:
+        """Close the ports."""
+        while self._listeners:
+            self._listeners.pop().close()
+
+    def record_sync(self, family: IpFamily, *, has_succeeded: bool) -> None:
+        """Record the result of an attempt to update the rules of an IP family."""
+        self._is_synced_by_family[family] = has_succeeded
+        if has_succeeded:
+            self._last_updated = rfc3339(self._clock.now())
+
+    def update_node(self, changes: Iterable[Change[Node]]) -> None:
+        """Record whether this node is being removed."""
+        for (_, name), node in changes:
+            if name == self._node:
+                self._is_node_eligible = node is not None and not _is_being_removed(node)
+
+    async def _respond(self, request: Request) -> Response:
+        if request.path == "/proxyMode":
+            return Response(body=self._mode.encode(), media_type=_TEXT)
+        if request.path not in ("/healthz", "/livez"):
+            return Response(HTTPStatus.NOT_FOUND, b"404 page not found\n", _TEXT)
+        is_available = all(self._is_synced_by_family.values())
+        health = {
+            "lastUpdated": self._last_updated,
+            "currentTime": rfc3339(self._clock.now()),
+            "healthy": is_available,
+        }
+        if request.path == "/healthz":
+            health["nodeEligible"] = self._is_node_eligible
+            is_available &= self._is_node_eligible
+        status = HTTPStatus.OK if is_available else HTTPStatus.SERVICE_UNAVAILABLE
+        return json_response(health, status)
+
+
+def _is_being_removed(node: Node) -> bool:
+    taints = (taint["key"] for taint in taints_of(node))
+    return is_terminating(node) or _TO_BE_DELETED_TAINT in taints
