@@ -134,6 +134,7 @@ class SchedulingAlgorithm:
         if node:
             self._reserve_node_for_pod(pod, node)
             if claims := self._framework.volume_binding.claims_to_bind(pod.info, node):
+                self._framework.volume_binding.assume_bindings(pod.info, claims)
                 return SchedulingPlan(delayed=[PodAwaitingVolumeBinding(pod, node, claims)])
             return SchedulingPlan(bindings=[PodBinding(pod, node)])
         if not self._cache.nodes.node_count:

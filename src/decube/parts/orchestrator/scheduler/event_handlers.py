@@ -159,6 +159,8 @@ class SchedulerEventHandler:
             _update_cached_object(storage.claims, key, row, structs.PersistentVolumeClaim)
         elif kind is PERSISTENT_VOLUMES:
             _update_cached_object(storage.volumes, name, row, structs.PersistentVolume)
+            if name not in storage.volumes or storage.volumes[name].spec.claim_ref is not None:
+                storage.assumed_claims.pop(name, None)
         elif kind is CSI_NODES:
             _update_cached_object(storage.csi_nodes, name, row, structs.CSINode)
         elif kind is CSI_DRIVERS:

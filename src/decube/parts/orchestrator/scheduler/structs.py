@@ -239,6 +239,7 @@ class VolumeOrClaimObjectMeta(_PartialObjectStruct, frozen=True):
     """The `metadata` of volumes and claims. Unlike for pods, annotations are needed."""
 
     name: str = ""
+    labels: dict[str, str] = {}
     annotations: dict[str, str] = {}
     deletion_timestamp: str = ""
     owner_references: tuple[OwnerReference, ...] = ()
@@ -255,6 +256,9 @@ class PersistentVolumeClaimSpec(_PartialObjectStruct, frozen=True):
 
     volume_name: str = ""
     storage_class_name: str = ""
+    volume_attributes_class_name: str = ""
+    volume_mode: str = "Filesystem"
+    selector: LabelSelector | None = None
     access_modes: tuple[str, ...] = ()
     resources: ResourceRequirements = ResourceRequirements()
 
@@ -292,6 +296,8 @@ class PersistentVolumeSpec(_PartialObjectStruct, frozen=True):
 
     capacity: dict[str, str] = {}
     storage_class_name: str = ""
+    volume_attributes_class_name: str = ""
+    volume_mode: str = "Filesystem"
     access_modes: tuple[str, ...] = ()
     claim_ref: ClaimReference | None = None
     node_affinity: VolumeNodeAffinity = VolumeNodeAffinity()

@@ -50,6 +50,8 @@ class StorageObjectCache:
     csi_nodes: dict[str, structs.CSINode] = field(default_factory=dict)
     drivers: dict[str, structs.CSIDriver] = field(default_factory=dict)
     capacities: dict[ObjectKey, structs.CSIStorageCapacity] = field(default_factory=dict)
+    assumed_claims: dict[str, ObjectKey] = field(default_factory=dict)
+    """By volume: the claim that the scheduler has chosen it for, until its `claimRef` says so."""
     version: int = 0
 
 

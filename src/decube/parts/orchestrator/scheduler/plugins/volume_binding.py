@@ -19,8 +19,9 @@ from decube.parts.orchestrator.scheduler.plugins.interface import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterable, Mapping
 
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
@@ -72,21 +73,43 @@ class VolumeBindingPlugin:
 
     def claims_to_bind(self, pod: PodInfo, node: str) -> list[ClaimBinding]:
         """Return the pod's unbound claims, each with the smallest suitable volume on a node."""
-        bindings: list[ClaimBinding] = []
         row = self._nodes.rows[node]
-        for name in pod.claims:
-            claim = self._storage.claims[pod.namespace, name]
-            if _is_claim_bound(claim):
-                continue
-            chosen = {binding.volume for binding in bindings}
-            candidates = (
-                volume.metadata.name
-                for volume in self._volumes_matching_claim(pod.namespace, claim)
-                if volume.metadata.name not in chosen
-                and self._nodes_matching_volume_affinity(volume)[row]
-            )
-            bindings.append(ClaimBinding(name, next(candidates, "")))
-        return bindings
+        return [
+            ClaimBinding(claim, next((name for name in volumes if volumes[name][row]), ""))
+            for claim, volumes in self._choose_volumes_on_all_nodes(pod).items()
+        ]
+
+    def assume_bindings(self, pod: PodInfo, bindings: Iterable[ClaimBinding]) -> None:
+        """Keep other pods from choosing the same volumes, like `AssumePodVolumes`."""
+        storage = self._storage
+        for claim, name in bindings:
+            if name and self._claim_holding_volume(storage.volumes[name]) is None:
+                storage.assumed_claims[name] = pod.namespace, claim
+                storage.version += 1
+
+    def _choose_volumes_on_all_nodes(self, pod: PodInfo) -> dict[str, dict[str, NodeMask]]:
+        """Return for each unbound claim of a pod its volumes, and the nodes on which it gets each.
+
+        On one node, no two claims get the same volume. Like `findMatchingVolumes`.
+        """
+        claims = {name: self._storage.claims[pod.namespace, name] for name in pod.claims}
+        sizes = {
+            name: _storage_size_nanobytes(claim.spec.resources.requests)
+            for name, claim in claims.items()
+            if not _is_claim_bound(claim)
+        }
+        remaining_by_volume: dict[str, NodeMask] = {}
+        chosen: dict[str, dict[str, NodeMask]] = {}
+        for name in sorted(sizes, key=sizes.__getitem__):
+            chosen[name], unserved = {}, self._nodes.new_node_mask(value=True)
+            for volume in self._volumes_matching_claim(pod.namespace, claims[name]):
+                remaining = remaining_by_volume.get(volume.metadata.name)
+                if remaining is None:
+                    remaining = self._nodes_matching_volume_affinity(volume)
+                chosen[name][volume.metadata.name] = nodes = remaining & unserved
+                remaining_by_volume[volume.metadata.name] = remaining & ~nodes
+                unserved = unserved & ~nodes
+        return chosen
 
     def _is_binding_delayed(self, claim: PersistentVolumeClaim) -> bool:
         """Return whether a claim is unbound because its class has `WaitForFirstConsumer`."""
@@ -100,13 +123,14 @@ class VolumeBindingPlugin:
     def _compute_filter_rejections(self, pod: PodInfo) -> Rejections:
         conflict = self._nodes.new_node_mask(value=False)
         no_volume, no_capacity = conflict.copy(), conflict.copy()
+        chosen = self._choose_volumes_on_all_nodes(pod)
         for name in pod.claims:
             claim = self._storage.claims[pod.namespace, name]
             if _is_claim_bound(claim):
                 volume = self._storage.volumes.get(claim.spec.volume_name)
                 conflict |= ~self._nodes_matching_volume_affinity(volume)
             else:
-                bindable, has_capacity = self._bindable_and_capacity_masks(pod.namespace, claim)
+                bindable, has_capacity = self._bindable_and_capacity_masks(claim, chosen[name])
                 no_volume |= ~bindable
                 no_capacity |= bindable & ~has_capacity
         return (
@@ -130,7 +154,7 @@ class VolumeBindingPlugin:
         )
 
     def _bindable_and_capacity_masks(
-        self, namespace: str, claim: PersistentVolumeClaim
+        self, claim: PersistentVolumeClaim, nodes_by_volume: Mapping[str, NodeMask]
     ) -> tuple[NodeMask, NodeMask]:
         """Return the nodes on which a claim can be bound, and the subset with enough storage."""
         if selected_name := claim.metadata.annotations.get(SELECTED_NODE):
@@ -139,8 +163,7 @@ class VolumeBindingPlugin:
             )
             return selected, selected
         bindable, has_capacity = self._provisionable_and_capacity_masks(claim)
-        for volume in self._volumes_matching_claim(namespace, claim):
-            accessible = self._nodes_matching_volume_affinity(volume)
+        for accessible in nodes_by_volume.values():
             bindable, has_capacity = bindable | accessible, has_capacity | accessible
         return bindable, has_capacity
 
@@ -181,23 +204,45 @@ class VolumeBindingPlugin:
 
     def _volumes_matching_claim(
         self, namespace: str, claim: PersistentVolumeClaim
-    ) -> Iterator[PersistentVolume]:
-        """Yield the available volumes that satisfy a claim, the smallest first."""
-        key, requested = (namespace, claim.metadata.name), claim.spec.resources.requests
-        volumes = self._storage.volumes.values()
-        for volume in sorted(
-            volumes, key=lambda volume: _storage_size_nanobytes(volume.spec.capacity)
-        ):
-            reference = volume.spec.claim_ref
-            if (
-                (reference is None or (reference.namespace, reference.name) == key)
-                and volume.spec.storage_class_name == claim.spec.storage_class_name
-                and volume.status.phase in ("", "Available")
-                and set(claim.spec.access_modes) <= set(volume.spec.access_modes)
-                and _storage_size_nanobytes(volume.spec.capacity)
-                >= _storage_size_nanobytes(requested)
-            ):
-                yield volume
+    ) -> list[PersistentVolume]:
+        """Return the volumes reserved for a claim, or else the free ones, the smallest first."""
+        key = namespace, claim.metadata.name
+        selector = None if claim.spec.selector is None else claim.spec.selector.selector()
+        reserved, free = [], []
+        for volume in self._storage.volumes.values():
+            holder = self._claim_holding_volume(volume)
+            if holder not in (None, key) or not _satisfies_claim(volume, claim):
+                continue
+            if holder == key:
+                reserved.append(volume)
+            elif selector is None or selector.matches(volume.metadata.labels):
+                free.append(volume)
+        return sorted(
+            reserved or free, key=lambda volume: _storage_size_nanobytes(volume.spec.capacity)
+        )
+
+    def _claim_holding_volume(self, volume: PersistentVolume) -> ObjectKey | None:
+        """Return the claim in a volume's `claimRef`, or the one that is about to be there."""
+        if (reference := volume.spec.claim_ref) is not None:
+            return reference.namespace, reference.name
+        if (key := self._storage.assumed_claims.get(volume.metadata.name)) is None:
+            return None
+        claim = self._storage.claims.get(key)  # It may be gone, so that the write never comes.
+        return key if claim and claim.spec.volume_name in ("", volume.metadata.name) else None
+
+
+def _satisfies_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+    offered, requested = volume.spec, claim.spec
+    return (
+        volume.status.phase in ("", "Available")
+        and not volume.metadata.deletion_timestamp
+        and offered.storage_class_name == requested.storage_class_name
+        and offered.volume_attributes_class_name == requested.volume_attributes_class_name
+        and offered.volume_mode == requested.volume_mode
+        and set(requested.access_modes) <= set(offered.access_modes)
+        and _storage_size_nanobytes(offered.capacity)
+        >= _storage_size_nanobytes(requested.resources.requests)
+    )
 
 
 def _is_claim_bound(claim: PersistentVolumeClaim) -> bool:

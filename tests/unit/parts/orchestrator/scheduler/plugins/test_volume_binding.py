@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 import pytest
+from msgspec.structs import replace
 
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
 from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
@@ -63,9 +64,9 @@ def add_volume(cache: SchedulerCache, name: str, node: str, size: str = "1Gi") -
     cache.storage.version += 1
 
 
-def pod_info() -> PodInfo:
-    claim = {"persistentVolumeClaim": {"claimName": "data"}}
-    spec: dict[str, Any] = {"containers": [{}], "volumes": [claim]}
+def pod_info(*claims: str) -> PodInfo:
+    volumes = [{"persistentVolumeClaim": {"claimName": name}} for name in claims or ["data"]]
+    spec: dict[str, Any] = {"containers": [{}], "volumes": volumes}
     pod = {"metadata": {"name": "a", "namespace": "default"}, "spec": spec}
     return PodInfoCache().get_or_create(msgspec.convert(pod, Pod))
 
@@ -106,3 +107,47 @@ def test_a_waiting_pod_names_the_missing_volume(cache: SchedulerCache) -> None:
     assert why() == f"{start} pod has unbound immediate PersistentVolumeClaims."
     add_claim(cache, "local")
     assert why() == f"{start} 3 node(s) didn't find available persistent volumes to bind."
+
+
+def copy_claim(cache: SchedulerCache, name: str) -> None:
+    claim = cache.storage.claims["default", "data"]
+    cache.storage.claims["default", name] = replace(
+        claim, metadata=replace(claim.metadata, name=name)
+    )
+
+
+def test_a_node_needs_a_volume_for_each_claim(cache: SchedulerCache) -> None:
+    """One volume counted for all claims, and the others then waited on that node forever."""
+    for name, node in (("a", "node-0"), ("b", "node-1"), ("c", "node-1")):
+        add_volume(cache, name, node)
+    add_claim(cache, "local")
+    copy_claim(cache, "logs")
+    framework, pod = Framework(cache), pod_info("data", "logs")
+    assert framework.run_filters(pod).feasible[:3].tolist() == [False, True, False]
+    assert framework.volume_binding.claims_to_bind(pod, "node-1") == [("data", "b"), ("logs", "c")]
+
+
+def test_a_chosen_volume_is_not_chosen_again_before_it_is_written(cache: SchedulerCache) -> None:
+    add_volume(cache, "disk", "node-1")
+    add_claim(cache, "local")
+    copy_claim(cache, "logs")
+    framework, other = Framework(cache), pod_info("logs")
+    assert framework.find_best_node(other).node == "node-1"
+    framework.volume_binding.assume_bindings(pod_info(), [ClaimBinding("data", "disk")])
+    assert framework.find_best_node(pod_info()).node == "node-1"
+    assert not framework.find_best_node(other).node
+    del cache.storage.claims["default", "data"]
+    cache.storage.version += 1
+    assert framework.find_best_node(other).node == "node-1"
+
+
+@pytest.mark.parametrize(
+    "spec", [{"volumeMode": "Block"}, {"selector": {"matchLabels": {"a": "b"}}}]
+)
+def test_a_volume_must_have_the_mode_and_the_labels_of_the_claim(
+    cache: SchedulerCache, spec: dict[str, Any]
+) -> None:
+    add_volume(cache, "disk", "node-1")
+    claim = {"metadata": {"name": "data"}, "spec": {"storageClassName": "local", **spec}}
+    cache.storage.claims["default", "data"] = msgspec.convert(claim, PersistentVolumeClaim)
+    assert not Framework(cache).find_best_node(pod_info()).node
