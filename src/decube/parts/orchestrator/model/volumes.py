@@ -8,12 +8,15 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.metadata import (
     annotations_of,
     is_terminating,
+    metadata_of,
     name_of,
     namespace_of,
     uid_of,
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from decube.parts.orchestrator.model.api import (
         CSIDriver,
         CSIPersistentVolumeSource,
@@ -22,6 +25,7 @@ if TYPE_CHECKING:
         PersistentVolumeClaim,
         PersistentVolumeSpec,
     )
+    from decube.parts.orchestrator.model.metadata import TypedObject
 
 PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
 STORAGE_PROVISIONER: Final = "volume.kubernetes.io/storage-provisioner"
@@ -32,6 +36,10 @@ BOUND_BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
 """The annotation of a volume or claim that the control plane bound, not a user."""
 NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
 IS_DEFAULT_STORAGE_CLASS: Final = "storageclass.kubernetes.io/is-default-class"
+DEFAULT_STORAGE_CLASS_ANNOTATIONS: Final = (
+    IS_DEFAULT_STORAGE_CLASS,
+    "storageclass.beta.kubernetes.io/is-default-class",
+)
 BETA_STORAGE_CLASS: Final = "volume.beta.kubernetes.io/storage-class"
 """The deprecated annotation that takes precedence over `spec.storageClassName`."""
 LOCAL_PROVISIONER: Final = "decube.io/local"
@@ -44,6 +52,27 @@ def storage_class_of(volume_or_claim: PersistentVolume | PersistentVolumeClaim) 
     """Return the storage class of a volume or claim, or "". Like `GetPersistentVolumeClass`."""
     annotated = annotations_of(volume_or_claim).get(BETA_STORAGE_CLASS)
     return volume_or_claim["spec"].get("storageClassName", "") if annotated is None else annotated
+
+
+def needs_default_storage_class(claim: PersistentVolumeClaim) -> bool:
+    """Return whether a claim names no class. The empty name is one: that of volumes without any."""
+    is_annotated = BETA_STORAGE_CLASS in annotations_of(claim)
+    return not is_annotated and claim["spec"].get("storageClassName") is None
+
+
+def default_class_name(classes: Iterable[TypedObject], annotations: tuple[str, ...]) -> str:
+    """Return the name of the newest class that one of the annotations makes a default, or "".
+
+    Among those of the same second, the first name wins.
+    """
+    defaults = [
+        metadata_of(candidate)
+        for candidate in sorted(classes, key=name_of)
+        if any(annotations_of(candidate).get(key) == "true" for key in annotations)
+    ]
+    if not defaults:
+        return ""
+    return max(defaults, key=lambda metadata: metadata.get("creationTimestamp") or "")["name"]
 
 
 def is_volume_bound_to_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:

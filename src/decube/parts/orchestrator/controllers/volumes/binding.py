@@ -60,10 +60,13 @@ from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import (
     BIND_COMPLETED,
     BOUND_BY_CONTROLLER,
+    DEFAULT_STORAGE_CLASS_ANNOTATIONS,
     NO_PROVISIONER,
     PROVISIONED_BY,
     SELECTED_NODE,
     STORAGE_PROVISIONER,
+    default_class_name,
+    needs_default_storage_class,
     storage_class_of,
 )
 
@@ -129,6 +132,10 @@ def _plan_unbound_claim_sync(claim: PersistentVolumeClaim, snapshot: Snapshot) -
     )
     if volume is not None:
         return _plan_next_binding_write(claim, volume)
+    if needs_default_storage_class(claim):
+        classes = snapshot.list_all_objects(STORAGE_CLASSES)
+        if default := default_class_name(classes, DEFAULT_STORAGE_CLASS_ANNOTATIONS):
+            return Plan([plan_update(claim, partial(_with_default_class, name=default))])
     if is_delayed and SELECTED_NODE not in annotations_of(claim):
         message = "waiting for first consumer to be created before binding"
         return Plan(events=[EventToRecord("WaitForFirstConsumer", message)])
@@ -139,6 +146,13 @@ def _plan_unbound_claim_sync(claim: PersistentVolumeClaim, snapshot: Snapshot) -
         return Plan(events=[warning_event("ProvisioningFailed", message)])
     message = "no persistent volumes available for this claim and no storage class is set"
     return Plan(events=[EventToRecord("FailedBinding", message)])
+
+
+def _with_default_class(claim: PersistentVolumeClaim, name: str) -> PersistentVolumeClaim:
+    """Give the default class to a claim that is older than it, like `assignDefaultStorageClass`."""
+    if not needs_default_storage_class(claim) or claim["spec"].get("volumeName"):
+        return claim
+    return {**claim, "spec": {**claim["spec"], "storageClassName": name}}
 
 
 def _plan_provisioning_request(claim: PersistentVolumeClaim, provisioner: str) -> Plan:

@@ -141,3 +141,12 @@ def test_a_requested_volume_must_suit() -> None:
     assert [event.message for event in found.events] == [
         'Cannot bind to requested volume "a": requested PV is too small'
     ]
+
+
+def test_a_waiting_claim_without_a_class_gets_a_later_default() -> None:
+    default = storage_class()
+    default["metadata"]["annotations"] = {"storageclass.kubernetes.io/is-default-class": "true"}
+    assert settle(claim(), default)["data"]["spec"]["storageClassName"] == "fast"
+    assert not plan(claim(storageClassName=""), default).steps
+    assert not plan(claim(), storage_class()).steps
+    assert "storageClassName" not in settle(claim(), default, volume("disk"))["data"]["spec"]

@@ -5,8 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASSES, ResourceKind
-from decube.parts.orchestrator.model.metadata import annotations_of, metadata_of
-from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS, IS_DEFAULT_STORAGE_CLASS
+from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.volumes import (
+    DEFAULT_STORAGE_CLASS_ANNOTATIONS,
+    default_class_name,
+    needs_default_storage_class,
+)
 from decube.parts.orchestrator.registry.strategies.networking import INGRESS_CLASS_ANNOTATION
 
 if TYPE_CHECKING:
@@ -16,10 +20,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
 _DEFAULT_ANNOTATIONS: Final[Mapping[ResourceKind, tuple[str, ...]]] = {
-    STORAGE_CLASSES: (
-        IS_DEFAULT_STORAGE_CLASS,
-        "storageclass.beta.kubernetes.io/is-default-class",
-    ),
+    STORAGE_CLASSES: DEFAULT_STORAGE_CLASS_ANNOTATIONS,
     INGRESS_CLASSES: ("ingressclass.kubernetes.io/is-default-class",),
 }
 
@@ -28,11 +29,10 @@ async def set_default_storage_class(
     claim: PersistentVolumeClaim, listers: ObjectLister | None
 ) -> None:
     """Set `storageClassName` to the default StorageClass if a claim names none."""
-    spec = claim["spec"]
-    if BETA_STORAGE_CLASS in annotations_of(claim) or spec.get("storageClassName") is not None:
+    if not needs_default_storage_class(claim):
         return
     if name := await _default_class_name(STORAGE_CLASSES, listers):
-        spec["storageClassName"] = name
+        claim["spec"]["storageClassName"] = name
 
 
 async def set_default_ingress_class(ingress: Ingress, listers: ObjectLister | None) -> None:
@@ -48,11 +48,5 @@ async def set_default_ingress_class(ingress: Ingress, listers: ObjectLister | No
 
 async def _default_class_name(kind: ResourceKind, listers: ObjectLister | None) -> str:
     """Return the name of the newest default StorageClass or IngressClass, or "" if none."""
-    defaults = [
-        metadata_of(candidate)
-        for candidate in ([] if listers is None else await listers.list_objects(kind))
-        if any(annotations_of(candidate).get(key) == "true" for key in _DEFAULT_ANNOTATIONS[kind])
-    ]
-    if not defaults:
-        return ""
-    return max(defaults, key=lambda metadata: str(metadata["creationTimestamp"]))["name"]
+    classes = [] if listers is None else await listers.list_objects(kind)
+    return default_class_name(classes, _DEFAULT_ANNOTATIONS[kind])
