@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.tools import require
 
+from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.agent.mounts import (
     make_mount_shared,
     mount_points_below,
@@ -19,6 +20,7 @@ from decube.parts.orchestrator.agent.mounts import (
     unmount_all_below,
 )
 from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.volumes.devices import FilesystemDevice, ensure_device_mounted
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumeDirectoryStore
 from decube.parts.orchestrator.agent.volumes.pod_directories import (
     PodDirectoryStore,
@@ -78,7 +80,7 @@ def test_a_link_that_is_swapped_in_does_not_change_a_sub_path(volume: Path, tmp_
     (volume / "data").rename(volume / "moved")
     (volume / "data").symlink_to(tmp_path / "host")
     assert (target / "file").read_text() == "data"
-    with pytest.raises(PodConfigError, match="leads out of its volume"):
+    with pytest.raises(PodConfigError, match="subPath data leads out of its volume"):
         bind_sub_path(volume, "data", target)
     # The same swap between the resolution of links and the opening.
     for path in ("data", "data/file", "data/new"):
@@ -138,3 +140,21 @@ async def test_an_older_agent_cannot_delete_files_through_a_sub_path(
     await directories.remove("uid")
     assert (directories.uids(), mount_points_below(tmp_path)) == (set(), [])
     assert (volume / "data" / "file").exists()
+
+
+def test_only_a_blank_device_is_formatted(volume: Path, tmp_path: Path) -> None:
+    """`mount` gives a file a loop device of its own, which ends with the mount."""
+    disk, target = tmp_path / "disk", volume / "target"
+    partitioned = bytes(446) + b"\0\0\2\0\x83\0\0\0\1\0\0\0\xff\x0f\0\0" + bytes(48) + b"\x55\xaa"
+    disk.write_bytes(partitioned.ljust(4 << 20, b"\0"))
+    with pytest.raises(Unavailable, match="mount failed"):
+        ensure_device_mounted(FilesystemDevice(disk), target, is_read_only=False)
+    assert disk.read_bytes().rstrip(b"\0") == partitioned
+    disk.write_bytes(bytes(4 << 20))
+    with pytest.raises(PodConfigError, match="has no filesystem"):
+        ensure_device_mounted(FilesystemDevice(disk), target, is_read_only=True)
+    ensure_device_mounted(FilesystemDevice(disk), target, is_read_only=False)
+    (target / "file").write_text("kept")
+    subprocess.run(["umount", target], check=True)
+    ensure_device_mounted(FilesystemDevice(disk), target, is_read_only=False)
+    assert (target / "file").read_text() == "kept"

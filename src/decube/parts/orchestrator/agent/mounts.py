@@ -6,6 +6,7 @@ import ctypes
 import errno
 import os
 import re
+import shutil
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -77,6 +78,11 @@ def make_mount_shared(target: Path) -> None:
         name = os.fsencode(target)
         _call_mount_syscall(name, target, flags=_MS_BIND | _MS_REC)
         _call_mount_syscall(name, target, flags=_MS_SHARED | _MS_REC)
+
+
+def find_system_program(name: str) -> str | None:
+    """Return the path of a program such as `mount.nfs`, also if `PATH` lacks the `sbin` ones."""
+    return shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
 
 
 def is_mount_point(path: Path) -> bool:

@@ -11,10 +11,16 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.containers.types import Mount
 from decube.kit.errors import DecubeError, Internal, system_reason
+from decube.parts.orchestrator.agent.csi.volume_spec import pending_resize_capacity
 from decube.parts.orchestrator.agent.fs_group import apply_fs_group
 from decube.parts.orchestrator.agent.mounts import is_selinux_enabled, supports_selinux_labels
 from decube.parts.orchestrator.agent.references import PodConfigError, PodReferencedObjectReader
 from decube.parts.orchestrator.agent.runtime.dns import pod_etc_hosts_content
+from decube.parts.orchestrator.agent.volumes.devices import (
+    ensure_device_mounted,
+    filesystem_device_of,
+    grow_filesystem,
+)
 from decube.parts.orchestrator.agent.volumes.nfs import NfsExport, ensure_nfs_mounted, nfs_export
 from decube.parts.orchestrator.agent.volumes.pod_directories import PodDirectoryStore
 from decube.parts.orchestrator.agent.volumes.projected import is_projected_from_api_objects
@@ -26,6 +32,7 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     is_recursive_read_only,
     is_volume_read_only,
     may_relabel,
+    verify_volume_mode,
 )
 from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, volume_mount_sub_path
 from decube.parts.orchestrator.model.local_volumes import is_local_volume
@@ -102,32 +109,45 @@ class VolumeManager:
         """Keep the volumes of running pods up to date until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._projected.run(), name="agent-projected-volumes")
-            tasks.create_task(self._refresh_csi_volumes_periodically(), name="agent-csi-remounts")
+            tasks.create_task(self._refresh_volumes_periodically(), name="agent-csi-remounts")
 
-    async def _refresh_csi_volumes_periodically(self) -> None:
-        """Republish and expand the CSI volumes of running pods."""
+    async def _refresh_volumes_periodically(self) -> None:
+        """Republish the CSI volumes of running pods, and expand those and `local` ones."""
         while True:
             await self._clock.sleep(_CSI_REFRESH_INTERVAL_S)
             for pod in list(self._pods.values()):
                 for volume in pod["spec"].get("volumes", ()):
                     try:
-                        await self._remount_if_csi(pod, volume)
+                        await self._refresh_volume(pod, volume)
                     except DecubeError as error:
                         message = f'volume "{volume["name"]}" cannot be remounted: {error.message}'
                         self._events.record_pod_event(pod, "FailedMount", message, is_warning=True)
 
-    async def _remount_if_csi(self, pod: Pod, volume: Volume) -> None:
+    async def _refresh_volume(self, pod: Pod, volume: Volume) -> None:
         if uid_of(pod) not in self._pods:
             return  # It has ended meanwhile.
         if "csi" in volume:
             await self._csi.mount_inline_volume(pod, volume, is_remount=True)
         elif claim := claim_name_of(pod, volume):
-            if "csi" not in (await self._get_persistent_volume(pod, claim))["spec"]:
+            persistent = await self._get_persistent_volume(pod, claim)
+            if is_local_volume(persistent) or not {"csi", "local"} & persistent["spec"].keys():
                 return
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
-            await self._csi.mount_persistent_volume(
-                pod, bound, is_read_only=is_volume_read_only(volume), is_remount=True
-            )
+            is_read_only = is_volume_read_only(volume)
+            if "csi" in persistent["spec"]:
+                await self._csi.mount_persistent_volume(
+                    pod, bound, is_read_only=is_read_only, is_remount=True
+                )
+            elif not is_read_only and (size := pending_resize_capacity(bound)):
+                await self._grow_filesystem_if_on_device(pod, volume, persistent)
+                await self._references.mark_claim_resize_finished(bound.claim, size)
+
+    async def _grow_filesystem_if_on_device(
+        self, pod: Pod, volume: Volume, persistent: PersistentVolume
+    ) -> None:
+        if device := filesystem_device_of(persistent, self._persistent_volume_path(persistent)):
+            path = self.pod_volume_directory(pod, volume["name"])
+            await self._directories.modify(uid_of(pod), partial(grow_filesystem, device, path))
 
     async def adopt_running_pod(self, pod: Pod) -> None:
         """Keep the volumes of a running pod up to date, which a previous agent may have started."""
@@ -168,6 +188,7 @@ class VolumeManager:
             await self._csi.mount_inline_volume(pod, volume)
         elif claim := claim_name_of(pod, volume):
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
+            verify_volume_mode(pod, volume, bound.volume)
             self._claims.setdefault(uid_of(pod), {})[claim] = bound.volume
             if "csi" in bound.volume["spec"]:
                 is_read_only = is_volume_read_only(volume)
@@ -189,7 +210,10 @@ class VolumeManager:
         """Prepare a `local` or `hostPath` persistent volume, and apply `fsGroup`."""
         if is_local_volume(persistent):
             await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
-        path = self._persistent_volume_path(persistent)
+        containers = [container["name"] for container in all_containers(pod["spec"])]
+        if volume["name"] not in _volumes_mounted_by(pod, containers):
+            return  # A raw or unused device must not be formatted.
+        path = await self._mount_if_on_device(pod, volume, persistent)
         security = pod["spec"].get("securityContext", {})
         is_owned = "local" in persistent["spec"] or is_local_volume(persistent)
         if "fsGroup" in security and is_owned and not is_volume_read_only(volume):
@@ -197,6 +221,18 @@ class VolumeManager:
             await asyncio.to_thread(
                 apply_fs_group, path, security["fsGroup"], on_root_mismatch=on_root_mismatch
             )
+
+    async def _mount_if_on_device(
+        self, pod: Pod, volume: Volume, persistent: PersistentVolume
+    ) -> Path:
+        """Return the host path of a `local` or `hostPath` volume, after mounting its device."""
+        path = self._persistent_volume_path(persistent)
+        if device := filesystem_device_of(persistent, path):
+            path = self.pod_volume_directory(pod, volume["name"])
+            is_read_only = is_volume_read_only(volume)
+            mount = partial(ensure_device_mounted, device, path, is_read_only=is_read_only)
+            await self._directories.modify(uid_of(pod), mount)
+        return path
 
     async def prepare_container_mounts(
         self, pod: Pod, container: Container, context: MountContext
@@ -349,7 +385,7 @@ class VolumeManager:
         if is_local_volume(persistent) and not self._local.volume_directory_exists(name):
             # The directory vanished under a running pod, and may have been recreated since.
             await self._local.prepare_volume_for_pod(name, uid_of(pod))
-        return self._persistent_volume_path(persistent)
+        return await self._mount_if_on_device(pod, volume, persistent)
 
     async def find_mounted_claim(self, pod: Pod, volume: Volume, claim: str) -> MountedClaim:
         """Return where a running pod's claim is, without mounting it. Raises `DecubeError`."""
@@ -364,7 +400,9 @@ class VolumeManager:
             return MountedClaim(self.pod_volume_directory(pod, volume["name"]), "kubernetes.io/nfs")
         if "hostPath" in spec and not is_local_volume(persistent):
             return MountedClaim(Path(spec["hostPath"]["path"]), "kubernetes.io/host-path")
-        return MountedClaim(self._persistent_volume_path(persistent), "kubernetes.io/local-volume")
+        if filesystem_device_of(persistent, path := self._persistent_volume_path(persistent)):
+            path = self.pod_volume_directory(pod, volume["name"])
+        return MountedClaim(path, "kubernetes.io/local-volume")
 
     def _persistent_volume_path(self, volume: PersistentVolume) -> Path:
         """Return the host path of a PersistentVolume without CSI. Raises `PodConfigError`."""
@@ -387,7 +425,7 @@ class VolumeManager:
         return self._directories.pod_path(uid_of(pod))
 
     def pod_volume_directory(self, pod: Pod, name: str) -> Path:
-        """Return the host path of a pod's `emptyDir`, projected or NFS volume."""
+        """Return the host path of a pod's `emptyDir`, projected, NFS or device volume."""
         return self._directories.volume_path(uid_of(pod), name)
 
 

@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import os
-import shutil
 import subprocess
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.agent.mounts import is_mount_point
+from decube.parts.orchestrator.agent.mounts import find_system_program, is_mount_point
 from decube.parts.orchestrator.agent.references import PodConfigError
 
 if TYPE_CHECKING:
@@ -48,7 +46,7 @@ def ensure_nfs_mounted(export: NfsExport, target: Path) -> None:
     """Mount an export unless it is mounted. Blocks. Raises `DecubeError` and `OSError`."""
     if is_mount_point(target):
         return
-    program = shutil.which(_PROGRAM, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
+    program = find_system_program(_PROGRAM)
     if program is None:
         raise PodConfigError(
             f"this node has no {_PROGRAM}: install the package nfs-common or nfs-utils on it"

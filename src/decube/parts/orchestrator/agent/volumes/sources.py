@@ -6,13 +6,14 @@ import os
 import posixpath
 import stat
 from pathlib import Path, PurePosixPath
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal
 
 from decube.parts.orchestrator.agent.fs_group import pod_fs_group
 from decube.parts.orchestrator.agent.mounts import mount_hugetlbfs, mount_tmpfs
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.projected import is_projected_from_api_objects
 from decube.parts.orchestrator.model.local_volumes import is_local_volume
+from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import huge_page_quantities, pod_requests
 
@@ -45,6 +46,21 @@ def is_volume_read_only(volume: Volume) -> bool:
     source = volume.get("persistentVolumeClaim") or volume.get("csi") or volume.get("nfs")
     is_never_writable = "image" in volume or is_projected_from_api_objects(volume)
     return bool(source and source.get("readOnly")) or is_never_writable
+
+
+def verify_volume_mode(pod: Pod, volume: Volume, persistent: PersistentVolume) -> None:
+    """Raise `PodConfigError` if a claim's volume is not of the kind that its containers expect."""
+    name, spec = volume["name"], persistent["spec"]
+    mode = spec.get("volumeMode", "Filesystem")
+    wrong_field: Literal["volumeMounts", "volumeDevices"] = (
+        "volumeMounts" if mode == "Block" else "volumeDevices"
+    )
+    problem = f"Unable to attach or mount volumes: volume {name} has volumeMode {mode}, but"
+    for container in all_containers(pod["spec"]):
+        if any(use["name"] == name for use in container.get(wrong_field, ())):
+            raise PodConfigError(f"{problem} is specified in {wrong_field}")
+    if mode == "Block" and "local" in spec and not Path(spec["local"]["path"]).is_block_device():
+        raise PodConfigError(f"{problem} {spec['local']['path']} is no block device")
 
 
 def needs_runtime_features(pod: Pod, container: Container) -> bool:

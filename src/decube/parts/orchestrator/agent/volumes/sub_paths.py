@@ -40,7 +40,7 @@ def volume_mount_sub_path(mount: VolumeMount, environment: Mapping[str, str]) ->
     if "$(" in sub_path and "$$" not in expression:
         raise PodConfigError(f"subPathExpr {expression} needs a variable that has no value")
     if sub_path.startswith("/") or ".." in sub_path.split("/"):
-        raise PodConfigError(f"the path {sub_path} leads out of its volume")
+        raise PodConfigError(f"the subPath {sub_path} leads out of its volume")
     return sub_path
 
 
@@ -53,7 +53,7 @@ def bind_sub_path(volume: Path, sub_path: str, target: Path, *, is_private: bool
         root = Path(os.path.realpath(volume))
         path = Path(os.path.realpath(root / sub_path))
         if not path.is_relative_to(root):
-            raise PodConfigError(f"the path {sub_path} leads out of its volume")
+            raise PodConfigError(f"the subPath {sub_path} leads out of its volume")
         with open_without_links(root, path.relative_to(root)) as descriptor:
             _replace_mount_point(target, is_directory=stat.S_ISDIR(os.fstat(descriptor).st_mode))
             bind_mount_descriptor(descriptor, target, is_private=is_private)

@@ -20,6 +20,7 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     huge_page_size_of_medium,
     is_recursive_read_only,
     may_relabel,
+    verify_volume_mode,
 )
 from decube.parts.orchestrator.model.local_volumes import LOCAL_PROVISIONER, PROVISIONED_BY
 
@@ -102,3 +103,18 @@ def test_a_medium_of_huge_pages_needs_one_requested_size() -> None:
     for medium, problem in (("HugePages", "name one"), ("HugePages-x", "no such")):
         with pytest.raises(PodConfigError, match=problem):
             huge_page_size_of_medium(pod, medium)
+
+
+@pytest.mark.parametrize(
+    ("mode", "field", "problem"),
+    [
+        ("Block", "volumeMounts", "is specified in volumeMounts"),
+        ("Filesystem", "volumeDevices", "is specified in volumeDevices"),
+        ("Block", "volumeDevices", "/ is no block device"),
+    ],
+)
+def test_a_volume_is_used_only_in_its_mode(mode: str, field: str, problem: str) -> None:
+    pod: Any = {"spec": {"containers": [{field: [{"name": "data"}]}]}}
+    persistent: Any = {"spec": {"volumeMode": mode, "local": {"path": "/"}}}
+    with pytest.raises(PodConfigError, match=f"volume data has volumeMode {mode}, but {problem}"):
+        verify_volume_mode(pod, {"name": "data"}, persistent)

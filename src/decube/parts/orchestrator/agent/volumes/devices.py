@@ -1,0 +1,114 @@
+"""Formats, mounts and grows the block devices of `local` volumes, like `SafeFormatAndMount`.
+
+A device is formatted only if it can be read, and `blkid` finds no signature on it: no filesystem,
+partition table, or member of a RAID or a volume group. All functions block.
+"""
+
+from __future__ import annotations
+
+import subprocess
+import threading
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.agent.mounts import find_system_program, is_mount_point
+from decube.parts.orchestrator.agent.references import PodConfigError
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from decube.parts.orchestrator.model.api import PersistentVolume
+
+_FILESYSTEM_DEFAULT: Final = "ext4"
+_BLKID_NOTHING_FOUND: Final = 2
+_PROBED_BYTES: Final = 1 << 20
+_DEVICE_LOCK: Final = threading.Lock()
+"""Two pods with the same claim must not both find its device blank."""
+
+
+class FilesystemDevice(NamedTuple):
+    """A block device, the type of its filesystem or "" for any, and its mount options."""
+
+    path: Path
+    filesystem: str = ""
+    options: tuple[str, ...] = ()
+
+
+def filesystem_device_of(volume: PersistentVolume, path: Path) -> FilesystemDevice | None:
+    """Return the device of a `local` volume at a path, if pods use a filesystem on it."""
+    spec = volume["spec"]
+    if "local" not in spec or spec.get("volumeMode") == "Block" or not path.is_block_device():
+        return None
+    options = tuple(spec.get("mountOptions", ()))
+    return FilesystemDevice(path, spec["local"].get("fsType", ""), options)
+
+
+def ensure_device_mounted(device: FilesystemDevice, target: Path, *, is_read_only: bool) -> None:
+    """Mount a device unless it is mounted, and format it if it is blank.
+
+    The mount itself is writable, because all mounts of a device share that state, and the runtime
+    makes a container's read-only. Raises `DecubeError` and `OSError`.
+    """
+    if is_mount_point(target):
+        return
+    with _DEVICE_LOCK:
+        if not _probe_signatures(device.path):
+            if is_read_only or "ro" in device.options:
+                raise PodConfigError(f"{device.path} has no filesystem, and is read-only")
+            filesystem = device.filesystem or _FILESYSTEM_DEFAULT
+            # No blocks are reserved for root: the volume's size is its pod's to use.
+            options = ("-m0",) if filesystem.startswith("ext") else ()
+            _run_or_raise(f"mkfs.{filesystem}", *options, device.path)
+    target.mkdir(parents=True, exist_ok=True)
+    mount_options = ",".join(("defaults", *device.options))
+    _run_or_raise(
+        "mount", "-t", device.filesystem or "auto", "-o", mount_options, device.path, target
+    )
+
+
+def grow_filesystem(device: FilesystemDevice, target: Path) -> None:
+    """Grow a mounted filesystem to the size of its device. Raises `DecubeError` and `OSError`."""
+    match filesystem := _probe_signatures(device.path).get("TYPE"):
+        case "ext3" | "ext4":
+            _run_or_raise("resize2fs", device.path)
+        case "xfs":
+            _run_or_raise("xfs_growfs", "-d", target)
+        case "btrfs":
+            _run_or_raise("btrfs", "filesystem", "resize", "max", target)
+        case _:
+            raise PodConfigError(f"the filesystem {filesystem} of {device.path} cannot be grown")
+
+
+def _probe_signatures(device: Path) -> dict[str, str]:
+    """Return what `blkid` finds on a device, such as `TYPE` or `PTTYPE`."""
+    with device.open("rb") as file:  # `blkid` reports an unreadable device as blank.
+        file.read(_PROBED_BYTES)
+    done = _run("blkid", "--probe", "--output", "export", device)
+    if done.returncode == _BLKID_NOTHING_FOUND and not done.stderr:
+        return {}
+    _raise_if_failed(done)
+    values = dict(line.partition("=")[::2] for line in done.stdout.splitlines())
+    # A blank partition has values too, about its entry in the table of its disk.
+    return {name: values[name] for name in ("TYPE", "PTTYPE") if name in values}
+
+
+def _run_or_raise(program: str, *arguments: str | Path) -> None:
+    _raise_if_failed(_run(program, *arguments))
+
+
+def _run(program: str, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
+    if "/" in program or (path := find_system_program(program)) is None:
+        raise PodConfigError(f"this node has no {program}: install it there")
+    return subprocess.run(  # noqa: S603 - no shell
+        [path, *arguments],
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        errors="replace",
+        check=False,
+    )
+
+
+def _raise_if_failed(done: subprocess.CompletedProcess[str]) -> None:
+    if done.returncode:
+        reason = " ".join(done.stderr.split()) or f"exit code {done.returncode}"
+        raise Unavailable(f"{done.args[0]} failed: {reason}")
