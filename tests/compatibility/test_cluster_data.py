@@ -41,6 +41,8 @@ def unpack(directory: Path, engine: str) -> dict[str, Any]:
 def check(server: Orchestrator, written: dict[str, Any]) -> None:
     tokens = written["tokens"]
     found = state(server, tokens["ada"])
+    (bundle,) = (item["data"] for item in found["objects"] if "ca.crt" in item.get("data", {}))
+    bundle["ca.crt"] = bundle["ca.crt"][: len(found["authority"])]  # The kubelets' CA follows.
     assert as_released(found, written["state"], *CHANGING_FIELDS) == written["state"]
     bob = ("--kubeconfig=/dev/null", f"--server=https://{server.kubernetes_address}")
     bob += (f"--certificate-authority={server.kubeconfig.with_name('ca.crt')}", "get", "-n", "shop")

@@ -23,6 +23,7 @@ WITHOUT_OUTPUT = {
     "cluster version",
     "cluster completion",
     "up",
+    "dev envtest-assets",
     "jobs template",
     "agent",
     "executor start",
