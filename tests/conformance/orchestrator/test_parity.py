@@ -8,14 +8,18 @@ release that DeCube follows, so it runs with the features that are on by default
 from __future__ import annotations
 
 import json
-import re
 from contextlib import asynccontextmanager, closing
 from itertools import count
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.orchestrator.api_servers import OwnApi, RealApiServer, Request
-from tests.support.orchestrator.comparison import ApiComparison
+from tests.support.orchestrator.api_servers import (
+    NEWER_FEATURE_FLAGS,
+    OwnApi,
+    RealApiServer,
+    Request,
+)
+from tests.support.orchestrator.comparison import ApiComparison, is_known_difference
 from tests.support.orchestrator.examples import WIDGETS, Example, read_documents, read_examples
 from tests.support.orchestrator.scenarios import MERGE, SUBRESOURCE_SCENARIOS, Scenario
 from tests.support.store.backends import embedded
@@ -28,7 +32,6 @@ EXAMPLES = read_examples(
     *(f"examples/{name}.yaml" for name in ("common", "core", "groups", "extensions"))
 )
 SAMPLE = [example for example in EXAMPLES if example.kind.kind in ("ConfigMap", "Role")]
-(KNOWN_DIFFERENCES,) = read_documents("known_differences.yaml")
 AUTHENTICATION, AUTHORIZATION = "/apis/authentication.k8s.io/v1", "/apis/authorization.k8s.io/v1"
 ACCESS = {"resourceAttributes": {"namespace": "default", "verb": "get", "resource": "pods"}}
 ADMINISTRATOR = {"groups": ["system:masters"]}
@@ -60,18 +63,6 @@ WITHOUT_EXAMPLE = {
         for subresource in ("", "/status")
     ),
 }
-NEWER_FEATURES = (
-    "ClusterTrustBundle",
-    "ContainerRestartRules",
-    "DeploymentReplicaSetTerminatingReplicas",
-    "EnvFiles",
-    "HPAScaleToZero",
-    "MaxUnavailableStatefulSet",
-    "MutableCSINodeAllocatableCount",
-    "MutatingAdmissionPolicy",
-    "RelaxedServiceNameValidation",
-    "StrictIPCIDRValidation",
-)
 BETA_KINDS = ("ClusterTrustBundle", "MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding")
 _NUMBERS = count()
 
@@ -79,11 +70,7 @@ _NUMBERS = count()
 @pytest.fixture(scope="module")
 def featured_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
     directory = tmp_path_factory.mktemp("kube-apiserver")
-    flags = (
-        f"--feature-gates={','.join(f'{name}=true' for name in NEWER_FEATURES)}",
-        "--runtime-config=certificates.k8s.io/v1beta1=true,admissionregistration.k8s.io/v1beta1=true",
-    )
-    with RealApiServer(directory, *flags, disabled_plugins="") as server:
+    with RealApiServer(directory, *NEWER_FEATURE_FLAGS, disabled_plugins="") as server:
         server.ensure_started()
         yield server
 
@@ -105,18 +92,10 @@ async def compared(real: RealApiServer, subject: str) -> AsyncIterator[tuple[Api
         f"{subject}: {label}: {line}"
         for label, lines in comparison.differences.items()
         for line in lines
-        if not is_known(f"{subject}: {label}: {line}")
+        if not is_known_difference(f"{subject}: {label}: {line}")
     ]
     if unknown:
         pytest.fail("\n".join(unknown), pytrace=False)
-
-
-def is_known(difference: str) -> bool:
-    return "ours 500" not in difference and any(
-        re.search(pattern, difference)
-        for patterns in KNOWN_DIFFERENCES.values()
-        for pattern in patterns
-    )
 
 
 async def prepare_namespace(comparison: ApiComparison, name: str) -> None:

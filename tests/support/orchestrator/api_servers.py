@@ -57,6 +57,23 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 ADMIN_TOKEN: Final = "of-the-administrator"  # noqa: S105 - of a server that ends with the test
+_NEWER_FEATURES: Final = (
+    "ClusterTrustBundle",
+    "ContainerRestartRules",
+    "DeploymentReplicaSetTerminatingReplicas",
+    "EnvFiles",
+    "HPAScaleToZero",
+    "MaxUnavailableStatefulSet",
+    "MutableCSINodeAllocatableCount",
+    "MutatingAdmissionPolicy",
+    "RelaxedServiceNameValidation",
+    "StrictIPCIDRValidation",
+)
+NEWER_FEATURE_FLAGS: Final = (
+    f"--feature-gates={','.join(f'{name}=true' for name in _NEWER_FEATURES)}",
+    "--runtime-config=certificates.k8s.io/v1beta1=true,admissionregistration.k8s.io/v1beta1=true",
+)
+"""They turn on what is on by default in the release that DeCube follows."""
 
 
 class Request(NamedTuple):

@@ -12,6 +12,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final
 
 from tests.support.orchestrator.api_servers import Request
+from tests.support.orchestrator.examples import read_documents
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -39,6 +40,7 @@ _VARIABLE_TEXTS: Final = {
 _STABLE: Final = re.compile(r"(certificates|admissionregistration)\.k8s\.io/v1\b")
 _BETA: Final = r"\g<0>beta1"
 _GO_STRUCT: Final = re.compile(r"value: (null|[{\[].*[}\]])(?=: |$)")
+(_KNOWN_DIFFERENCES,) = read_documents("known_differences.yaml")
 
 
 class ApiComparison:
@@ -69,17 +71,19 @@ class ApiComparison:
         )
         return expected, await self.own.exchange(for_own)
 
-    async def compare(self, label: str, request: Request) -> None:
-        """Send a request to both, and record how the responses differ."""
+    async def compare(self, label: str, request: Request) -> RawResponse:
+        """Send a request to both, record how the responses differ, and return that of DeCube."""
+        responses = await self.send(request)
         expected, found = (
             {
                 "code": response.status,
                 **{name: sorted(response.header_values(name)) for name in _HEADERS},
                 "body": json.loads(response.content),
             }
-            for response in await self.send(request)
+            for response in responses
         )
         self.compare_values(label, expected, found)
+        return responses[1]
 
     def compare_values(self, label: str, expected: Object, found: Object) -> None:
         """Record how two responses differ, whose JSON is in `body`."""
@@ -100,6 +104,13 @@ class ApiComparison:
         responses = await self.send(Request("GET", path))
         assert [response.status for response in responses] == [200, 200], self.differences
         self.stored = [json.loads(response.content) for response in responses]
+
+
+def is_known_difference(line: str) -> bool:
+    """Return whether `known_differences.yaml` tolerates a line `KIND: request: difference`."""
+    return any(
+        re.search(pattern, line) for patterns in _KNOWN_DIFFERENCES.values() for pattern in patterns
+    )
 
 
 def _masked(response: Object) -> Object:
