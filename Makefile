@@ -14,7 +14,7 @@ PEERS      := tools/peers/bin/benchmark
 GO_FILES   := $(wildcard tools/peers/*/*.go)
 # Without separate modules, which tests build or a generator runs.
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
-  tools/peers/tikv/% tools/peers/controller_runtime/%,$(GO_FILES))
+  tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/%,$(GO_FILES))
 PYTHON_TEST_NEEDS := build venv peers promtool kubernetes newer-python store-under-test web-tools
 # The data directory of `make up`.
 DATA_DIR   ?= ./.decube
@@ -104,7 +104,7 @@ rust-test: $(VENV)/.synced peers
 python-test: $(PYTHON_TEST_NEEDS)
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
 
-test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
+test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
@@ -349,6 +349,13 @@ tools/peers/bin/prometheus:
 	    >/dev/null 2>&1 && cp $$unpacked/env/bin/prometheus $@ || \
 	  echo "prometheus: micromamba cannot install it, so its test will be skipped"; \
 	  rm -rf $$unpacked
+
+# For `make test-slow` only.
+tools/peers/bin/metrics-server: $(wildcard tools/peers/metrics_server/*)
+	@if ! command -v go >/dev/null; then \
+	  echo "peers: go is not installed, so the test of metrics-server will be skipped"; \
+	else cd tools/peers/metrics_server && mkdir -p ../bin && \
+	  go build -ldflags="-s -w" -o ../bin/metrics-server . && touch ../bin/metrics-server; fi
 
 # The validation suite of container runtimes, for `make test-slow` only.
 tools/peers/bin/critest: tools/peers/critest/go.mod tools/peers/critest/go.sum

@@ -1,7 +1,8 @@
 """Sends manifests to both servers, in the ways in which kubectl, Helm and Flux do.
 
 An object is created as a dry run, applied, and applied again. A custom resource is also read as a
-table. The responses have the stored objects with their defaults and managed fields.
+table. A CRD, which is slow to validate, is applied once and read when it is established. The
+responses have the stored objects with their defaults and managed fields.
 """
 
 from __future__ import annotations
@@ -35,10 +36,17 @@ _KINDS_THAT_NEED_PODS: Final = (
     "ValidatingWebhookConfiguration",
 )
 """Only applied as dry runs: stored, they would make later requests fail."""
+_VERSIONS_OFF_BY_DEFAULT: Final = (
+    "admissionregistration.k8s.io/v1beta1",
+    "certificates.k8s.io/v1beta1",
+)
+"""The real server has them only for features that are stable in a later release."""
 _POLICY_DELAY_S: Final = 2.0
 """kube-apiserver loads policies once in a second, and does not show when it has."""
 _POLL_INTERVAL_S: Final = 0.05
 _POLLS_MAX: Final = 1200
+_SETTLING_POLL_INTERVAL_S: Final = 1.0
+_SETTLING_POLLS_MAX: Final = 10
 
 
 @dataclass
@@ -90,7 +98,7 @@ class Installer:
             # The comparison masks the random part after this prefix.
             obj = {**obj, "metadata": {**obj["metadata"], "generateName": "generated-"}}
             return await compare("generate", Request("POST", f"{collection}?{_OPTIONS}", obj))
-        if obj["kind"] != _DEFINITION:  # It would double the time that an add-on takes.
+        if obj["kind"] != _DEFINITION:
             await compare("dry run", Request("POST", f"{collection}?{_OPTIONS}&dryRun=All", obj))
         path = f"{collection}/{quote(manifest.name, safe='')}"
         dry_run = "&dryRun=All" if obj["kind"] in _KINDS_THAT_NEED_PODS else ""
@@ -100,12 +108,23 @@ class Installer:
             return response
         if obj["kind"] == _DEFINITION:
             await self._wait_until_served(obj["spec"])
-        elif obj["kind"].endswith("AdmissionPolicyBinding"):
+            await self._compare_settled(Request("GET", path))
+            return response
+        if obj["kind"].endswith("AdmissionPolicyBinding"):
             await self._clock.sleep(_POLICY_DELAY_S)
         await compare("apply again", request)
         if obj["apiVersion"].partition("/")[0] in self._custom_groups:
             await compare("table", Request("GET", path, accept=_TABLE))
         return response
+
+    async def _compare_settled(self, request: Request) -> None:
+        """Compare an object whose status controllers may still be writing."""
+        for _ in range(_SETTLING_POLLS_MAX):
+            self._comparison.differences.pop("get", None)
+            await self._comparison.compare("get", request)
+            if "get" not in self._comparison.differences:
+                return
+            await self._clock.sleep(_SETTLING_POLL_INTERVAL_S)
 
     async def _wait_until_served(self, definition: Object) -> None:
         """Wait until both servers have the last version of a CRD in discovery."""
@@ -130,7 +149,8 @@ class Installer:
                 for resource in resources
                 if "/" not in resource["name"]
             }
-        if (resource := self._resources.get((version, obj["kind"]))) is None:
+        resource = self._resources.get((version, obj["kind"]))
+        if resource is None or version in _VERSIONS_OFF_BY_DEFAULT:
             return None
         if not resource["namespaced"]:
             return f"{root}/{resource['name']}"

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 
     from tests.support.orchestrator.api_servers import RawResponse, Request
 
+    from decube.parts.orchestrator.model.metadata import Object
+
 _FLAGS: Final = (
     "--advertise-address=192.0.2.1",  # There is no default route to take it from.
     "--allow-privileged",
@@ -29,10 +31,11 @@ class _StandIn(RealApiServer):
     """The programs of `decube dev envtest-assets`, in place of etcd and kube-apiserver."""
 
     def __init__(self, directory: Path, *flags: str) -> None:
-        subprocess.check_output([DECUBE, "dev", "envtest-assets", directory])
+        assets = directory / "assets"
+        subprocess.check_output([DECUBE, "dev", "envtest-assets", assets])
         super().__init__(directory, *flags, disabled_plugins="")
-        self._etcd.command[0] = str(directory / "etcd")
-        self.command[0] = str(directory / "kube-apiserver")
+        self._etcd.command[0] = str(assets / "etcd")
+        self.command[0] = str(assets / "kube-apiserver")
 
 
 class _AsyncClient:
@@ -55,4 +58,13 @@ def compared_servers(directory: Path) -> Iterator[ApiComparison]:
         with _StandIn(directory / "decube", *_FLAGS, f"--cert-dir={directory}/certificates") as own:
             own.connection.timeout = _TIMEOUT_S
             own.ensure_started()
-            yield ApiComparison(real, _AsyncClient(own))
+            comparison = ApiComparison(real, _AsyncClient(own))
+            comparison.mask = _sort_crd_conditions
+            yield comparison
+
+
+def _sort_crd_conditions(body: Object) -> Object:
+    """Sort the conditions of a CRD, which several controllers of the real server add."""
+    if body.get("kind") == "CustomResourceDefinition":
+        (body["status"]["conditions"] or []).sort(key=lambda condition: condition["type"])
+    return body

@@ -1,4 +1,4 @@
-# What `test_parity.py` tolerates: reasons, each with regular expressions for the lines
+# What `test_parity.py` and `tools/addons` tolerate: reasons, each with regular expressions for the lines
 # `KIND: request: difference` that the test reports. `docs/limits.md` lists these for users.
 DeCube follows a newer release than the real server:
 - '^discovery: .*: \.body\.(mutatingadmissionpolic|clustertrustbundles|podcertificate|devicetaint|csinodes/status)'
@@ -61,6 +61,8 @@ Only DeCube rejects these:
 - '^PodTemplate: create \S+localhostProfile = ..:'
 Kubernetes fails with 500:
 - '^Pod: bind to nothing'
+- ': apply: \.body\.reason: real "ABSENT", ours "InternalError"'
+- ': apply: real 500 failed to (create typed patch|convert new) object.*, ours (400|422) '
 Managed fields differ in who owns defaults and empty values, and in times:
 - '^(CertificateSigningRequest|DaemonSet|ServiceCIDR|HorizontalPodAutoscaler): .*(managedFields|before-first-apply)'
 - '^(reviews: |ServiceAccount: token).*(managedFields|creationTimestamp)'

@@ -40,6 +40,10 @@ _VARIABLE_TEXTS: Final = {
 _STABLE: Final = re.compile(r"(certificates|admissionregistration)\.k8s\.io/v1\b")
 _BETA: Final = r"\g<0>beta1"
 _GO_STRUCT: Final = re.compile(r"value: (null|[{\[].*[}\]])(?=: |$)")
+_RULE_VALUE_TYPE: Final = re.compile(
+    r'Invalid value: "(array|boolean|integer|number|object|string|)": '
+)
+_SHOWN_VALUE: Final = re.compile(r'^Invalid value: (("(\\.|[^"\\])*"|[-.\w]+): )?')
 (_KNOWN_DIFFERENCES,) = read_documents("known_differences.yaml")
 
 
@@ -93,7 +97,7 @@ class ApiComparison:
         )
         _comparable_causes(expected["body"], found["body"])
         if expected.get("code") != found.get("code"):
-            lines = [f"real {_summarize(expected)}", f"ours {_summarize(found)}"]
+            lines = [f"real {_summarize(expected)}, ours {_summarize(found)}"]
         else:
             lines = list(_describe_differences(expected, found, ""))
         if lines:
@@ -157,11 +161,18 @@ def _comparable_causes(expected: object, found: object) -> None:
         return
     real, own = (_messages_by_field_and_reason(status["details"]["causes"]) for status in statuses)
     for key in real.keys() & own.keys():
+        if any(map(_RULE_VALUE_TYPE.match, real[key])) and _rules(own[key]) <= _rules(real[key]):
+            real[key] = own[key]
         if own[key].issubset(real[key]):
             real[key] = own[key]
     for status, causes in zip(statuses, (real, own), strict=True):
         status["message"] = status["message"].partition(" is invalid: ")[0]
         status["details"]["causes"] = {key: sorted(messages) for key, messages in causes.items()}
+
+
+def _rules(messages: set[str]) -> set[str]:
+    """Return the messages of CEL rules without the value, which releases show differently."""
+    return {_SHOWN_VALUE.sub("", message) for message in messages}
 
 
 def _messages_by_field_and_reason(causes: list[Object]) -> dict[str, set[str]]:

@@ -1,13 +1,13 @@
 """Establishes CustomResourceDefinitions, and deletes their custom resources when they are deleted.
 
-It combines the naming, establishing and finalizer controllers of apiextensions-apiserver.
+It combines the naming, establishing, approval and finalizer controllers of apiextensions-apiserver.
 """
 
 from __future__ import annotations
 
 from functools import partial
 from itertools import islice
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final, TypedDict, cast
 
 from typing_extensions import override
 
@@ -19,6 +19,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_finalizer_removal,
     plan_status_update,
 )
+from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.api import (
     CustomResourceDefinition,
@@ -26,6 +27,7 @@ from decube.parts.orchestrator.model.api import (
     CustomResourceDefinitionNames,
     CustomResourceDefinitionStatus,
 )
+from decube.parts.orchestrator.model.api_approval import api_approval_of
 from decube.parts.orchestrator.model.conditions import find_condition, with_condition
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import (
@@ -46,28 +48,46 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
     from decube.parts.orchestrator.registry.service import Registry
 
+_APPROVAL_CONDITION: Final = "KubernetesAPIApprovalPolicyConformant"
 _DELETIONS_PER_PLAN_MAX: Final = 1000
 _DELETION_POLL_S: Final = 0.2
 _NAME_FIELD_GROUPS: Final = (("plural", "singular", "shortNames"), ("kind", "listKind"))
 """The fields of `spec.names`, grouped so that names conflict only within a group."""
 
 
+class _Status(TypedDict):
+    acceptedNames: dict[str, object]
+
+
+class _OnlyStatus(TypedDict):
+    status: _Status
+
+
+_decode_status: Final = new_partial_object_decoder(_OnlyStatus)
+
+
 def _map_to_crds_in_same_api_group(
     changed: CachedObject, snapshot: Snapshot
 ) -> Iterable[ObjectKey]:
     """Return the keys of all CRDs in a changed CRD's API group, to recheck name conflicts."""
-    group = changed.name.partition(".")[2]
+    return (cached.key for cached in _list_crds_in_same_api_group(changed.name, snapshot))
+
+
+def _list_crds_in_same_api_group(name: str, snapshot: Snapshot) -> list[CachedObject]:
+    """Select them by name, because the schemas of all CRDs can have tens of megabytes."""
+    group = name.partition(".")[2]
     definitions = snapshot.list_undecoded_objects(CUSTOM_RESOURCE_DEFINITIONS)
-    return (cached.key for cached in definitions if cached.name.partition(".")[2] == group)
+    return [cached for cached in definitions if cached.name.partition(".")[2] == group]
 
 
 class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
-    """Sets a CRD's `acceptedNames` and conditions `NamesAccepted`, `Established`, `Terminating`."""
+    """Sets a CRD's `acceptedNames` and its conditions, such as `Established` and `Terminating`."""
 
     name = "customresourcedefinition-controller"
     kind = CUSTOM_RESOURCE_DEFINITIONS
     watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _map_to_crds_in_same_api_group),)
     runs_on_full_store = True
+    field_manager = "kube-apiserver"
 
     def __init__(self, graph: OwnerGraph) -> None:
         self._graph = graph
@@ -75,11 +95,12 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
     @override
     def plan(self, definition: CustomResourceDefinition, snapshot: Snapshot) -> Plan:
         if not is_terminating(definition):
-            return Plan(
-                _plan_crd_status_update(
-                    definition, _status_with_accepted_names(definition, snapshot)
-                )
-            )
+            status = _status_with_accepted_names(definition, snapshot)
+            if approval := api_approval_of(definition):
+                state = (_APPROVAL_CONDITION, str(approval.state == "Approved"))
+                reason = f"{approval.state}Annotation"
+                _set_condition(status, state, reason, approval.message, snapshot)
+            return Plan(_plan_crd_status_update(definition, status))
         if not has_finalizer(definition, CLEANUP_FINALIZER):
             return Plan()
         spec = definition["spec"]
@@ -121,10 +142,9 @@ def _status_with_accepted_names(
     requested: Mapping[str, object] = definition["spec"]["names"]
     accepted = dict(definition["status"]["acceptedNames"])
     siblings = [
-        sibling["status"]["acceptedNames"]
-        for sibling in snapshot.list_all_objects(CUSTOM_RESOURCE_DEFINITIONS)
-        if sibling["spec"]["group"] == definition["spec"]["group"]
-        and name_of(sibling) != name_of(definition)
+        sibling.decode_selected_fields(_decode_status)["status"]["acceptedNames"]
+        for sibling in _list_crds_in_same_api_group(name_of(definition), snapshot)
+        if sibling.name != name_of(definition)
     ]
     reason = message = ""
     for fields in _NAME_FIELD_GROUPS:

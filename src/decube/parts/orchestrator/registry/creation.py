@@ -31,6 +31,7 @@ from decube.parts.orchestrator.registry.reservations import plan_ip_and_port_res
 from decube.parts.orchestrator.registry.storage.rows import (
     encode_for_storage,
     require_size_within_limit,
+    with_default_status,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
     ExtraTxnOperations,
@@ -121,14 +122,15 @@ class ObjectCreator:
                     pass
                 if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
                     raise _name_in_use_error(kind, rows[0])
-                return allocated
+                return with_default_status(kind, allocated)
             conditions = ExtraTxnOperations((mod_revision_condition(key, 0), *namespace_conditions))
             result = await self._commit_new_object(
                 store, kind, allocated, conditions.combined_with(extra)
             )
             if result.succeeded:
                 metadata["resourceVersion"] = str(result.revision)
-                return await written_object_in_request_version(store, allocated)
+                written = await written_object_in_request_version(store, allocated)
+                return with_default_status(kind, written)
             if not (existing := key_value_from_failed_txn(result.results)):
                 self._invalidate_namespace_or_raise_cidr_conflict(kind, allocated)
                 is_taken = False

@@ -40,6 +40,8 @@ class Column(NamedTuple):
     is_wide: bool = False
     format: str = ""
     description: str = ""
+    priority: int = 0
+    """That of a CRD's column; any above 0 makes it wide."""
 
     def to_table_column_definition(self) -> dict[str, Any]:
         """Return the `TableColumnDefinition`."""
@@ -48,7 +50,7 @@ class Column(NamedTuple):
             "type": self.type,
             "format": self.format or ("name" if self.name == "Name" else ""),
             "description": self.description,
-            "priority": int(self.is_wide),
+            "priority": self.priority or int(self.is_wide),
         }
 
 

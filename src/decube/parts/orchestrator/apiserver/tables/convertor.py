@@ -116,7 +116,7 @@ def partial_object_metadata(obj: Object) -> Object:
 def _custom_resource_columns(custom: CustomResourceVersion) -> Sequence[Column]:
     """Return the columns of a custom resource: its `additionalPrinterColumns`, or else the age."""
     if not custom.columns:
-        return (NAME, AGE)
+        return (NAME, AGE._replace(type="date"))
     return (NAME, *(_column_from_printer_column(column) for column in custom.columns))
 
 
@@ -126,7 +126,7 @@ def _column_from_printer_column(column: PrinterColumn) -> Column:
         column.name,
         _json_path_cell_renderer(column),
         column.type,
-        is_wide=column.priority > 0,
+        priority=column.priority,
         format=column.format,
         description=column.description or description,
     )

@@ -133,6 +133,16 @@ def decode_stored_object(
     return cast("ObjectT", item)
 
 
+def with_default_status(kind: ResourceKind, item: Object) -> Object:
+    """Return a new object as reads return it: a create drops the `status` of a custom resource."""
+    if kind.custom is None or "status" in item:
+        return item
+    schema = get_compiled_schema(kind.custom)
+    if "status" not in schema.structural_schema.properties_with_defaults:
+        return item
+    return schema.prune_and_default(item, UnknownFieldCollector())
+
+
 def _has_schema_defaults(kind: ResourceKind) -> bool:
     """Return whether a kind's schema has defaults, which must be applied on each read."""
     return (

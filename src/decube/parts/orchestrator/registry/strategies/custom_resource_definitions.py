@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final, cast
 
+from decube.parts.orchestrator.model.api_approval import APPROVAL_ANNOTATION, api_approval_of
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.metadata import JsonValue, Object, annotations_of
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
@@ -30,8 +31,6 @@ if TYPE_CHECKING:
     )
 
 CLEANUP_FINALIZER: Final = "customresourcecleanup.apiextensions.k8s.io"
-_APPROVAL_ANNOTATION: Final = "api-approved.kubernetes.io"
-_PROTECTED_GROUPS: Final = (".k8s.io", ".kubernetes.io")
 _COLUMN_TYPES: Final = ("boolean", "date", "integer", "number", "string")
 _COLUMN_FORMATS: Final = (
     "byte", "date", "date-time", "double", "float", "int32", "int64", "password"
@@ -89,12 +88,7 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
         if crd["metadata"].get("name") != expected_name:
             detail = 'must be spec.names.plural+"."+spec.group'
             errors.invalid("metadata.name", crd["metadata"].get("name", ""), detail)
-
-    def validate_create(self, crd: CustomResourceDefinition, errors: FieldErrorList) -> None:
-        """Validate a new CRD, which needs an approval annotation in Kubernetes' own API groups."""
-        self.validate(crd, errors)
-        if crd["spec"]["group"].endswith(_PROTECTED_GROUPS):
-            _validate_api_approval_annotation(crd, errors)
+        _validate_api_approval_annotation(crd, errors)
 
     def validate_against_old_object(
         self, crd: CustomResourceDefinition, old: CustomResourceDefinition, errors: FieldErrorList
@@ -129,19 +123,11 @@ def _validate_api_approval_annotation(
     crd: CustomResourceDefinition, errors: FieldErrorList
 ) -> None:
     """Validate the `api-approved.kubernetes.io` annotation of a CRD in a protected group."""
-    approval = annotations_of(crd).get(_APPROVAL_ANNOTATION, "")
-    if approval.startswith(("unapproved", "https://", "http://")):
-        return
-    field, see = (
-        f"metadata.annotations[{_APPROVAL_ANNOTATION}]",
-        "see https://github.com/kubernetes/",
-    )
-    detail = f'protected groups must have approval annotation "{_APPROVAL_ANNOTATION}"'
-    if approval:
-        detail += ' with either a URL or a reason starting with "unapproved"'
-        errors.invalid(field, approval, f"{detail}, {see}enhancements/pull/1111")
-    else:
-        errors.required(field, f"{detail}, {see}enhancements/pull/1111")
+    approval, field = api_approval_of(crd), f"metadata.annotations[{APPROVAL_ANNOTATION}]"
+    if approval and approval.state == "Invalid":
+        errors.invalid(field, annotations_of(crd)[APPROVAL_ANNOTATION], approval.message)
+    elif approval and approval.state == "Missing":
+        errors.required(field, approval.message)
 
 
 def _add_storage_version_to_stored_versions(crd: CustomResourceDefinition) -> None:

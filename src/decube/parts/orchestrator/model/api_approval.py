@@ -1,0 +1,39 @@
+"""The approval that CRDs in Kubernetes' own API groups need, like `GetAPIApprovalState`."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+from decube.parts.orchestrator.model.metadata import annotations_of
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import CustomResourceDefinition
+
+APPROVAL_ANNOTATION: Final = "api-approved.kubernetes.io"
+_PROTECTED_GROUPS: Final = (".k8s.io", ".kubernetes.io")
+_URL: Final = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://[^/?\s]+([/?].*)?")
+_REQUIREMENT: Final = f'protected groups must have approval annotation "{APPROVAL_ANNOTATION}"'
+_REFERENCE: Final = "see https://github.com/kubernetes/enhancements/pull/1111"
+
+
+class ApiApproval(NamedTuple):
+    """What the annotation of a CRD says, with a message for an error or a condition."""
+
+    state: Literal["Approved", "Unapproved", "Missing", "Invalid"]
+    message: str
+
+
+def api_approval_of(crd: CustomResourceDefinition) -> ApiApproval | None:
+    """Return the approval of a CRD, or None if its group needs none."""
+    if not f".{crd['spec']['group']}".endswith(_PROTECTED_GROUPS):
+        return None
+    annotation = annotations_of(crd).get(APPROVAL_ANNOTATION, "")
+    if not annotation:
+        return ApiApproval("Missing", f"{_REQUIREMENT}, {_REFERENCE}")
+    if annotation.startswith("unapproved"):
+        return ApiApproval("Unapproved", f'not approved: "{annotation}"')
+    if _URL.fullmatch(annotation):
+        return ApiApproval("Approved", f"approved in {annotation}")
+    choices = 'with either a URL or a reason starting with "unapproved"'
+    return ApiApproval("Invalid", f"{_REQUIREMENT} {choices}, {_REFERENCE}")

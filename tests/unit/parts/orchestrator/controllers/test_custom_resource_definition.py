@@ -1,0 +1,125 @@
+"""The status of CustomResourceDefinitions, and what their custom resources show."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.orchestrator.api_servers import OwnApi, Request
+from tests.support.orchestrator.controllers import cluster, snapshot_of
+from tests.support.store.backends import embedded
+
+from decube.parts.orchestrator.controllers.custom_resource_definition import (
+    CustomResourceDefinitionController,
+)
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from tests.support.orchestrator.controllers import Json
+
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+ROUTES = "/apis/example.com/v1/routes"
+MERGE = "application/merge-patch+json"
+APPROVAL = "api-approved.kubernetes.io"
+
+
+def definition(group: str, approval: str = "", **version: object) -> Json:
+    names = {"plural": "routes", "singular": "route", "kind": "Route", "listKind": "RouteList"}
+    status = {"type": "object", "properties": {"phase": {"type": "string"}}}
+    schema = {"type": "object", "properties": {"status": status | {"default": {"phase": "New"}}}}
+    served = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"routes.{group}", "annotations": {APPROVAL: approval}},
+        "spec": {
+            "group": group,
+            "scope": "Cluster",
+            "names": names,
+            "versions": [served | version],
+        },
+        "status": {
+            "acceptedNames": names,
+            "conditions": [{"type": "Established", "status": "True"}],
+        },
+    }
+
+
+@pytest.fixture
+async def api() -> AsyncIterator[OwnApi]:
+    async with embedded() as store:
+        own = OwnApi(store)
+        await own.start()
+        yield own
+
+
+async def establish(api: OwnApi, crd: Json) -> None:
+    assert (await api.send(Request("POST", DEFINITIONS, crd))).status == 201
+    path = f"{DEFINITIONS}/{crd['metadata']['name']}/status"
+    assert (await api.send(Request("PATCH", path, {"status": crd["status"]}, MERGE))).status == 200
+
+
+@pytest.mark.parametrize(
+    ("approval", "expected"),
+    [
+        ("https://example.com/1", ("True", "approved in https://example.com/1")),
+        ("unapproved, a trial", ("False", 'not approved: "unapproved, a trial"')),
+    ],
+)
+async def test_a_protected_group_has_a_condition(approval: str, expected: tuple[str, str]) -> None:
+    async with cluster() as it:
+        crd = definition("a.k8s.io", approval)
+        crd["metadata"]["namespace"] = ""
+        await it.create(CUSTOM_RESOURCE_DEFINITIONS, crd)
+        await it.until(lambda: "NoConflicts" in str(it.all(CUSTOM_RESOURCE_DEFINITIONS)), "named")
+        crd = await it.registry.get(CUSTOM_RESOURCE_DEFINITIONS, "", "routes.a.k8s.io")
+    condition = find_condition(crd["status"]["conditions"], "KubernetesAPIApprovalPolicyConformant")
+    assert condition
+    assert (condition["status"], condition["message"]) == expected
+    assert "kube-apiserver" in [entry["manager"] for entry in crd["metadata"]["managedFields"]]
+
+
+async def test_an_update_cannot_remove_the_approval(api: OwnApi) -> None:
+    await establish(api, definition("a.k8s.io", "unapproved"))
+    patch = {"metadata": {"annotations": {APPROVAL: None}}}
+    response = await api.send(Request("PATCH", f"{DEFINITIONS}/routes.a.k8s.io", patch, MERGE))
+    assert "protected groups must have approval annotation" in response.item["message"]
+
+
+async def test_the_schemas_of_other_definitions_are_not_decoded(api: OwnApi) -> None:
+    """Each plan decoded all CRDs, so the time to install add-ons grew with its square."""
+    definitions = [definition(f"group-{number}.example.com") for number in range(3)]
+    definitions[0]["metadata"]["uid"] = "first"
+    snapshot = snapshot_of(datetime(2030, 1, 1, tzinfo=UTC), *definitions)
+    controller = CustomResourceDefinitionController(api.watch_caches.owner_graph)
+    assert controller.plan(definitions[0], snapshot).steps
+    assert snapshot.decode_count == 0
+
+
+@pytest.mark.parametrize("query", ["", "?dryRun=All"])
+async def test_a_create_responds_with_the_default_status(api: OwnApi, query: str) -> None:
+    """Only reads had the status that Gateways and Flux's objects start with."""
+    await establish(api, definition("example.com", subresources={"status": {}}))
+    route = {"apiVersion": "example.com/v1", "kind": "Route", "metadata": {"name": "a"}}
+    created = await api.send(Request("POST", ROUTES + query, route | {"status": {"phase": "Old"}}))
+    assert created.item["status"] == {"phase": "New"}
+
+
+@pytest.mark.parametrize(
+    ("columns", "expected"),
+    [
+        ([], ("date", 0)),
+        ([{"name": "A", "type": "string", "jsonPath": ".a", "priority": 10}], ("string", 10)),
+    ],
+)
+async def test_columns_have_their_type_and_priority(
+    api: OwnApi, columns: list[Json], expected: tuple[str, int]
+) -> None:
+    await establish(api, definition("example.com", additionalPrinterColumns=columns))
+    table = Request("GET", ROUTES, accept="application/json;as=Table;v=v1;g=meta.k8s.io")
+    _, column = (await api.send(table)).item["columnDefinitions"]
+    assert (column["type"], column["priority"]) == expected
