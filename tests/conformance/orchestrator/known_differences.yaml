@@ -2,6 +2,7 @@
 # `KIND: request: difference` that the test reports. `docs/limits.md` lists these for users.
 DeCube follows a newer release than the real server:
 - '^discovery: .*: \.body\.(mutatingadmissionpolic|clustertrustbundles|podcertificate|devicetaint|csinodes/status)'
+- '^ResourceClaimTemplate: .*\.exactly\.capacity: real "ABSENT"'
 - '^HorizontalPodAutoscaler: .*(metadata\.generation|causes\.spec\.maxReplicas)'
 - '^(ServiceAccount|CSIStorageCapacity): (list Table|table at the end)'
 - '^CSIDriver: .*(preventPodSchedulingIfMissing|serviceAccountTokenInSecrets)'
@@ -48,6 +49,9 @@ Both reject the object, but name other causes:
 - '^ReplicationController: status .*\.causes\.status\.fullyLabeledReplicas'
 - '^Namespace: finalize .*\.causes\.spec\.finalizers'
 - '^Widget: scale to -1: \.body\.(details|message)'
+An apply drops a null that the schema of a custom resource does not allow, as a create does:
+- ': apply: .*must be of type \w+: \\?"null'
+- ': apply: \.body\.details\.causes\.\S+ Required: real "ABSENT"'
 Only Kubernetes rejects these:
 - '^HorizontalPodAutoscaler: create \.spec\.behavior\.scaleDown\.policies = \[\]'
 - '^CSINode: update \.spec\.drivers\[0\]\.(nodeID|topologyKeys)'
@@ -62,12 +66,14 @@ Only DeCube rejects these:
 Kubernetes fails with 500:
 - '^Pod: bind to nothing'
 - ': apply: \.body\.reason: real "ABSENT", ours "InternalError"'
-- ': apply: real 500 failed to (create typed patch|convert new) object.*, ours (400|422) '
+- ': apply: \.body\.message: real "failed to create typed patch object.*errors:'
+- '(?s): apply: real 500 failed to (create typed patch|convert new) object.*, ours (400|422) '
 Managed fields differ in who owns defaults and empty values, and in times:
 - '^(CertificateSigningRequest|DaemonSet|ServiceCIDR|HorizontalPodAutoscaler): .*(managedFields|before-first-apply)'
 - '^(reviews: |ServiceAccount: token).*(managedFields|creationTimestamp)'
 - '\.managedFields\[\d\]\.time: real "ABSENT"'
 - '^(Namespace|Node|warnings): .*managedFields'
+- '^Job: (dry run|generate): .*managedFields.*\.f:metadata'
 - '^(ResourceClaim|CustomResourceDefinition): update the labels by status: .*managedFields'
 - '^\w+: create \S+ (= (\[\]|\{\}|..)|removed): .*managedFields'
 - '^Pod: status \.status( |\.observedGeneration ).*managedFields'

@@ -42,7 +42,7 @@ data:
       scheme: https
       metrics_path: /metrics/cadvisor
       bearer_token_file: /var/run/secrets/kubernetes.io/serviceaccount/token
-      tls_config: {insecure_skip_verify: true}
+      tls_config: {ca_file: /var/run/secrets/kubernetes.io/serviceaccount/ca.crt}
       kubernetes_sd_configs: [{role: node}]
     - job_name: pods
       kubernetes_sd_configs: [{role: pod}]

@@ -81,13 +81,9 @@ def test_metrics_server_takes_over_the_metrics_api_and_gives_it_back(lab: Lab) -
     module = run(*listing, cwd=ROOT / "tools" / "peers" / "metrics_server").strip()
     release = f"--kustomize={module}/manifests/overlays/release"
     kubectl(lab, "apply", release)
-    added = [
-        {"op": "add", "path": "/spec/template/spec/containers/0/args/-", "value": flag}
-        for flag in ("--kubelet-insecure-tls", "--v=3")  # The second logs requests.
-    ]
-    kubectl(
-        lab, "patch", SYSTEM, "deployment/metrics-server", "--type=json", "-p", json.dumps(added)
-    )
+    arguments = "/spec/template/spec/containers/0/args"
+    log_requests = json.dumps([{"op": "add", "path": f"{arguments}/-", "value": "--v=3"}])
+    kubectl(lab, "patch", SYSTEM, "deployment/metrics-server", "--type=json", "-p", log_requests)
     kubectl(lab, "rollout", "status", SYSTEM, TIMEOUT, "deployment/metrics-server")
     kubectl(lab, "wait", "--for=condition=Available", TIMEOUT, "apiservice/v1beta1.metrics.k8s.io")
 

@@ -59,7 +59,10 @@ def decode_object_and_list_unknown_fields(
         raise StatusError("RequestEntityTooLarge", f"the object is too large: {error}") from error
     except JsonUnmarshalError as error:
         raise _undecodable_object_error(kind, str(error)) from error
-    problems = [f'unknown field "{path}"' for path in unknown.dotted_paths]
+    paths = unknown.dotted_paths
+    if decode_custom is not None:
+        paths.sort(key=lambda path: "" if path.startswith("metadata.") else path)
+    problems = [f'unknown field "{path}"' for path in paths]
     return {**decoded, **same, "kind": kind.kind, "apiVersion": kind.api_version}, problems
 
 

@@ -109,6 +109,13 @@ async def test_a_create_responds_with_the_default_status(api: OwnApi, query: str
     assert created.item["status"] == {"phase": "New"}
 
 
+async def test_unknown_fields_are_reported_in_sorted_order(api: OwnApi) -> None:
+    await establish(api, definition("example.com"))
+    route = {"apiVersion": "example.com/v1", "kind": "Route", "b": 1, "a": 1, "metadata": {"c": 1}}
+    response = await api.send(Request("POST", f"{ROUTES}?fieldValidation=Strict", route))
+    assert response.item["message"].split('"')[3::2] == ["metadata.c", "a", "b"]
+
+
 @pytest.mark.parametrize(
     ("columns", "expected"),
     [
