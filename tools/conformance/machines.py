@@ -38,6 +38,7 @@ class Machine:
         self.name = disk.name
         self.disk = disk
         self._environment = environment
+        self._unshare: subprocess.Popen[bytes] | None = None
         self._hierarchies = _cgroup_v1_hierarchies()
         cgroup = f"{disk.parent.name}-{disk.name}"
         self._cgroups = [_CGROUPS / hierarchy / cgroup for hierarchy in self._hierarchies or ("",)]
@@ -71,7 +72,7 @@ class Machine:
             " ".join(self._hierarchies),
         ]
         console = self.disk / "console"
-        process = _spawn(command, console)
+        process = self._unshare = _spawn(command, console)
         (self.disk / "pid").write_text(str(process.pid))
         wait_until(lambda: self.pid or process.poll() is not None, f"{self.name} boots")
         if self.pid is None:
@@ -111,6 +112,9 @@ class Machine:
         if (pid := self.pid) is not None:
             os.kill(pid, signal.SIGKILL)
         wait_until(self._remove_cgroups, f"all processes of {self.name} have ended")
+        if self._unshare is not None:
+            self._unshare.kill()
+            self._unshare.wait()
 
     def _remove_cgroups(self) -> bool:
         for cgroup in self._cgroups:
