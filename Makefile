@@ -100,9 +100,14 @@ rust-test: $(VENV)/.synced peers
 	  $$(test -x tools/peers/bin/tikv && echo --include-ignored)
 
 # Tests often wait for their servers, so three processes per core are faster than one. `make check`
-# runs tests/tidy. Without cached bytecode, each process would rewrite the assertions of all tests.
-python-test: $(PYTHON_TEST_NEEDS)
+# runs tests/tidy.
+python-test: $(PYTHON_TEST_NEEDS) $(VENV)/.collected
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
+
+# Without cached bytecode, each process would rewrite the assertions of all tests.
+$(VENV)/.collected: $(VENV)/.synced | build
+	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --collect-only -qq >$@.log || { cat $@.log; exit 1; }
+	@mv $@.log $@
 
 test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored

@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 
     from decube.store.protocol import Store
 
+# These suites use only the store's protocol, whose own contract runs on every backend.
+ABOVE_THE_STORE = ("leases", "tables")
+ONE_OF_EACH_IMPLEMENTATION = ("embedded-log", "remote-tikv", "remote-etcd-3.7")
 RELIABLE_PROGRESS = ("3.6", "3.7")
 # The other versions report progress reliably only when their timer is due.
 TIMED_PROGRESS = f"--experimental-watch-progress-notify-interval={PROGRESS_INTERVAL_S}s"
@@ -47,14 +50,13 @@ def tikv() -> Iterator[TikvStandIn]:
         yield cluster
 
 
-@pytest.fixture(
-    params=[
-        pytest.param(name, marks=pytest.mark.slow) if name == "remote-etcd-3.6" else name
-        for name in BACKENDS
-    ]
-)
-def backend(request: pytest.FixtureRequest) -> str:
-    return str(request.param)
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Run a test with the fixture `backend` on each backend, on some only in `make test-slow`."""
+    if "backend" in metafunc.fixturenames:
+        is_above_store = metafunc.definition.path.parent.name in ABOVE_THE_STORE
+        quick = ONE_OF_EACH_IMPLEMENTATION if is_above_store else BACKENDS
+        marks = {name: () if name in quick else pytest.mark.slow for name in BACKENDS}
+        metafunc.parametrize("backend", [pytest.param(n, marks=m) for n, m in marks.items()])
 
 
 @pytest.fixture

@@ -38,9 +38,9 @@ if TYPE_CHECKING:
 ENGINES = (*backends.ENGINES, "memory")
 STEPS = 800
 SLOW_STEPS = 2_500
-SEEDS = range(3)
+SEEDS = range(2)
 SLOW_SEEDS = range(803)
-USER_SEEDS = range(2)
+USER_SEEDS = range(1)
 USER_SLOW_SEEDS = range(104)
 # A seed takes seconds; shortening a difference takes minutes.
 SHRINKING_SECONDS_MAX = 900

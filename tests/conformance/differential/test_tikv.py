@@ -16,14 +16,16 @@ from tests.support.store.tikv import etcd_port
 if TYPE_CHECKING:
     from pathlib import Path
 
-STEPS: Final = 2_500
+STEPS: Final = 800
+SLOW_STEPS: Final = 2_500
+# With seed 49, a transaction sorted more keys than etcd after a write of its own.
 SLOW_SEEDS: Final = range(1, 81)
 _SHOWN: Final = 20
 
 
-def check(seed: int, directory: Path) -> None:
+def check(seed: int, count: int, directory: Path) -> None:
     requests = Requests(seed)
-    steps = (step for step in random_steps(requests, STEPS) if step.call != "Maintenance.HashKV")
+    steps = (step for step in random_steps(requests, count) if step.call != "Maintenance.HashKV")
     with QuickEtcd(directory) as etcd, etcd_port() as address:
         etcd.ensure_started()
         difference = compare((address, etcd.etcd_address), steps, requests)
@@ -33,11 +35,10 @@ def check(seed: int, directory: Path) -> None:
 
 
 def test_random_operations_get_the_responses_of_a_real_etcd(tmp_path: Path) -> None:
-    """With this seed, a transaction sorted more keys than etcd after a write of its own."""
-    check(49, tmp_path)
+    check(49, STEPS, tmp_path)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SLOW_SEEDS)
 def test_many_operations_get_the_responses_of_a_real_etcd(seed: int, tmp_path: Path) -> None:
-    check(seed, tmp_path)
+    check(seed, SLOW_STEPS, tmp_path)

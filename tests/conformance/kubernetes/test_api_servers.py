@@ -71,7 +71,7 @@ def check_pair(pair: tuple[str, str], seed: int, requests: int, timeout_s: float
 
 @pytest.mark.parametrize("engine", ENGINES)
 def test_requests_of_api_servers_get_the_responses_of_a_real_etcd(pair: Pair, engine: str) -> None:
-    check(pair, engine, seed=1, requests=1_000, timeout_s=100)
+    check(pair, engine, seed=1, requests=400, timeout_s=100)
 
 
 def test_requests_to_a_tikv_cluster_get_the_responses_of_a_real_etcd(tmp_path: Path) -> None:
@@ -81,7 +81,7 @@ def test_requests_to_a_tikv_cluster_get_the_responses_of_a_real_etcd(tmp_path: P
         etcd_port(progress_interval_s=0.2) as address,
     ):
         etcd.ensure_started()
-        check_pair((address, etcd.etcd_address), seed=1, requests=1_000, timeout_s=100)
+        check_pair((address, etcd.etcd_address), seed=1, requests=400, timeout_s=100)
 
 
 @pytest.mark.slow

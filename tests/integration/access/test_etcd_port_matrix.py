@@ -48,6 +48,7 @@ if TYPE_CHECKING:
 PREFIXES: Final = {
     "access": "guarded",
     "cluster": "guarded",
+    "envtest": "guarded",
     "executors": "commands",
     "finished-runs": "guarded",
     "job-secrets": "commands",

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from schemathesis import APIOperation, Case
 
-EXAMPLES_PER_OPERATION = tries(quick=10, slow=1200)
+EXAMPLES_PER_OPERATION = tries(quick=5, slow=1200)
 FUZZED_PARTS = {
     "NodePart",
     "PodsPart",

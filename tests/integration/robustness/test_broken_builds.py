@@ -1,6 +1,7 @@
 """The validators of histories find defects: each test runs a build with one built-in defect.
 
-`test_histories` checks that they accept the same build without a defect.
+`test_histories` checks that they accept the same build without a defect. `make test` has one defect
+for each validator.
 """
 
 from __future__ import annotations
@@ -27,9 +28,9 @@ pytestmark = pytest.mark.timeout(600)
     ("defect", "mix", "violations"),
     [
         ("lost-event", "etcd", LOST_EVENT),
-        ("early-progress", "etcd", ("broke Bookmarkable",)),
-        ("reused-revision", "kubernetes", NOT_LINEARIZABLE),
-        ("stale-read", "etcd", NOT_LINEARIZABLE),
+        pytest.param("early-progress", "etcd", ("broke Bookmarkable",), marks=pytest.mark.slow),
+        pytest.param("reused-revision", "kubernetes", NOT_LINEARIZABLE, marks=pytest.mark.slow),
+        pytest.param("stale-read", "etcd", NOT_LINEARIZABLE, marks=pytest.mark.slow),
         ("lost-write", "etcd", NOT_LINEARIZABLE),
     ],
 )

@@ -1,4 +1,4 @@
-"""Debian's ufw and firewalld on a machine of a test, without installing them on the host."""
+"""Debian's ufw, firewalld and Docker on a machine of a test, without installing them."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ exec cat
 
 @contextmanager
 def firewall_programs(machine: MachineNetwork, directory: Path) -> Iterator[Path]:
-    """Yield a directory for `PATH` with `ufw`, `firewalld` and `firewall-cmd` for one machine.
+    """Yield a directory for `PATH` with one machine's `ufw`, `firewalld` and `dockerd`.
 
     They run in its network, and have their own files, processes and message bus.
     """
@@ -51,7 +51,7 @@ def firewall_programs(machine: MachineNetwork, directory: Path) -> Iterator[Path
         assert holder.stdout.readline() == b"ready\n"
         spaces = f"/proc/{holder.pid}/ns"
         enter = f"nsenter --mount={spaces}/mnt --net={spaces}/net --pid={spaces}/pid_for_children"
-        for name in ("ufw", "firewalld", "firewall-cmd"):
+        for name in ("ufw", "firewalld", "firewall-cmd", "dockerd"):
             (programs / name).write_text(f'#!/bin/sh\nexec {enter} env {_PATH} {name} "$@"\n')
             (programs / name).chmod(0o700)
         yield programs
