@@ -112,23 +112,17 @@ class SpecRunner:
         log = self._logs / f"process-{next(self._process_numbers)}.log"
         report = log.with_suffix(".json")
         command = lab.control.command(*_e2e_command(names, report), directory=self._logs)
-        process = await asyncio.create_subprocess_exec(
-            *command,
-            stdin=asyncio.subprocess.DEVNULL,
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-            start_new_session=True,
-            limit=_LINE_BYTES_MAX,
-        )
-        assert process.stdout is not None  # noqa: S101 - it is a pipe
+        # Cancelled while it starts a process, asyncio would kill only nsenter, and not its child.
+        starting = asyncio.create_task(_start(command))
         interruption = "the run was interrupted"
         with log.open("wb", buffering=0) as output:
             try:
-                await self._copy_output(process.stdout, output)
+                process = await asyncio.shield(starting)
+                await self._copy_output(_output_of(process), output)
             except TimeoutError:
                 interruption = f"it took more than {self._limits.spec_s:g} s"
             finally:
-                await _interrupt(process, output)
+                await _interrupt(await starting, output)
                 is_recorded = self._record(report, interruption)
         if not is_recorded:
             reason = "its process ended without running a spec"
@@ -184,13 +178,29 @@ def _e2e_command(names: Sequence[str], report: Path) -> list[str]:
     ]
 
 
+async def _start(command: list[str]) -> asyncio.subprocess.Process:
+    return await asyncio.create_subprocess_exec(
+        *command,
+        stdin=asyncio.subprocess.DEVNULL,
+        stdout=asyncio.subprocess.PIPE,
+        stderr=asyncio.subprocess.STDOUT,
+        start_new_session=True,
+        limit=_LINE_BYTES_MAX,
+    )
+
+
+def _output_of(process: asyncio.subprocess.Process) -> asyncio.StreamReader:
+    assert process.stdout is not None  # noqa: S101 - it is a pipe
+    return process.stdout
+
+
 async def _interrupt(process: asyncio.subprocess.Process, output: BinaryIO) -> None:
     """End a process, if it still runs. After SIGINT, it cleans up and writes its report."""
-    assert process.stdout is not None  # noqa: S101 - it is a pipe
+    lines = _output_of(process)
     for number in (signal.SIGINT, signal.SIGKILL):
-        if process.stdout.at_eof():
+        if lines.at_eof():
             break
         with suppress(ProcessLookupError, TimeoutError):
             os.killpg(process.pid, number)
-            output.write(await asyncio.wait_for(process.stdout.read(), _CLEANUP_S_MAX))
+            output.write(await asyncio.wait_for(lines.read(), _CLEANUP_S_MAX))
     await process.wait()

@@ -47,6 +47,7 @@ def test_a_spec_that_takes_too_long_fails() -> None:
 
 
 def test_an_interrupt_removes_the_lab() -> None:
+    """An interrupt during the start of `e2e.test` waited for the end of all its specs."""
     with subprocess.Popen(
         [*RUN, WAITS_FOR_MINUTES],
         cwd=ROOT,
@@ -57,5 +58,6 @@ def test_an_interrupt_removes_the_lab() -> None:
         assert process.stdout.readline().startswith("running 1 specs")
         assert leftovers()
         process.send_signal(signal.SIGINT)
-        assert process.stdout.read().endswith("0 of 1 specs passed\n")
+        output, _ = process.communicate(timeout=240)  # The spec would take five minutes.
+    assert output.endswith("0 of 1 specs passed\n")
     assert not leftovers()
