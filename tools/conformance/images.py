@@ -64,7 +64,8 @@ exec -a /bin/sh /bin/busybox "$@"
 
 def ensure_e2e_images() -> Path:
     """Return the directory of a store with the images of the specs."""
-    inputs = [Path(__file__), Path(image_store.__file__), MODULE / "go.mod", str(_COREDNS.exists())]
+    inputs: list[Path | str] = [Path(__file__), Path(image_store.__file__), MODULE / "go.mod"]
+    inputs.append(str(_COREDNS.exists()))
     return ensure_layer("e2e-images", inputs, lambda store: _E2EImages(store).build()).resolve()
 
 
