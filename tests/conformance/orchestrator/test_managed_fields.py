@@ -86,7 +86,7 @@ def compared(response: JsonResponse) -> dict[str, Any]:
         ],
         "finalizers": response.item["metadata"].get("finalizers"),
         "status": response.status,
-        "managers": sorted(entries, key=str),
+        "managers": sorted(entries, key=lambda entry: json.dumps(entry, sort_keys=True)),
         "data": response.item.get("data"),
         "labels": response.item["metadata"].get("labels"),
         "annotations": response.item["metadata"].get("annotations"),
