@@ -1,4 +1,4 @@
-"""Real nodes work beside ufw and firewalld, in a cloud, and with an agent of a9347073."""
+"""Real nodes work beside ufw, firewalld and Docker, in a cloud, and with an agent of a9347073."""
 
 from __future__ import annotations
 
@@ -118,6 +118,22 @@ def test_ufw_stays_closed_except_for_pods(cluster: Cluster) -> None:
     agent.stop()
     agent.set_option("--firewall", None)
     agent.start()
+
+
+def test_pods_work_beside_docker(cluster: Cluster, programs: Path) -> None:
+    """Docker sets the policy of `FORWARD` to `DROP` if it is the one that enables forwarding."""
+    agent = cluster.agents[0]
+    options = f"--data-root {programs}/docker --storage-driver vfs --userland-proxy=false"
+    agent.stop()
+    run(agent, "sysctl -w net.ipv4.ip_forward=0")
+    run(agent, f"dockerd --containerd {agent.containerd.socket} {options} > {programs}/log 2>&1 &")
+    wait_until(lambda: "API listen on" in (programs / "log").read_text(), "Docker runs")
+    assert "-P FORWARD DROP" in run(agent, "iptables -S FORWARD")
+    agent.start()
+    wait_for_traffic(cluster)
+    assert not check(agent)
+    rules = run(agent, "iptables -S FORWARD").splitlines()
+    assert rules[:2] == ["-P FORWARD DROP", "-A FORWARD -j DOCKER-USER"]
 
 
 def test_firewalld_stays_closed_except_for_pods(cluster: Cluster, programs: Path) -> None:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from tests.support.network.switch import MachineNetwork
 
-_PATH: Final = "PATH=/usr/sbin:/usr/bin"
+_ENV: Final = "env -u DBUS_SYSTEM_BUS_ADDRESS PATH=/usr/sbin:/usr/bin"
 _PREPARE: Final = """
 for top in usr etc; do
     mkdir {directory}/$top {directory}/$top.work
@@ -52,6 +52,6 @@ def firewall_programs(machine: MachineNetwork, directory: Path) -> Iterator[Path
         spaces = f"/proc/{holder.pid}/ns"
         enter = f"nsenter --mount={spaces}/mnt --net={spaces}/net --pid={spaces}/pid_for_children"
         for name in ("ufw", "firewalld", "firewall-cmd", "dockerd"):
-            (programs / name).write_text(f'#!/bin/sh\nexec {enter} env {_PATH} {name} "$@"\n')
+            (programs / name).write_text(f'#!/bin/sh\nexec {enter} {_ENV} {name} "$@"\n')
             (programs / name).chmod(0o700)
         yield programs
