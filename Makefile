@@ -3,7 +3,9 @@ SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
-PYTHON     ?= python3
+# conda-forge's Python is built with PGO, unlike pyenv's, and needs a quarter less CPU time.
+PYTHON     ?= $(if $(shell command -v micromamba),.tools/python/bin/python,python3)
+OWN_PYTHON := $(filter .tools/%,$(PYTHON))
 UV_VERSION := 0.13.9
 VENV       := .venv
 BIN        := $(VENV)/bin
@@ -177,7 +179,7 @@ firewalls:
 	$(call unpack_all,ufw firewalld python3-firewall python3-nftables docker.io,tools/peers/bin/firewalls)
 
 # Clients of the orchestrator, and the real programs to compare with. Most are conda-forge's builds.
-kubernetes: | $(UV)
+kubernetes: | $(UV) $(OWN_PYTHON)
 	@test -x tools/peers/kubernetes/bin/kubectl || \
 	  micromamba create --yes --quiet --prefix tools/peers/kubernetes --channel conda-forge \
 	    kubernetes-server=1.34.3 kubernetes-client=1.34.3 >/dev/null 2>&1 || \
@@ -237,7 +239,7 @@ newer-python:
 	  echo "newer-python: micromamba cannot install it, so the server is not tested on it"
 
 # Programs that use etcd, for the slow tests. The first are conda-forge's builds.
-programs: | $(UV)
+programs: | $(UV) $(OWN_PYTHON)
 	@test -x tools/peers/programs/bin/traefik || \
 	  micromamba create --yes --quiet --prefix tools/peers/programs --channel conda-forge \
 	    postgresql=18.6 traefik=3.6.12 coredns=1.8.4 vault=1.21.4 >/dev/null 2>&1 || \
@@ -294,13 +296,18 @@ kine: ## build a peer of `make bench`, which takes minutes
 clean: ## remove all build results
 	rm -rf target dist $(VENV) .tools tools/peers/bin tools/peers/python tools/peers/newer-python tools/peers/programs tools/peers/patroni tools/peers/jetcd/lib
 
-.tools/uv/bin/uv:
+# The oldest supported version. Without a network, the machine's Python serves.
+.tools/python/bin/python:
+	micromamba create --yes --quiet --prefix $(CURDIR)/.tools/python --channel conda-forge python=3.11 >/dev/null || \
+	  { rm -rf .tools/python; python3 -m venv --without-pip .tools/python; }
+
+.tools/uv/bin/uv: | $(OWN_PYTHON)
 	$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11) and "decube needs Python >= 3.11: set PYTHON=...")'
 	$(PYTHON) -m venv .tools/uv
 	.tools/uv/bin/python -m pip install --quiet --disable-pip-version-check uv==$(UV_VERSION)
 
 # What builds and runs DeCube. The packages of tests and linters are only in `.synced`.
-$(VENV)/.build-tools: pyproject.toml uv.lock | $(UV)
+$(VENV)/.build-tools: pyproject.toml uv.lock | $(UV) $(OWN_PYTHON)
 	$(UV) sync --frozen --no-install-project --inexact --no-default-groups --group build --python $(PYTHON)
 	@touch $@
 
