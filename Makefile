@@ -17,7 +17,8 @@ GO_FILES   := $(wildcard tools/peers/*/*.go)
 # Without separate modules, which tests build or a generator runs.
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
   tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/%,$(GO_FILES))
-PYTHON_TEST_NEEDS := build venv peers promtool kubernetes newer-python store-under-test web-tools
+TEST_PROGRAMS := promtool kubernetes newer-python peers store-under-test
+PYTHON_TEST_NEEDS := build venv web-tools $(TEST_PROGRAMS)
 # The data directory of `make up`.
 DATA_DIR   ?= ./.decube
 # The options of `make dev`.
@@ -31,7 +32,7 @@ export UV_COMPILE_BYTECODE := 1
 
 .PHONY: help dev up build wheel dist check test test-slow bench fmt proto peers venv clean rust-test \
   python-test web-tools runtime-validation store-under-test kine redis programs etcd-3.4 promtool \
-  conformance conformance-programs \
+  conformance conformance-programs test-programs \
   kubernetes newer-python debian-root debian-kernel firewalls containerd-versions nfs-tools
 
 help: ## list these commands
@@ -92,6 +93,9 @@ else
 	wait $$! || status=1; \
 	grep -v ' \.\.\. ok$$' "$$log"; exit $$status
 endif
+
+test-programs: $(TEST_PROGRAMS)
+	cargo test --workspace --locked --no-run
 
 # The tests of TiKV's client need the stand-in, so plain `cargo test` lists them as ignored. The one
 # other ignored test is for `make test-slow`.
