@@ -64,6 +64,7 @@ class HttpClient:
     def __init__(self, destination: Destination, tunnel: socket.socket | None = None) -> None:
         """`tunnel` is a connected Unix socket that leads to the server, for a single connection."""
         self._tunnel = tunnel
+        self._is_tunnel_used = False
         self._destination = destination
         name = destination.name or destination.host
         host = name if ":" not in name else f"[{name}]"
@@ -136,6 +137,11 @@ class HttpClient:
                 return
             if status != HTTPStatus.SERVICE_UNAVAILABLE:  # `send` has done it then
                 self._switch_away_from(self._current_server())
+
+    @property
+    def has_idle_connection(self) -> bool:
+        """Whether a connection was kept for the next request."""
+        return bool(self._idle)
 
     @property
     def can_fail_over(self) -> bool:
@@ -268,6 +274,9 @@ class HttpClient:
         tls, name = destination.context, destination.name
         async with asyncio.timeout(timeout_s):
             if self._tunnel is not None:
+                if self._is_tunnel_used:
+                    raise ConnectionResetError("the connection was closed")
+                self._is_tunnel_used = True
                 # The transport closes its own copy of the socket, later.
                 await loop.create_unix_connection(
                     lambda: connection, sock=self._tunnel.dup(), ssl=tls, server_hostname=name

@@ -101,6 +101,16 @@ def test_a_webhook_changes_a_large_object(cluster: Cluster, ca: TestCa) -> None:
     assert reviewed(cluster, "large", client_config(ca), text=text) == text
 
 
+def test_calls_share_a_connection_until_the_webhook_closes_it(cluster: Cluster, ca: TestCa) -> None:
+    """Each call opened a tunnel and a TLS session, which took seconds on a busy node."""
+    config = client_config(ca)
+    # Idle connections are closed twice a minute, which can separate two of the calls.
+    ports = {reviewed(cluster, f"shared-{number}", config, text="port") for number in range(4)}
+    assert len(ports) <= 2
+    assert reviewed(cluster, "closing", config, text="close") == "close"
+    assert reviewed(cluster, "reopened", config, text="port") not in ports
+
+
 def test_a_webhook_converts_objects(cluster: Cluster, ca: TestCa) -> None:
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
     webhook = {"clientConfig": client_config(ca), "conversionReviewVersions": ["v1"]}

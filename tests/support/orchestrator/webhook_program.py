@@ -1,7 +1,8 @@
 """A webhook for a pod, with HTTPS on port 8443. Its arguments are a certificate and its key.
 
 It copies the data of a new ConfigMap to the key `seen`, and converts objects by renaming their
-version. It never responds for a ConfigMap with the name `slow`.
+version. It never responds for a ConfigMap with the name `slow`. For the text `port`, it puts the
+client's port into `seen`. After the text `close`, it closes the connection without saying so.
 """
 
 from __future__ import annotations
@@ -28,9 +29,15 @@ def _response_to(request: dict[str, Any]) -> dict[str, Any]:
 
 
 class _Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
     def do_POST(self) -> None:
         review = json.loads(self.rfile.read(int(self.headers["content-length"])))
         request = review.pop("request")
+        data = request.get("object", {}).get("data", {})
+        self.close_connection = data.get("text") == "close"
+        if data.get("text") == "port":
+            data["text"] = str(self.client_address[1])
         response = {"uid": request["uid"], **_response_to(request)}
         body = json.dumps({**review, "response": response}).encode()
         self.send_response(200)

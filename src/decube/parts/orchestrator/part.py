@@ -180,6 +180,7 @@ class KubernetesControlPlanePart(Part):
             Task("kubernetes-policy-addresses", self._addresses.run),
             Task("kubernetes-readiness", self._readiness.run),
             Task("kubernetes-aggregator", self._run_aggregator),
+            Task("kubernetes-webhook-connections", self._run_webhook_connections),
             Task("kubernetes-servers", self.servers.run),
             Task("kubernetes-open-streams", self.api.streams.run),
             *self._manifest_tasks,
@@ -188,6 +189,10 @@ class KubernetesControlPlanePart(Part):
     async def _run_aggregator(self) -> None:
         with self._drain.calls(self._aggregator.close):
             await self._aggregator.run()
+
+    async def _run_webhook_connections(self) -> None:
+        with self._drain.calls(self._listers.webhook_connections.drain):
+            await self._listers.webhook_connections.run()
 
     async def wait_until_ready(self) -> None:
         """Wait until RBAC is loaded and the system objects exist, or until a timeout."""

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.parts.orchestrator.registry.storage.versioned_store import convert_stored_objects
+from decube.parts.orchestrator.registry.webhooks.connection_pool import WebhookConnectionPool
 from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
 from decube.store.types import KeyRange, KeyValue, RangeRequest, Revision
 
@@ -45,7 +46,8 @@ class ObjectLister:
         self._watch_caches = watch_caches
         self._clock = clock
         self._last_writes: dict[str, int] = {}
-        self.converter = CustomResourceConverter(self)
+        self.webhook_connections = WebhookConnectionPool(self)
+        self.converter = CustomResourceConverter(self.webhook_connections)
         self._caches: dict[tuple[ResourceKind, ...], list[tuple[Cache[IndexedFields], str]]] = {}
         self._lists: dict[tuple[str, str, str], tuple[int, list[Any]]] = {}
 

@@ -1,15 +1,13 @@
-"""Posts a review to a webhook's `clientConfig`, each time over a new connection.
+"""Posts a review to a webhook's `clientConfig`.
 
 Only users who may write webhook configurations choose a URL, so it may point to loopback.
 """
 
 from __future__ import annotations
 
-import asyncio
 import base64
 import posixpath
 import ssl
-from contextlib import closing
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
@@ -17,13 +15,12 @@ from urllib.parse import urlsplit
 import msgspec
 
 from decube.client.destination import Destination
-from decube.client.http_client import HttpClient, Request, Response
+from decube.client.http_client import Request, Response
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     ResolvedEndpoint,
     ServiceBackend,
-    open_tunnel,
     resolve_host,
     resolve_service,
 )
@@ -35,6 +32,7 @@ if TYPE_CHECKING:
         WebhookClientConfig,
     )
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.webhooks.connection_pool import WebhookConnectionPool
 
 _REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 _HTTPS_PORT: Final = 443
@@ -63,10 +61,10 @@ def pick_review_version(accepted: Iterable[str]) -> str:
 
 
 async def post_review_to_webhook(
-    config: WebhookClientConfig, review: Object, timeout_s: int, listers: ServiceBackend
+    config: WebhookClientConfig, review: Object, timeout_s: int, pool: WebhookConnectionPool
 ) -> bytes:
     """POST an AdmissionReview or ConversionReview; return the response. Raises `WebhookFailed`."""
-    target = await _resolve_webhook_address(config, listers)
+    target = await _resolve_webhook_address(config, pool.backend)
     url = f"{target.url}?timeout={timeout_s}s"
     context = _tls_context(config.get("caBundle") or "")
     address, port, _ = target.endpoint
@@ -76,9 +74,7 @@ async def post_review_to_webhook(
     path = f"{target.path}?timeout={timeout_s}s"
     request = Request("POST", path, msgspec.json.encode(review), accept="application/json, */*")
     try:
-        async with asyncio.timeout(timeout_s), open_tunnel(listers, target.endpoint) as tunnel:
-            with closing(HttpClient(destination, tunnel)) as client:
-                response = await client.send(request, token="", timeout_s=timeout_s)
+        response = await pool.send(destination, target.endpoint, request, timeout_s)
     except TimeoutError as error:
         raise _no_response_error(url, _DEADLINE_EXCEEDED) from error
     except DecubeError as error:

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.registry.webhooks.client import (
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.webhooks.service_resolver import ServiceBackend
+    from decube.parts.orchestrator.registry.webhooks.connection_pool import WebhookConnectionPool
 
 _TIMEOUT_S: Final = 30
 
@@ -43,8 +43,8 @@ _DECODER: Final = msgspec.json.Decoder(_ConversionReview)
 class CustomResourceConverter:
     """Converts custom resources between versions, like `webhookConverter`."""
 
-    def __init__(self, listers: ServiceBackend) -> None:
-        self._listers = listers
+    def __init__(self, pool: WebhookConnectionPool) -> None:
+        self._pool = pool
         self._ids = RandomIds()
 
     async def convert(
@@ -79,9 +79,7 @@ class CustomResourceConverter:
             "apiVersion": api_version,
             "request": {"uid": uid, "desiredAPIVersion": version, "objects": items},
         }
-        body = await post_review_to_webhook(
-            webhook["clientConfig"], review, _TIMEOUT_S, self._listers
-        )
+        body = await post_review_to_webhook(webhook["clientConfig"], review, _TIMEOUT_S, self._pool)
         try:
             decoded = _DECODER.decode(body)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:

@@ -137,7 +137,7 @@ class AdmissionReviewClient:
     """Sends AdmissionReviews to webhooks."""
 
     def __init__(self, listers: ObjectLister) -> None:
-        self._listers = listers
+        self._pool = listers.webhook_connections
         self._ids = RandomIds()
 
     async def call_webhook(
@@ -159,7 +159,5 @@ class AdmissionReviewClient:
             "apiVersion": f"admission.k8s.io/{version}",
             "request": attributes.to_admission_request(uid, kind),
         }
-        body = await post_review_to_webhook(
-            webhook["clientConfig"], review, timeout_s, self._listers
-        )
+        body = await post_review_to_webhook(webhook["clientConfig"], review, timeout_s, self._pool)
         return decode_and_verify_response(body, uid, version, is_mutating=is_mutating)
