@@ -10,6 +10,7 @@ import pytest
 from tools.conformance.machines import LabError
 from tools.conformance.report import page, summary
 from tools.conformance.runner import Result
+from tools.conformance.schedule import plan_schedule
 from tools.conformance.specs import focus_on, keep_listed
 from tools.ginkgo import read_report
 
@@ -45,6 +46,17 @@ def test_a_list_needs_no_tags_and_has_no_unknown_specs() -> None:
     assert keep_listed(names, ["[sig-node] run"]) == names[:1]
     with pytest.raises(LabError, match="walk"):
         keep_listed(names, ["[sig-node] run", "[sig-node] walk"])
+
+
+def test_specs_that_wait_for_minutes_start_first_and_alone() -> None:
+    quick = [f"run {number}" for number in range(50)]
+    slow = ["wait [Slow]", "a pod should *not* be restarted"]
+    serial = ["a [Serial]", "b [Disruptive]", "c [Serial] [Slow]"]
+    schedule = plan_schedule([*quick, *slow, *serial], processes=4)
+    assert schedule.serial == [serial[2:], serial[:2]]
+    assert schedule.slow == [slow[:1], slow[1:]]
+    assert len(schedule.others) == 2 * 4
+    assert sorted(name for share in schedule.others for name in share) == sorted(quick)
 
 
 def test_only_passed_specs_count() -> None:

@@ -48,8 +48,8 @@ _CONTROL_ADDRESS: Final = f"{_NETWORK}.10"
 _API_ADDRESS: Final = f"{_CONTROL_ADDRESS}:6443"
 _CONTAINERD_SOCKET: Final = "/run/containerd/containerd.sock"
 _CONTAINERD_VERSION_MIN: Final = ContainerdVersion(2, 1)
-_COMPACTION: Final = "DECUBE_ETCD_AUTO_COMPACTION_RETENTION=5m"
-"""As in kube-apiserver. A spec waits until the start of a list is compacted."""
+_COMPACTION: Final = "DECUBE_ETCD_AUTO_COMPACTION_RETENTION=4m"
+"""A spec waits for less than 10 minutes until a list is compacted, which can take twice this."""
 
 
 class Lab:

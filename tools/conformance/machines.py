@@ -23,6 +23,9 @@ _BOOT_SCRIPT: Final = Path(__file__).with_name("boot.sh")
 _CGROUPS: Final = Path("/sys/fs/cgroup")
 _NAMESPACES: Final = ("--net", "--mount", "--pid", "--uts", "--ipc")
 _JOIN_CGROUPS: Final = 'for cgroup in $0; do echo $$ > "$cgroup/cgroup.procs"; done; exec "$@"'
+_CPU_WEIGHTS: Final = {"control": 4, "node": 2}
+"""In processes of the host. With a cgroup's default of one, a busy host starves a machine."""
+_CPU_WEIGHT_UNITS: Final = {"cpu.shares": 1024, "cpu.weight": 100}
 _WAIT_S_MAX: Final = 300.0
 _POLL_INTERVAL_S: Final = 0.2
 
@@ -63,7 +66,7 @@ class Machine:
         self.disk.mkdir()
         (self.disk / "resolv.conf").write_text(f"nameserver {name_server}\n")
         for cgroup in self._cgroups:
-            _create_cgroup(cgroup)
+            _create_cgroup(cgroup, _CPU_WEIGHTS[role])
         command = [
             *(() if is_kept else ("setpriv", "--pdeathsig", "KILL")),
             *("unshare", *_NAMESPACES, "--fork", "--kill-child", "--mount-proc"),
@@ -80,8 +83,9 @@ class Machine:
 
     def command(self, *command: str | Path, directory: Path = Path("/")) -> list[str]:
         """Return the host's command that runs `command` on the machine."""
-        # With cgroup v2, a cgroup that has children cannot have processes.
-        cgroups = self._cgroups if self._hierarchies else [self._cgroups[0] / "init"]
+        # With cgroup v2, a cgroup that has children cannot have processes. With v1, each thread
+        # in it would have the CPU weight of all pods together.
+        cgroups = [path / "init" if (path / "init").exists() else path for path in self._cgroups]
         return [
             *_in_cgroups(cgroups),
             *("nsenter", f"--target={self._require_pid()}", *_NAMESPACES, "--cgroup"),
@@ -161,8 +165,13 @@ def _cgroup_v1_hierarchies() -> list[str]:
     )
 
 
-def _create_cgroup(cgroup: Path) -> None:
+def _create_cgroup(cgroup: Path, cpu_weight: int) -> None:
     cgroup.mkdir()
+    for name, unit in _CPU_WEIGHT_UNITS.items():
+        if (cgroup / name).exists():
+            (cgroup / name).write_text(str(cpu_weight * unit))
+    if (cgroup / "cpu.shares").exists():  # With cgroup v2, the boot script creates it.
+        (cgroup / "init").mkdir()
     if cgroup.parent.name == "cpuset":  # A new one of v1 has no CPUs, and accepts no process.
         for name in ("cpuset.cpus", "cpuset.mems"):
             (cgroup / name).write_text((cgroup.parent / name).read_text())

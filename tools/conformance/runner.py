@@ -9,27 +9,25 @@ from __future__ import annotations
 
 import asyncio
 import itertools
-import math
 import os
 import re
 import signal
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from tools.conformance.specs import E2E_TEST, focus_on, is_serial, is_slow
+from tools.conformance.schedule import SLOW_PROCESSES_MAX, plan_schedule
+from tools.conformance.specs import E2E_TEST, focus_on
 from tools.ginkgo import read_report
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
     from pathlib import Path
     from typing import BinaryIO
 
     from tools.conformance.lab import Lab
+    from tools.conformance.schedule import Share
     from tools.ginkgo import Spec
 
-_SHARE_SPECS_MAX: Final = 12
-"""Larger shares delay the end of a run, and each share costs a process seconds of CPU time."""
-_SLOW_PROCESSES_MAX: Final = 8
 _CLEANUP_S_MAX: Final = 120.0
 _LINE_BYTES_MAX: Final = 64 << 20
 _SPEC_END: Final = re.compile(r"(?:•|S) (\[[A-Z]+\] )?\[[\d.]+ seconds\]".encode())
@@ -79,33 +77,26 @@ class SpecRunner:
         ]
 
     async def run(self, lab: Lab, serial_lab: Lab) -> None:
-        """Run the specs. If both labs are the same, the serial ones run last."""
-        serial = [name for name in self._names if is_serial(name)]
-        slow = [name for name in self._names if is_slow(name) and not is_serial(name)]
-        others = [name for name in self._names if not is_slow(name) and not is_serial(name)]
-        async with asyncio.TaskGroup() as tasks:
-            # Slow specs mostly wait, so they do not count as processes.
-            tasks.create_task(self._run_shares(lab, slow, _SLOW_PROCESSES_MAX))
-            tasks.create_task(self._run_shares(lab, others, self._limits.processes))
+        """Run the specs. `lab` also runs serial ones, after all others."""
+        schedule = plan_schedule(self._names, self._limits.processes)
+        serial = iter(schedule.serial)
+        async with asyncio.TaskGroup() as labs:
             if serial_lab is not lab:
-                tasks.create_task(self._run_shares(serial_lab, serial, 1))
-        if serial_lab is lab:
-            await self._run_shares(lab, serial, 1)
+                labs.create_task(self._run_shares(serial_lab, serial))
+            async with asyncio.TaskGroup() as processes:
+                for shares, count in (
+                    (iter(schedule.slow), SLOW_PROCESSES_MAX),
+                    (iter(schedule.others), self._limits.processes),
+                ):
+                    for _ in range(count):
+                        processes.create_task(self._run_shares(lab, shares))
+            await self._run_shares(lab, serial)
 
-    async def _run_shares(self, lab: Lab, names: Sequence[str], processes: int) -> None:
-        """Divide specs into shares, and run at most this many processes at a time."""
-        slots = asyncio.Semaphore(processes)
-
-        async def run_share(share: Sequence[str]) -> None:
-            async with slots:
-                while waiting := [name for name in share if name not in self._results]:
-                    await self._run_process(lab, waiting)
-
-        count = max(processes, math.ceil(len(names) / _SHARE_SPECS_MAX))
-        async with asyncio.TaskGroup() as tasks:
-            # Neighbours take similar times, so they go to different shares.
-            for first in range(count):
-                tasks.create_task(run_share(names[first::count]))
+    async def _run_shares(self, lab: Lab, shares: Iterator[Share]) -> None:
+        """Run one share at a time. Other tasks take theirs from the same iterator."""
+        for share in shares:
+            while waiting := [name for name in share if name not in self._results]:
+                await self._run_process(lab, waiting)
 
     async def _run_process(self, lab: Lab, names: Sequence[str]) -> None:
         """Run one process, and record a result for at least one of its specs."""

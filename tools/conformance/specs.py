@@ -19,6 +19,17 @@ if TYPE_CHECKING:
 E2E_TEST: Final = PEERS / "e2e.test"
 _SUITE_NAME: Final = "Kubernetes e2e suite"
 _TAGS: Final = re.compile(r" \[(?:(?:Node)?Conformance|Serial|Slow|Disruptive)\]")
+_SERIAL: Final = re.compile(
+    r"\[Serial\]|\[Disruptive\]"
+    # Each of these removes an extended resource from all nodes, which the others need.
+    r"|guaranteed qos - 1 container with resize policy"
+)
+_SLOW: Final = re.compile(
+    r"\[Slow\]"
+    # These lack the tag.
+    r"|should \*not\* be restarted|monotonically increasing restart count|500 podspec updates"
+    r"|6 containers - various operations|using 0\.0\.0\.0 hostIP|removing taint cancels eviction"
+)
 
 
 class Selection(NamedTuple):
@@ -66,12 +77,12 @@ def keep_listed(names: Sequence[str], listed: Sequence[str]) -> list[str]:
 
 def is_serial(name: str) -> bool:
     """Return whether a spec needs a cluster for itself."""
-    return "[Serial]" in name or "[Disruptive]" in name
+    return bool(_SERIAL.search(name))
 
 
 def is_slow(name: str) -> bool:
     """Return whether a spec waits for minutes."""
-    return "[Slow]" in name
+    return bool(_SLOW.search(name))
 
 
 def focus_on(names: Iterable[str]) -> str:
