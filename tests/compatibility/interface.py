@@ -17,7 +17,8 @@ from typing import TYPE_CHECKING, Any
 from prometheus_client.parser import text_string_to_metric_families
 from tests.support.orchestrator.server import Orchestrator
 
-from decube.cli.commands import app
+from decube.cli.command_list import app
+from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.config.keys import keys
 from decube.kit.errors import ERROR_MAPPINGS
 from decube.pb.decube import decube_pb2, jobs_pb2
@@ -41,7 +42,7 @@ def commands() -> dict[str, list[str]]:
         for name in children:
             add(command[name], f"{path} {name}".strip())
 
-    add(app, "")
+    add(to_cyclopts(app), "")
     return found
 
 

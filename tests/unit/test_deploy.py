@@ -16,7 +16,8 @@ import yaml
 from tests.support.processes.systemd_unit import unit_settings
 from tests.support.tools import require
 
-from decube.cli.commands import app
+from decube.cli.command_list import app
+from decube.cli.parsing.cyclopts_app import to_cyclopts
 from decube.config.load import load
 from decube.kit.exit_codes import ExitCode
 from decube.parts.etcd_clusters.configuration.file import read_cluster_file
@@ -70,7 +71,7 @@ def check_environment(environment: dict[str, str]) -> None:
 
 def check_command(arguments: list[str]) -> None:
     """Parse a command line of `decube`, which must be valid."""
-    app.parse_args(arguments, exit_on_error=False, print_error=False)
+    to_cyclopts(app, arguments).parse_args(arguments, exit_on_error=False, print_error=False)
 
 
 def test_the_unit_has_a_valid_command_and_settings() -> None:

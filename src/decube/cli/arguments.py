@@ -1,40 +1,18 @@
-"""Converters and validators of arguments, which the shell passes as bytes.
-
-Bytes that are not UTF-8 become lone surrogates, which only the file system accepts. Keys and values
-of the store are bytes and stay as they are. So do paths, and the command of `decube leases run`.
-All other arguments must be text.
-"""
+"""Converters and validators of arguments that several commands share."""
 
 import os
 import re
-from dataclasses import fields, is_dataclass
-from typing import Final, get_args, get_type_hints
+from typing import Final
 
-from cyclopts import Parameter
-
+from decube.cli.parsing.declarations import Parameter
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
 from decube.model.lease_ttl import TTL_S_MAX, TTL_S_MIN
 
 _INT64_MAX: Final = 2**63 - 1
-_UNDECODED: Final = re.compile("[\udc80-\udcff]")
 _PLAIN_SECONDS: Final = re.compile(r"[+-]?[0-9]+", re.ASCII)
 # The number of digits that always fits into an int64 of the store.
 _DIGITS_MAX: Final = 18
-
-
-def validate_utf8(_hint: object, value: object) -> None:
-    """Reject an argument that is not UTF-8. cyclopts calls this validator for every argument.
-
-    Raises `ValueError`, to which cyclopts adds the argument's name, or `Invalid` for a group.
-    """
-    if is_dataclass(value):
-        for option in fields(value):
-            if not _is_utf8(getattr(value, option.name)):
-                name = _option_name(type(value), option.name)
-                raise Invalid(f"the value of {name} is not UTF-8", field=option.name)
-    elif not _is_utf8(value):
-        raise ValueError("it is not UTF-8")
 
 
 def to_printable_line(content: bytes) -> str:
@@ -46,15 +24,11 @@ def to_printable_line(content: bytes) -> str:
     return text if text.isprintable() else repr(text)[1:-1]
 
 
-def _parse_bytes(_hint: object, tokens: object) -> bytes:
-    return os.fsencode(tokens[0].value)  # type: ignore[index]
-
-
-BYTES = Parameter(converter=_parse_bytes, n_tokens=1, accepts_keys=False)
+BYTES = Parameter(converter=os.fsencode)
 """Passes an argument on as raw bytes."""
 
 
-def _validate_count(_hint: object, value: object) -> None:
+def _validate_count(value: object) -> None:
     if isinstance(value, int) and value < 0:
         raise ValueError("it must not be negative")
     if isinstance(value, int) and value > _INT64_MAX:
@@ -63,18 +37,6 @@ def _validate_count(_hint: object, value: object) -> None:
 
 COUNT = Parameter(validator=_validate_count)
 """A count or revision: a non-negative int64."""
-
-
-def _is_utf8(value: object) -> bool:
-    values = value if isinstance(value, tuple) else (value,)
-    return not any(isinstance(part, str) and _UNDECODED.search(part) for part in values)
-
-
-def _option_name(group: type, field: str) -> str:
-    """Return the name of an option on the command line."""
-    _type, *marks = get_args(get_type_hints(group, include_extras=True)[field]) or (str,)
-    named = [name for mark in marks if isinstance(mark, Parameter) for name in mark.name or ()]
-    return named[0] if named else f"--{field.replace('_', '-')}"
 
 
 def parse_ttl_seconds(text: str) -> int:

@@ -1,16 +1,18 @@
 """`decube completion`: scripts that complete commands, options, names and ids."""
 
 from pathlib import Path
-from typing import Annotated, Final, Literal
-
-from cyclopts import App, Parameter
+from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 from decube.cli.orchestrator import OBJECT_COMMANDS
+from decube.cli.parsing.declarations import App, Parameter
 from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    import cyclopts
 
 Shell = Literal["bash", "zsh", "fish"]
 
-app = App(name="completion", help="Print or install shell completion.", version_flags=[])
+app = App(name="completion", help="Print or install shell completion.")
 
 _WITH_NAMES: Final = (
     *("pods", "jobs", "leases", "snapshots", "cluster", "access"),
@@ -74,14 +76,19 @@ complete -c decube -s n -l namespace -x -a '(__fish_decube_names)'
 
 def completion_script(shell: Shell) -> str:
     """Return the completion script of a shell."""
-    from decube.cli.commands import app as root
-
-    script: str = root.generate_completion(shell=shell)
+    script: str = _all_commands().generate_completion(shell=shell)
     if shell == "zsh":
         return script.replace(
             "_cyclopts_decube()", "_decube_commands()"
         ) + _insert_dynamic_completion(_ZSH)
     return script + _insert_dynamic_completion(_BASH if shell == "bash" else _FISH)
+
+
+def _all_commands() -> "cyclopts.App":
+    from decube.cli.command_list import app as root
+    from decube.cli.parsing.cyclopts_app import to_cyclopts
+
+    return to_cyclopts(root)
 
 
 def _insert_dynamic_completion(script: str) -> str:
@@ -116,10 +123,8 @@ def install(
         decube completion install
         decube completion install zsh --no-startup
     """
-    from decube.cli.commands import app as root
-
     detected = _detect_shell(shell)
-    path: Path = root.install_completion(shell=detected, add_to_startup=startup)
+    path: Path = _all_commands().install_completion(shell=detected, add_to_startup=startup)
     path.write_text(completion_script(detected), encoding="utf-8")
     print(f"{path} written: open a new shell to use it")
 

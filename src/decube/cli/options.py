@@ -4,8 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Literal
 
-from cyclopts import Parameter
-
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.output import OutputFormat
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import ClientTls
@@ -15,9 +14,9 @@ from decube.kit.errors import Invalid
 TIMEOUT_DEFAULT = Duration.of_seconds(10)
 
 
-def parse_timeout_option(_hint: object, tokens: object) -> Duration:
-    """Parse a positive timeout, as a cyclopts converter."""
-    timeout = parse_duration(tokens[0].value)  # type: ignore[index]
+def parse_timeout_option(text: str) -> Duration:
+    """Parse a positive timeout. Raises `ValueError`."""
+    timeout = parse_duration(text)
     if timeout.nanoseconds <= 0:
         raise ValueError("it must be more than 0")
     return timeout
@@ -30,8 +29,6 @@ Timeout = Annotated[
     Duration,
     Parameter(
         converter=parse_timeout_option,
-        n_tokens=1,
-        accepts_keys=False,
         help="The timeout of one request.",
     ),
 ]

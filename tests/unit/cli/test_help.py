@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import inspect
 import re
-import subprocess
-import sys
 from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.cli.commands import app
+from decube.cli.command_list import app
+from decube.cli.commands import run_command
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from cyclopts import App
+    from decube.cli.parsing.declarations import App
 
 # They run a process, or print a text in a format of its own.
 WITHOUT_OUTPUT = {
@@ -42,7 +41,7 @@ WITHOUT_OUTPUT = {
 
 
 def commands(group: App, path: str = "") -> Iterator[tuple[str, Callable[..., object]]]:
-    names = [name for name in group if not name.startswith("-")]
+    names = list(group)
     for name in names:
         yield from commands(group[name], f"{path} {name}".strip())
     if not names:
@@ -59,27 +58,17 @@ def test_the_help_of_each_command_has_an_example(path: str) -> None:
     assert f"decube {path}" in text.partition("For example:")[2]
 
 
-@pytest.mark.parametrize("typed", [[], ["--help"], ["jobs"], ["jobs", "--help"]], ids=" ".join)
-def test_help_describes_each_listed_command(typed: list[str]) -> None:
-    """Commands that were not imported yet were listed without a description."""
-    program = "import sys; from decube.cli.main import run; run(sys.argv[1:])"
-    command = [sys.executable, "-c", program, *typed]
-    done = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60)
-    listed = done.stdout.splitlines()
-    # The next lines of a description are indented.
-    rows = [line.strip("│ ") for line in listed if re.match("│ [a-z]", line)]
-    assert rows
-    assert [row for row in rows if " " not in row] == []
+def test_the_list_of_commands_has_their_names_and_summaries() -> None:
+    listed = {name: entry.summary for name, entry in app.subcommands.items()}
+    assert listed == {app[name].name: app[name].summary for name in app}
 
 
 def test_help_lists_commands_by_task(capsys: pytest.CaptureFixture[str]) -> None:
-    app.help_print([])
+    run_command([])
     shown = capsys.readouterr().out
     groups = re.findall("╭─ (.*?) ─", shown)
     assert (groups[0], groups[-1]) == ("Get started", "Migration and compatibility")
-    assert re.findall(r"^│ ([a-z]\S*)", shown, re.MULTILINE) == [
-        name for name in app if not name.startswith("-")
-    ]
+    assert re.findall(r"^│ ([a-z]\S*)", shown, re.MULTILINE) == list(app)
 
 
 @pytest.mark.parametrize("path", sorted(set(COMMANDS) - WITHOUT_OUTPUT))

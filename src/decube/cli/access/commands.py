@@ -1,10 +1,9 @@
 """The commands of `decube access`."""
 
-from cyclopts import App
-
 from decube.cli.access import control, permissions, policies, tokens
+from decube.cli.parsing.declarations import App
 
-app = App(name="access", help="Control who may do what on a server.", version_flags=[])
+app = App(name="access", help="Control who may do what on a server.")
 
 app.command(control.init)
 app.command(control.status)

@@ -3,9 +3,8 @@
 import sys
 from typing import Annotated, Any
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import CaFingerprint, Output, Server
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import prompt_hidden
 from decube.cli.terminal.output import print_line, print_object
@@ -18,10 +17,10 @@ from decube.client.routes import ACCESS, USER, WEB_CODES
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Invalid, Unauthenticated
 
-Web = Annotated[bool, Parameter(negative="", help="Print a code for the web page.")]
-login_app = App(name="login", version_flags=[])
-logout_app = App(name="logout", version_flags=[])
-whoami_app = App(name="whoami", version_flags=[])
+Web = Annotated[bool, Parameter(negative=(), help="Print a code for the web page.")]
+login_app = App(name="login")
+logout_app = App(name="logout")
+whoami_app = App(name="whoami")
 _GUARDED = "you are anonymous: the Kubernetes API, jobs, tokens and snapshots need `decube login`"
 
 

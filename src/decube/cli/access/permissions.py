@@ -3,9 +3,8 @@
 from typing import Annotated, Any, Final
 from urllib.parse import quote
 
-from cyclopts import Parameter
-
 from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import exit_code_for_error, report
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.table import print_table

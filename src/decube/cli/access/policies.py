@@ -4,9 +4,8 @@ from pathlib import Path
 from typing import Annotated, Any, Final, Literal
 from urllib.parse import quote
 
-from cyclopts import Parameter
-
 from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.inputs import read_manifests
 from decube.cli.terminal.output import OutputFormat, print_line, print_object

@@ -5,11 +5,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import Annotated, Any, Final, NamedTuple
 
-from cyclopts import App, Parameter
-
 from decube.cli.access.control import ADMINISTRATORS, print_token
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, print_line
@@ -19,7 +18,7 @@ from decube.client.rest import RestClient
 from decube.client.routes import SIGNED_TOKENS, TOKENS
 from decube.kit.errors import Denied, Invalid, NotFound, Unimplemented
 
-app = App(name="tokens", help="Create, list and revoke tokens.", version_flags=[])
+app = App(name="tokens", help="Create, list and revoke tokens.")
 
 _LIST_HINT: Final = "`decube access tokens list` shows ids and users"
 

@@ -8,10 +8,9 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Annotated, Literal, TypeVar
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import admin_kubeconfig
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import log_to_stderr, print_line, print_object
 from decube.cli.terminal.table import print_table
@@ -87,7 +86,7 @@ ShutdownGracePeriod = Annotated[
 ]
 _DATA_DIRECTORY, _LOG_DIRECTORY = Path("/var/lib/decube/agent"), Path("/var/log/pods")
 _CNI_DIRECTORY = Path("/etc/cni/net.d")
-app = App(name="agent", help="Run pods as containers on this machine.", version_flags=[])
+app = App(name="agent", help="Run pods as containers on this machine.")
 
 
 @app.default

@@ -6,11 +6,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
-from cyclopts import App, Parameter
-
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import MOUNT, connect, find_client_config
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import DecubeError
@@ -22,9 +21,7 @@ if TYPE_CHECKING:
 
 
 _API_ENDPOINT_SLICE_PATH = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes"
-app = App(
-    name="nodes", help="List the machines of the cluster, and let more join.", version_flags=[]
-)
+app = App(name="nodes", help="List the machines of the cluster, and let more join.")
 app.command("decube.cli.orchestrator.get:list_nodes", name="list")
 token_app = App(name="token", help="Tokens with which machines join.")
 app.command(token_app)

@@ -3,12 +3,11 @@
 from pathlib import Path
 from typing import Annotated
 
-from cyclopts import App, Parameter
-
 from decube.cli.dev.options import DevOptions
 from decube.cli.options import ObjectOutput
+from decube.cli.parsing.declarations import App, Parameter
 
-app = App(name="dev", version_flags=[])
+app = App(name="dev")
 
 
 @app.default

@@ -4,14 +4,13 @@ import dataclasses
 from pathlib import Path
 from typing import Annotated, Any, Literal
 
-from cyclopts import App, Parameter
-
 from decube.cli.executor.start import build_executor_options, run_executor_until_signal
 from decube.cli.options import Address, CaFingerprint, Credentials, Output, Timeout
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid
 
-app = App(name="executor", help="Run jobs on this machine for a server.", version_flags=[])
+app = App(name="executor", help="Run jobs on this machine for a server.")
 app.command("decube.cli.executor.listing:list_executors", name="list")
 
 

@@ -2,7 +2,7 @@
 
 from typing import Annotated
 
-from cyclopts import Parameter
+from decube.cli.parsing.declarations import Parameter
 
 Name = Annotated[
     str, Parameter(help="The name of this machine in the cluster; by default its host name.")

@@ -3,10 +3,9 @@
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
 
-from cyclopts import App, Parameter
-
 from decube.cli.installation.options import DryRun
 from decube.cli.options import ObjectOutput
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.kit.errors import DecubeError
@@ -14,7 +13,7 @@ from decube.kit.errors import DecubeError
 if TYPE_CHECKING:
     from decube.installation.layout import Layout
 
-app = App(name="uninstall", version_flags=[])
+app = App(name="uninstall")
 
 
 @app.default

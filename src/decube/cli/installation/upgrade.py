@@ -3,9 +3,8 @@
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import ObjectOutput, Timeout
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.durations import Duration
@@ -15,7 +14,7 @@ from decube.kit.imports import import_structlog
 if TYPE_CHECKING:
     from decube.installation.upgrade.record import Upgrade
 
-app = App(name="upgrade", version_flags=[])
+app = App(name="upgrade")
 
 _NOT_UPGRADED: Final = 7
 Internal = Annotated[bool, Parameter(show=False, negative=())]

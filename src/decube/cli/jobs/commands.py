@@ -2,9 +2,7 @@
 
 from typing import Final
 
-from cyclopts import App
-
-from decube.cli.command_groups import register_commands
+from decube.cli.parsing.declarations import App
 
 _COMMANDS: Final = {
     "Run jobs": {
@@ -38,6 +36,5 @@ app = App(
 
 These are not Kubernetes' Jobs, which `decube get jobs` shows.
 """,
-    version_flags=[],
 )
-register_commands(app, "decube.cli.jobs", _COMMANDS)
+app.add_groups("decube.cli.jobs", _COMMANDS)

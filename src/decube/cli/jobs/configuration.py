@@ -3,10 +3,9 @@
 import sys
 from typing import Annotated
 
-from cyclopts import Parameter
-
 from decube.cli.jobs.client import EMAIL, HOST, TIMEOUT, TOKEN, user_config_file
 from decube.cli.options import Output
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.client.rest import RestClient

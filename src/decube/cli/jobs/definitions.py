@@ -8,13 +8,12 @@ from functools import partial
 from pathlib import Path
 from typing import Annotated, Literal
 
-from cyclopts import Parameter
-
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.job_files import JobFile, read_jobs
 from decube.cli.jobs.output import JOB
 from decube.cli.options import Output, Server
 from decube.cli.other_meanings import report_empty_list
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object, read_all_pages
 from decube.cli.terminal.errors import exit_code_for_error, report, report_error
 from decube.cli.terminal.output import OutputFormat, print_line

@@ -6,13 +6,12 @@ import threading
 from pathlib import Path
 from typing import Annotated, Final, TextIO
 
-from cyclopts import Parameter
-
 from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.logs import follow_to_end
 from decube.cli.jobs.runs import RUN, RUNS, describe_run_result, exit_code_for_run
 from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line

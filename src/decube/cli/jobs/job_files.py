@@ -6,8 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Annotated, Any, NamedTuple
 
-from cyclopts import Parameter
-
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object
 from decube.cli.terminal.inputs import read_documents
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound

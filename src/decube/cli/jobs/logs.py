@@ -8,12 +8,11 @@ import sys
 import threading
 from typing import Annotated, Final, TextIO
 
-from cyclopts import Parameter
-
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.runs import RUN
 from decube.cli.options import Server
 from decube.cli.other_meanings import join_hints, pointer_for_command
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.log_printer import LogPrinter
 from decube.client.rest import RestClient

@@ -3,10 +3,9 @@
 from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
-from cyclopts import Parameter
-
 from decube.cli.jobs.client import job_client
 from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line

@@ -2,14 +2,13 @@
 
 from typing import Annotated, Any, Final, Literal
 
-from cyclopts import App, Parameter
-
 from decube.cli.arguments import parse_ttl_seconds
 from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN
 from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
@@ -17,7 +16,7 @@ from decube.client.rest import RestClient
 from decube.client.routes import SCHEDULES
 from decube.kit.errors import Denied, NotFound
 
-app = App(name="schedule", help="Run jobs at certain times.", version_flags=[])
+app = App(name="schedule", help="Run jobs at certain times.")
 
 _NEXT_SHOWN: Final = 3
 

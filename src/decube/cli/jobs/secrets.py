@@ -5,11 +5,10 @@ from pathlib import Path
 from typing import Annotated, Final
 from urllib.parse import quote
 
-from cyclopts import App, Parameter
-
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.inputs import prompt_hidden, read_input
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
@@ -19,7 +18,7 @@ from decube.kit.text import decode
 
 _ROTATION_S_MAX: Final = 3600.0
 
-app = App(name="secrets", help="Set and list the secrets of jobs.", version_flags=[])
+app = App(name="secrets", help="Set and list the secrets of jobs.")
 
 
 @app.command(name="set")

@@ -7,8 +7,6 @@ not UTF-8.
 import asyncio
 from typing import Annotated, Any
 
-from cyclopts import App, Parameter
-
 from decube.cli.arguments import BYTES, COUNT, to_printable_line
 from decube.cli.kv.lease import app as lease_app
 from decube.cli.kv.maintenance import alarm_app, compact
@@ -22,6 +20,7 @@ from decube.cli.kv.output import (
 )
 from decube.cli.kv.target import EtcdTarget, parse_lease_id, run_with_store
 from decube.cli.options import Consistency
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.inputs import read_input
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Compacted, Invalid, NotFound
@@ -43,7 +42,7 @@ from decube.store.types import (
     WatchRequest,
 )
 
-app = App(name="kv", help="Read and write the store over the etcd API.", version_flags=[])
+app = App(name="kv", help="Read and write the store over the etcd API.")
 app.command(lease_app)
 app.command(compact)
 app.command(alarm_app)

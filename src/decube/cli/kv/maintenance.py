@@ -7,16 +7,15 @@ alarm is disarmed.
 import asyncio
 from typing import Annotated
 
-from cyclopts import App, Parameter
-
 from decube.cli.arguments import COUNT
 from decube.cli.kv.output import KvOutput
 from decube.cli.kv.target import EtcdTarget, run_with_store
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.store.remote import RemoteStore
 from decube.store.types import Alarm, Revision
 
-alarm_app = App(name="alarm", help="List and disarm the alarms of the store.", version_flags=[])
+alarm_app = App(name="alarm", help="List and disarm the alarms of the store.")
 
 
 def compact(

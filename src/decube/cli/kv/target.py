@@ -10,9 +10,8 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
-from cyclopts import Parameter
-
 from decube.cli.options import TIMEOUT_DEFAULT, Address, Credentials, Timeout
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.server_selection import open_client, read_secured_server
 from decube.client.hints import HINTS_BY_REASON
 from decube.client.rest import DEFAULT_ADDRESS, RestClient

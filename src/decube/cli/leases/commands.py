@@ -2,11 +2,10 @@
 
 from typing import Annotated, Final
 
-from cyclopts import App, Parameter
-
 from decube.cli.arguments import parse_lease_ttl_seconds
 from decube.cli.options import Metadata, Output, Server, Timeout, parse_metadata_options
 from decube.cli.other_meanings import report_empty_list
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.table import Columns
 from decube.client.routes import LEASES
@@ -20,7 +19,6 @@ app = App(
 There are two other kinds of leases: `decube kv lease` has those of etcd
 clients, and `decube get leases` shows those of Kubernetes.
 """,
-    version_flags=[],
 )
 GRACE_DEFAULT = Duration.of_seconds(10)
 
@@ -148,7 +146,7 @@ def delete(
 
 @app.command
 def run(
-    *command: Annotated[str, Parameter(allow_leading_hyphen=True, validator=())],
+    *command: Annotated[str, Parameter(allow_leading_hyphen=True, allow_any_encoding=True)],
     name: Annotated[str, Parameter(help="The name that only one holder has at a time.")],
     ttl: Annotated[str, Parameter(help="The TTL of the lease after its last renewal.")] = "30s",
     holder: Annotated[

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
-from cyclopts import Parameter
 
 from decube.cli.arguments import BYTES
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.inputs import prompt_hidden
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.text import read_text

@@ -5,8 +5,6 @@ import sys
 from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 from urllib.parse import urlencode
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import Output
 from decube.cli.orchestrator.job_definitions import bind_jobs, definition_of
 from decube.cli.orchestrator.manifests import (
@@ -17,6 +15,7 @@ from decube.cli.orchestrator.manifests import (
     resolve_manifests,
 )
 from decube.cli.orchestrator.options import Cluster, Session
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.kit.errors import Conflict, DecubeError, NotFound
@@ -25,13 +24,13 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.resource import Object
 
-app = App(name="apply", version_flags=[])
+app = App(name="apply")
 _APPLY_PATCH: Final = "application/apply-patch+yaml"
 FIELD_MANAGER: Final = "decube"
 DryRun = Annotated[
     bool, Parameter(negative=(), help="The server checks everything, and changes nothing.")
 ]
-diff_app = App(name="diff", version_flags=[])
+diff_app = App(name="diff")
 DIFFERENT: Final = 1
 _COLORS: Final = {"+": "\x1b[32m", "-": "\x1b[31m", "@": "\x1b[36m"}
 

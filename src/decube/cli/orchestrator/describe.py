@@ -2,8 +2,6 @@
 
 from typing import TYPE_CHECKING, Any, Final
 
-from cyclopts import App
-
 from decube.cli.options import Output
 from decube.cli.orchestrator.events import (
     event_field_selector,
@@ -13,6 +11,7 @@ from decube.cli.orchestrator.events import (
 )
 from decube.cli.orchestrator.get import TargetReader
 from decube.cli.orchestrator.options import Cluster, Selector, Session, Targets, parse_targets
+from decube.cli.parsing.declarations import App
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.kit.errors import Invalid
@@ -21,7 +20,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
     from decube.client.kubernetes.tables import ObjectTable
 
-app = App(name="describe", version_flags=[])
+app = App(name="describe")
 _HIDDEN: Final = ("managedFields", "resourceVersion", "uid", "generation", "generateName")
 
 

@@ -5,8 +5,6 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import STRATEGIC_MERGE_PATCH, Session, WaitingCluster
 from decube.cli.orchestrator.wait import (
@@ -15,6 +13,7 @@ from decube.cli.orchestrator.wait import (
     deletion_condition,
     wait_for_conditions,
 )
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Exhausted, Invalid, NotFound, Unavailable
@@ -23,7 +22,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
     from decube.parts.orchestrator.model.api import Pod
 
-app = App(name="drain", version_flags=[])
+app = App(name="drain")
 _TIMEOUT_S: Final = 600.0
 _RETRY_S: Final = 5.0
 _NAMES_MAX: Final = 5

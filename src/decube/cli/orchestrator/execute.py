@@ -5,8 +5,6 @@ import sys
 from contextlib import nullcontext
 from typing import Annotated
 
-from cyclopts import App, Parameter
-
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.orchestrator.pod_selection import (
     ContainerName,
@@ -15,12 +13,13 @@ from decube.cli.orchestrator.pod_selection import (
     select_container,
     select_pods,
 )
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.interactive import raw_terminal, read_input_chunks, watch_terminal_size
 from decube.cli.terminal.output import write_bytes
 from decube.kit.errors import Invalid
 
-app = App(name="exec", version_flags=[])
+app = App(name="exec")
 
 
 @app.default

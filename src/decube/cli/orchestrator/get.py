@@ -4,8 +4,6 @@ from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
-from cyclopts import App, Parameter
-
 from decube.cli.orchestrator.options import (
     AllNamespaces,
     Cluster,
@@ -17,6 +15,7 @@ from decube.cli.orchestrator.options import (
     parse_targets,
 )
 from decube.cli.other_meanings import add_pointer, join_hints, pointer_for_resource
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import as_json, as_yaml, print_line, print_object
 from decube.cli.terminal.table import Columns, escape_controls, print_table
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.tables import ObjectTable, Row
 
-app = App(name="get", version_flags=[])
+app = App(name="get")
 _GAP: Final = "  "
 EventPrinter = Callable[[str, dict[str, Any]], None]
 

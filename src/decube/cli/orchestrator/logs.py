@@ -7,8 +7,6 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
-from cyclopts import App, Parameter
-
 from decube.cli.orchestrator.options import Cluster, Selector, Session
 from decube.cli.orchestrator.pod_selection import (
     ContainerName,
@@ -17,6 +15,7 @@ from decube.cli.orchestrator.pod_selection import (
     select_container,
     select_pods,
 )
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.log_printer import LogPrinter
 from decube.kit.durations import parse_duration
@@ -28,7 +27,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.api import Pod
 
-app = App(name="logs", version_flags=[])
+app = App(name="logs")
 _SELECTOR_TAIL_LINES: Final = 10
 _LINE_BYTES_MAX: Final = 1 << 20
 

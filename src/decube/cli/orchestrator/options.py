@@ -9,10 +9,9 @@ from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple, TypeVar
 
-from cyclopts import Parameter
-
 from decube.cli.options import OUTPUT, TIMEOUT_DEFAULT, Address, Credentials, Server, Timeout
 from decube.cli.orchestrator.connection import find_client_config
+from decube.cli.parsing.declarations import Parameter
 from decube.client.rest import DEFAULT_ADDRESS
 from decube.kit.errors import Invalid
 

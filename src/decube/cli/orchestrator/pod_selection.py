@@ -2,9 +2,8 @@
 
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
-from cyclopts import Parameter
-
 from decube.cli.orchestrator.options import Session, parse_targets
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.terminal.errors import report
 from decube.kit.errors import Invalid, NotFound
 

@@ -9,11 +9,10 @@ from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import ObjectOutput
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.orchestrator.pod_selection import PodReference, require_running, select_pods
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import as_json, print_line, print_object
 from decube.cli.terminal.table import escape_controls
@@ -26,7 +25,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
     from decube.parts.orchestrator.model.api import Pod
 
-app = App(name="port-forward", version_flags=[])
+app = App(name="port-forward")
 _MAPPING: Final = re.compile(r"(?:(?P<local>[0-9]{0,5}):)?(?P<remote>[a-z0-9][a-z0-9-]{0,62})")
 _PORT_MAX: Final = 65535
 _BACKLOG: Final = 1024

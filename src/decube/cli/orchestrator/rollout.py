@@ -3,8 +3,6 @@
 from collections.abc import AsyncIterator, Sequence
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import (
     STRATEGIC_MERGE_PATCH,
@@ -15,6 +13,7 @@ from decube.cli.orchestrator.options import (
     parse_named_targets,
 )
 from decube.cli.orchestrator.wait import Condition, ObjectRef, WaitCondition, wait_for_conditions
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.resource import Object
     from decube.parts.orchestrator.model.api import PodTemplateSpec
 
-app = App(name="rollout", help="Watch, restart and undo rollouts.", version_flags=[])
+app = App(name="rollout", help="Watch, restart and undo rollouts.")
 _TIMEOUT_S: Final = 600.0
 _KINDS: Final = ("Deployment", "DaemonSet", "StatefulSet")
 _JSON_PATCH: Final = "application/json-patch+json"

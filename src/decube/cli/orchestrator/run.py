@@ -4,18 +4,17 @@ import re
 import sys
 from typing import TYPE_CHECKING, Annotated, Final
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import Output
 from decube.cli.orchestrator.apply import FIELD_MANAGER
 from decube.cli.orchestrator.options import Cluster, Session
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, Deployment, EnvVar, Pod, Service
 
-app = App(name="run", version_flags=[])
+app = App(name="run")
 _NAME_MAX: Final = 63
 
 

@@ -6,8 +6,6 @@ from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import (
     Selector,
@@ -16,6 +14,7 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     parse_targets,
 )
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.progress import progress_bar
 from decube.kit.errors import Invalid, NotFound, Unavailable
@@ -23,7 +22,7 @@ from decube.kit.errors import Invalid, NotFound, Unavailable
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
 
-app = App(name="wait", version_flags=[])
+app = App(name="wait")
 _TIMEOUT_S: Final = 30.0
 _STEP: Final = re.compile(r"\.([\w-]+)|\[(\d+)\]")
 Condition = Callable[[dict[str, Any] | None], bool]

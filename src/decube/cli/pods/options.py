@@ -5,8 +5,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated
 
-from cyclopts import Parameter
-
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.pods.output import Pod
 from decube.kit.errors import Invalid
 

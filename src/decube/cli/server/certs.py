@@ -13,9 +13,8 @@ from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, cast
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import ObjectOutput
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.client.tls import insecure_tls_context
@@ -35,7 +34,7 @@ if TYPE_CHECKING:
     from decube.kit.crypto.certificates import CertificateInfo
 
 
-app = App(name="certs", help="Create and inspect certificates for TLS.", version_flags=[])
+app = App(name="certs", help="Create and inspect certificates for TLS.")
 CA_NAME = "ca"
 _YEAR = Duration.of_seconds(365 * 86_400)
 _TEN_YEARS = Duration.of_seconds(3650 * 86_400)
@@ -48,9 +47,9 @@ _DAY_S = 86_400
 _TIMEOUT_S = 10.0
 
 
-def _parse_days(_hint: object, tokens: object) -> Duration:
-    """Parse `365d` or a duration, as a cyclopts converter."""
-    argument = str(tokens[0].value).strip()  # type: ignore[index]
+def _parse_days(text: str) -> Duration:
+    """Parse `365d` or a duration. Raises `ValueError`."""
+    argument = text.strip()
     days = argument.removesuffix("d")
     if days != argument and days.isascii() and days.isdigit():
         duration = Duration.of_seconds(int(days) * _DAY_S)
@@ -66,8 +65,6 @@ ValidFor = Annotated[
     Parameter(
         name="--valid-for",
         converter=_parse_days,
-        n_tokens=1,
-        accepts_keys=False,
         help="The time until it expires: 365d, 12h.",
         show_default=False,
     ),

@@ -8,9 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import ObjectOutput
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.config import ConfigFile
 from decube.cli.server.start import load_settings
 from decube.cli.terminal.errors import report
@@ -24,7 +23,6 @@ if TYPE_CHECKING:
 app = App(
     name="cluster-secret",
     help="Show and rotate the one secret that restores and other servers need.",
-    version_flags=[],
 )
 
 DataDir = Annotated[

@@ -4,9 +4,8 @@ import json
 from pathlib import Path
 from typing import Annotated
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import ObjectOutput
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.start import StartupOptions
 from decube.cli.terminal.output import print_object
 from decube.cli.terminal.table import print_table
@@ -14,7 +13,7 @@ from decube.config import describe
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.warnings import collect_config_warnings
 
-app = App(name="config", help="Show, check and explain the settings.", version_flags=[])
+app = App(name="config", help="Show, check and explain the settings.")
 
 ConfigFile = Annotated[
     Path | None, Parameter(env_var="DECUBE_CONFIG", help="The configuration file.")

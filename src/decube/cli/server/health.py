@@ -5,9 +5,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import Credentials, ObjectOutput, Server
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.config import ConfigFile
 from decube.cli.server.start import load_settings
 from decube.cli.server_selection import installed_settings
@@ -15,7 +14,7 @@ from decube.cli.terminal.output import print_object
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.kit.errors import DecubeError, Invalid
 
-app = App(name="health", version_flags=[])
+app = App(name="health")
 _DIRECTORY_OF_A_CLONE: Final = Path(".decube")
 """Where `make up` keeps its data."""
 

@@ -3,12 +3,11 @@
 from pathlib import Path
 from typing import Annotated, Literal
 
-from cyclopts import App, Parameter
-
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.config import Assignments, ConfigFile
 from decube.cli.server.start import StartupOptions, start_server
 
-app = App(name="up", version_flags=[])
+app = App(name="up")
 
 
 @app.default

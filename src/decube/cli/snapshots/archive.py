@@ -7,9 +7,8 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Annotated, Any, BinaryIO, Final
 
-from cyclopts import Parameter
-
 from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.snapshots.output import SNAPSHOT
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.progress import ProgressCallback, progress_bar

@@ -2,9 +2,8 @@
 
 from typing import Annotated
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import Metadata, Output, Server, parse_metadata_options
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.resources import read_all_pages
 from decube.cli.snapshots.archive import download, upload
 from decube.cli.snapshots.output import SNAPSHOT, request_with_progress_bar, wait_until_completed
@@ -16,7 +15,7 @@ from decube.cli.terminal.table import print_table
 from decube.client.routes import SNAPSHOTS
 from decube.kit.errors import Damaged, Denied
 
-app = App(name="snapshots", help="Create, check and restore snapshots.", version_flags=[])
+app = App(name="snapshots", help="Create, check and restore snapshots.")
 
 _DUMP = {True: "checked", False: "not checked: the server does not have the key"}
 

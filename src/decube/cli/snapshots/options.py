@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
 
-from cyclopts import Parameter
+from decube.cli.parsing.declarations import Parameter
 
 _GROUP: Final = "Without a server"
 

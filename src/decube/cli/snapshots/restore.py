@@ -5,9 +5,8 @@ from contextlib import nullcontext
 from dataclasses import replace
 from typing import Annotated, Any, Final
 
-from cyclopts import Parameter
-
 from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import Parameter
 from decube.cli.snapshots.options import OfflineOptions
 from decube.cli.snapshots.output import (
     SNAPSHOT,

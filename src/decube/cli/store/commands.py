@@ -5,9 +5,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, NamedTuple
 
-from cyclopts import App, Parameter
-
 from decube.cli.options import OUTPUT, Credentials, ObjectOutput
+from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.config import ConfigFile
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
 # The first bytes of each file of a store, in all versions (docs/internals/store-format.md).
 _MAGIC: Final = b"DECUBE"
 
-app = App(name="store", help="Read and repair a store without a server.", version_flags=[])
+app = App(name="store", help="Read and repair a store without a server.")
 
 
 @app.command(name="dump-log")

@@ -11,8 +11,7 @@ import signal
 import sys
 from typing import Annotated, TextIO
 
-from cyclopts import Parameter
-
+from decube.cli.parsing.declarations import Parameter
 from decube.kit.errors import Invalid
 
 Yes = Annotated[bool, Parameter(name=["--yes", "-y"], negative=(), help="Do not ask.")]

@@ -1,0 +1,172 @@
+"""The commands of `decube`. Only the one that is called is imported."""
+
+from typing import Final
+
+from decube.cli.parsing.declarations import App
+
+_COMMANDS: Final = {
+    "Get started": {
+        "dev": (
+            "dev.commands",
+            "Start a whole cluster on this machine, to try DeCube or to test with it.",
+        ),
+        "install": (
+            "installation.install",
+            "Install a cluster on this machine, as services of systemd.",
+        ),
+        "join": ("installation.join", "Add this machine to a cluster, as services of systemd."),
+        "up": ("server.up", "Start a server and run it until SIGTERM or Ctrl-C."),
+        "status": ("server.status", "Show the health of a server, and the state of all its parts."),
+        "kubeconfig": (
+            "orchestrator.kubeconfig",
+            "Show the kubeconfig with which kubectl reaches the orchestrator as you.",
+        ),
+    },
+    "Run applications": {
+        "apply": (
+            "orchestrator.apply",
+            "Create the objects and jobs of files, or change them to match.",
+        ),
+        "diff": (
+            "orchestrator.apply:diff_app",
+            "Show what `decube apply` would change. Exit code 1 if there are differences.",
+        ),
+        "run": ("orchestrator.run", "Run an image in a pod, or in several with --replicas."),
+        "scale": (
+            "orchestrator.scale",
+            "Change the number of pods of deployments, replica sets or stateful sets.",
+        ),
+        "rollout": ("orchestrator.rollout", "Watch, restart and undo rollouts."),
+        "wait": (
+            "orchestrator.wait",
+            "Wait until objects meet a condition, by default for at most 30 seconds.",
+        ),
+        "delete": (
+            "orchestrator.delete",
+            "Delete objects, and wait until they are gone, for at most 10 minutes.",
+        ),
+        "addons": ("addons.commands", "Install components such as an ingress controller."),
+    },
+    "Inspect and debug": {
+        "get": ("orchestrator.get", "Show objects of the orchestrator, like `kubectl get`."),
+        "describe": ("orchestrator.describe", "Show objects in detail, with their events."),
+        "logs": (
+            "orchestrator.logs",
+            "Print the output of a pod's container, like `kubectl logs`.",
+        ),
+        "exec": (
+            "orchestrator.execute",
+            "Run a command in a pod's container, and exit with its exit code.",
+        ),
+        "port-forward": (
+            "orchestrator.port_forward",
+            "Forward local ports to a pod, until Ctrl-C.",
+        ),
+        "events": ("orchestrator.events", "Show the events of the last hour, the newest last."),
+        "top": (
+            "orchestrator.top",
+            "Show the live state of a server: its store, unhealthy pods, nodes and failed runs.",
+        ),
+        "doctor": (
+            "doctor.commands",
+            "Find what is wrong with this machine and its cluster, and how to fix it.",
+        ),
+    },
+    "Automate": {
+        "jobs": (
+            "jobs.commands",
+            "Publish commands and images as jobs, and run them on executors.",
+        ),
+        "executor": ("executor.commands", "Run jobs on this machine for a server."),
+        "leases": (
+            "leases.commands",
+            "Hold a name for a limited time, as a lock between machines.",
+        ),
+    },
+    "Manage machines": {
+        "nodes": ("agent.nodes", "List the machines of the cluster, and let more join."),
+        "drain": ("orchestrator.drain", "Cordon a node and evict its pods."),
+        "volumes": ("orchestrator.volumes", "Manage the volumes on the disks of nodes."),
+        "agent": ("agent.commands", "Run pods as containers on this machine."),
+        "simulate": ("orchestrator.simulate", "Try the orchestrator without machines."),
+    },
+    "Operate servers": {
+        "health": (
+            "server.health",
+            "Check the server on this machine. Exit 0 if it is healthy, else 7.",
+        ),
+        "config": ("server.config", "Show, check and explain the settings."),
+        "upgrade": (
+            "installation.upgrade",
+            "Upgrade this machine without stopping its containers and jobs.",
+        ),
+        "snapshots": ("snapshots.commands", "Create, check and restore snapshots."),
+        "replication": ("server.replication", "Show and change which server is the primary."),
+        "cluster": (
+            "cluster.commands",
+            "Run and repair the etcd cluster that holds the data of several servers.",
+        ),
+        "kv": ("kv.commands", "Read and write the store over the etcd API."),
+        "store": ("store.commands", "Read and repair a store without a server."),
+        "uninstall": (
+            "installation.uninstall",
+            "Remove DeCube's services, pods and programs from this machine.",
+        ),
+    },
+    "Control access": {
+        "login": (
+            "access.login:login_app",
+            "Verify a token and save it for this server. All commands then use it.",
+        ),
+        "logout": (
+            "access.login:logout_app",
+            "Delete the saved token and login for this server. The token itself stays valid.",
+        ),
+        "whoami": (
+            "access.login:whoami_app",
+            "Show your user name and groups, as the server sees them.",
+        ),
+        "access": ("access.commands", "Control who may do what on a server."),
+        "certs": ("server.certs", "Create and inspect certificates for TLS."),
+        "cluster-secret": (
+            "server.cluster_secret",
+            "Show and rotate the one secret that restores and other servers need.",
+        ),
+    },
+    "This program": {
+        "completion": ("completion", "Print or install shell completion."),
+        "version": ("server.version", "Print the version."),
+    },
+    "Migration and compatibility": {
+        "migrate": (
+            "migrate.commands",
+            "Move an etcd to DeCube, back, or to another etcd, while clients write.",
+        ),
+        "pods": ("pods.commands", "Create, read, change and watch pods as flat records."),
+    },
+}
+"""The commands by task, in the order of the help and the manual.
+
+Each has its module, the name of its `App` there unless that is `app`, and the first paragraph of
+its help. A test compares these summaries with the commands.
+"""
+
+app = App(
+    name="decube",
+    help="""A small cluster for containers and automation, in one program.
+
+DeCube runs applications from Kubernetes manifests, and jobs on demand or on a
+schedule. kubectl, Helm and etcd's clients work with it.
+
+For example:
+
+    decube dev --demo                try a whole cluster on this machine
+    decube apply -f app.yaml         deploy an application
+    decube get pods                  see what runs
+    decube jobs run backup --wait    run a job, and show its output
+    decube status                    check all parts of the server
+
+`decube COMMAND --help` explains a command, with examples.
+""",
+)
+app.add_groups("decube.cli", _COMMANDS)

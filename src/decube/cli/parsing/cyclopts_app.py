@@ -1,0 +1,110 @@
+"""Translates the declared commands for cyclopts.
+
+Bytes that are not UTF-8 become lone surrogates, which only the file system accepts. Keys and values
+of the store are bytes and stay as they are, and so do paths. cyclopts rejects them in text.
+"""
+
+import functools
+import re
+from collections.abc import Container
+from dataclasses import fields, is_dataclass
+from typing import Annotated, Any, Final, get_args, get_type_hints
+
+import cyclopts
+
+from decube.cli.parsing.declarations import HELP_FLAGS, App, Function, ParameterSettings
+from decube.cli.parsing.help import format_default
+from decube.cli.parsing.signature import read_annotations
+from decube.kit.errors import Invalid
+
+_UNDECODED: Final = re.compile("[\udc80-\udcff]")
+
+
+def to_cyclopts(root: App, words: Container[str] | None = None) -> cyclopts.App:
+    """Return all commands as an application of cyclopts.
+
+    With the `words` of a command line, commands that they do not name are only listed.
+    """
+    parser = _translate_app(
+        root,
+        words,
+        default_parameter=cyclopts.Parameter(show_default=format_default, validator=_validate_utf8),
+        help_format="plaintext",
+        suppress_keyboard_interrupt=False,
+    )
+    for flag in HELP_FLAGS:
+        parser[flag].show = False  # it would be alone in a group "Commands"
+    return parser
+
+
+def _translate_app(app: App, words: Container[str] | None, **options: Any) -> cyclopts.App:  # noqa: ANN401 - of `cyclopts.App`
+    parser = cyclopts.App(name=app.name, help=app.help, version_flags=[], **options)
+    if app.default_command is not None:
+        parser.default(_translate_function(app.default_command))
+    groups: dict[str, cyclopts.Group] = {}
+    for index, (name, entry) in enumerate(app.subcommands.items()):
+        is_named = words is None or any(word in words for word in (name, *entry.aliases))
+        command = app[name] if is_named or not entry.summary else App(name=name, help=entry.summary)
+        position: dict[str, object] = {}
+        if entry.group:
+            group = groups.setdefault(entry.group, cyclopts.Group(entry.group, sort_key=index))
+            position = {"group": group, "sort_key": index}
+        parser.command(_translate_app(command, words, **position), name=name, alias=entry.aliases)
+    return parser
+
+
+def _translate_function(function: Function) -> Function:
+    @functools.wraps(function)
+    def command(*arguments: object, **options: object) -> object:
+        return function(*arguments, **options)
+
+    command.__annotations__ = _translate_annotations(function)
+    return command
+
+
+def _translate_annotations(owner: Function) -> dict[str, object]:
+    hints: dict[str, object] = {}
+    for name, annotation in read_annotations(owner).items():
+        hint = annotation.type
+        if annotation.is_option_set:
+            hint = type(hint.__name__, (hint,), {"__annotations__": _translate_annotations(hint)})
+        hint = hint | None if annotation.is_optional else hint
+        hints[name] = Annotated[hint, _translate_settings(annotation.settings)]
+    return hints
+
+
+def _translate_settings(settings: ParameterSettings) -> cyclopts.Parameter:
+    options: dict[str, Any] = dict(settings)
+    if options.pop("allow_any_encoding", False):
+        options["validator"] = ()
+    if converter := settings.get("converter"):
+        options["converter"] = lambda _hint, tokens: converter(tokens[0].value)
+        options |= {"n_tokens": 1, "accepts_keys": False}
+    if validator := settings.get("validator"):
+        options["validator"] = lambda _hint, value: validator(value)
+    return cyclopts.Parameter(**options)
+
+
+def _validate_utf8(_hint: object, value: object) -> None:
+    """Reject an argument that is not UTF-8. cyclopts calls this validator for every argument.
+
+    Raises `ValueError`, to which cyclopts adds the argument's name, or `Invalid` for a group.
+    """
+    if is_dataclass(value):
+        for option in fields(value):
+            if not _is_utf8(getattr(value, option.name)):
+                name = _option_name(type(value), option.name)
+                raise Invalid(f"the value of {name} is not UTF-8", field=option.name)
+    elif not _is_utf8(value):
+        raise ValueError("it is not UTF-8")
+
+
+def _is_utf8(value: object) -> bool:
+    values = value if isinstance(value, tuple) else (value,)
+    return not any(isinstance(part, str) and _UNDECODED.search(part) for part in values)
+
+
+def _option_name(group: type, field: str) -> str:
+    """Return the name of an option on the command line."""
+    _type, parameter = get_args(get_type_hints(group, include_extras=True)[field])
+    return parameter.name[0] if parameter.name else f"--{field.replace('_', '-')}"

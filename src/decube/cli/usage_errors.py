@@ -1,0 +1,62 @@
+"""Runs the command lines that are not well-formed through cyclopts, and reports its errors."""
+
+from collections.abc import Sequence
+from itertools import takewhile
+
+import cyclopts
+from cyclopts import CycloptsError, MissingArgumentError, UnknownOptionError, UnusedCliTokensError
+
+from decube.cli.command_list import app
+from decube.cli.other_meanings import join_hints, pointer_for_command
+from decube.cli.parsing.cyclopts_app import to_cyclopts
+from decube.cli.terminal.errors import BAD_USAGE, report
+from decube.kit.errors import Invalid
+
+
+def run_with_cyclopts(arguments: Sequence[str]) -> object:
+    """Return the result of the command, or the exit code of a usage error. Raises `DecubeError`."""
+    parser = to_cyclopts(app, arguments)
+    try:
+        _reject_unknown_option_of_run(parser, arguments)
+        return parser(
+            arguments, exit_on_error=False, print_error=False, result_action="return_value"
+        )
+    except CycloptsError as error:
+        report(_format_usage_error(error), _hint_for_usage_error(error))
+        return BAD_USAGE
+
+
+def _reject_unknown_option_of_run(parser: cyclopts.App, arguments: Sequence[str]) -> None:
+    """Raise `Invalid` if an option before `--` would become the container's first argument.
+
+    Later ones belong to the container, as in `decube run busybox sh -c date`.
+    """
+    if list(arguments[:1]) != ["run"]:
+        return
+    before = list(takewhile("--".__ne__, arguments))
+    try:
+        command, bound, _ = parser.parse_args(before, exit_on_error=False, print_error=False)
+    except MissingArgumentError:
+        return  # the image stands after --
+    if command is parser["run"].default_command and (word := "".join(bound.args[1:2]))[:1] == "-":
+        hint = join_hints("arguments of the container stand after --", pointer_for_command("run"))
+        raise Invalid(f'unknown option "{word}"', hint=hint)
+
+
+def _hint_for_usage_error(error: CycloptsError) -> str:
+    command = " ".join(error.command_chain or ())
+    hint = f"`{f'decube {command}'.rstrip()} --help` lists what it accepts"
+    # Such as `jobs run --replicas`, which is meant for `run`.
+    if isinstance(error, UnknownOptionError) and command in ("jobs run", "jobs logs", "logs"):
+        return join_hints(hint, pointer_for_command(command))
+    return hint
+
+
+def _format_usage_error(error: CycloptsError) -> str:
+    if isinstance(error, UnusedCliTokensError) and error.unused_tokens:
+        return f'unexpected argument "{error.unused_tokens[0]}"'
+    # An option has a keyword; without one, the argument itself is missing.
+    if isinstance(error, MissingArgumentError) and error.argument and error.keyword is None:
+        return f"{error.argument.name} is required"
+    text = str(error)
+    return text[:1].lower() + text[1:]
