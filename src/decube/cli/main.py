@@ -2,6 +2,7 @@
 
 import contextlib
 import errno
+import gc
 import os
 import sys
 from collections.abc import Sequence
@@ -13,6 +14,8 @@ from decube.kit.imports import block_import
 from decube.kit.text import escape_unencodable_output
 
 _OUTPUT_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
+_GC_THRESHOLD: Final = 20_000
+"""Allocations between collections: imports make many objects, and little garbage."""
 
 
 def main(arguments: Sequence[str] | None = None) -> None:
@@ -20,6 +23,7 @@ def main(arguments: Sequence[str] | None = None) -> None:
     code = run(sys.argv[1:] if arguments is None else arguments)
     if "obstore" in sys.modules:
         _exit_without_finalizing(code)
+    gc.freeze()  # otherwise Python searches all objects for garbage, several times, as it exits
     sys.exit(code)
 
 
@@ -88,7 +92,7 @@ def expand_aliases(arguments: Sequence[str]) -> Sequence[str]:
 
 
 def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one for each command
-    if arguments and arguments[0] == "up":
+    if arguments and arguments[0] == "up" and "--help" not in arguments:
         _import_msgspec()
         from decube.cli.server.start import parse_simple_options, start_server
 
@@ -123,6 +127,7 @@ def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one f
         from decube.cli.completion_candidates import print_candidates
 
         return print_candidates(arguments[1:])
+    gc.set_threshold(_GC_THRESHOLD)
     from decube.cli.commands import run_command
 
     return run_command(arguments)

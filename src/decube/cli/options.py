@@ -57,6 +57,13 @@ Metadata = Annotated[
 ]
 
 
+ConfigFile = Annotated[
+    Path | None, Parameter(env_var="DECUBE_CONFIG", help="The configuration file.")
+]
+Assignments = Annotated[
+    tuple[str, ...],
+    Parameter(name="--set", help="KEY=VALUE for any key; can be repeated.", negative=()),
+]
 CaFingerprint = Annotated[
     str,
     Parameter(

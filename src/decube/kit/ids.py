@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import itertools
 import secrets
-import uuid
 from typing import Protocol
 
 REQUEST_ID_BYTES = 12
@@ -56,7 +55,7 @@ class SequentialIds:
 
     def uid(self) -> str:
         """Return the next number as a UUID."""
-        return str(uuid.UUID(int=next(self._numbers), version=4))
+        return f"00000000-0000-4000-8000-{next(self._numbers):012x}"
 
     def request_id(self) -> str:
         """Return the next number as 24 hexadecimal digits."""

@@ -1,72 +1,86 @@
-"""Client commands import no module of the server and no large library."""
+"""Commands import only what they need, because imports are most of their time."""
 
 from __future__ import annotations
 
+import json
+import shlex
 import subprocess
 import sys
+from typing import TYPE_CHECKING
 
-import pytest
+from decube.cli.command_list import app
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 SERVER = ("decube.daemon", "decube.serving", "decube.parts", "decube.objects", "decube._native")
-HEAVY = ("litestar", "uvicorn", "uvloop", "structlog", "httpx2", "prometheus_client")
+NEVER = (*SERVER, "cyclopts", "rich", "litestar", "uvicorn", "uvloop", "structlog", "httpx2")
+NOT_FOR_HTTP = (*NEVER, "grpc", "google.protobuf", "cryptography", "decube.config", "yaml")
+NOT_FOR_REST = (*NOT_FOR_HTTP, "asyncio", "msgspec")
+NOWHERE = "--address 127.0.0.1:1"
+STAGES = [
+    ((*NOT_FOR_REST, "ssl", "decube.cli.options"), ["", "--help"]),
+    (
+        NOT_FOR_REST,
+        [
+            *("version", "up --help", "jobs --help", "access --help", f"health {NOWHERE}"),
+            *(f"pods get a {NOWHERE}", f"jobs list {NOWHERE}"),
+            *(f"jobs run a {NOWHERE}", f"leases list {NOWHERE}"),
+            f"__complete words {NOWHERE} jobs describe a",
+        ],
+    ),
+    (
+        NOT_FOR_HTTP,
+        [
+            f"status {NOWHERE}",
+            f"get pods {NOWHERE}",
+            f"logs a {NOWHERE}",
+            "kv get --help",
+            f"leases run --name a {NOWHERE} -- true",
+        ],
+    ),
+    (
+        (*NEVER, "prometheus_client"),
+        [
+            *(f"{name} --help" for name in app),
+            *(f"apply -f /dev/null {NOWHERE}", f"snapshots restore a --yes {NOWHERE}"),
+            *("kv get a --endpoints 127.0.0.1:1 --timeout 100ms", "config check"),
+            *("certs issue --name a", f"pods watch {NOWHERE}"),
+        ],
+    ),
+]
+"""Forbidden modules and command lines. Each stage may import more, so one process runs them all."""
+PROGRAM = """
+import json, sys
+from decube.cli.main import run
+imported = []
+for arguments in json.loads(sys.argv[1]):
+    before = set(sys.modules) if imported else set()
+    run(arguments)
+    imported.append(sorted(set(sys.modules) - before))
+print("\\n" + json.dumps(imported))
+"""
 
 
-def modules_after(*arguments: str) -> set[str]:
-    """Return the imported modules after a command, which may fail."""
-    program = (
-        "import sys\n"
-        "from decube.cli.main import run\n"
-        "run(sys.argv[1:])\n"
-        "print('\\n' + ' '.join(sorted(sys.modules)))\n"
-    )
+def test_commands_import_only_what_they_need(tmp_path: Path) -> None:
+    cases = [(line, forbidden) for forbidden, lines in STAGES for line in lines]
     done = subprocess.run(
-        [sys.executable, "-c", program, *arguments],
+        [sys.executable, "-c", PROGRAM, json.dumps([shlex.split(line) for line, _ in cases])],
         capture_output=True,
         text=True,
         check=True,
-        timeout=60,
+        timeout=120,
         stdin=subprocess.DEVNULL,
+        cwd=tmp_path,
     )
-    return set(done.stdout.rpartition("\n")[0].rpartition("\n")[2].split())
-
-
-@pytest.mark.parametrize(
-    "arguments",
-    [
-        ["version"],
-        ["--help"],
-        ["up", "--help"],
-        ["status", "--address", "127.0.0.1:1"],
-        ["pods", "get", "a", "--address", "127.0.0.1:1"],
-        ["pods", "watch", "--address", "127.0.0.1:1"],
-        ["jobs", "describe", "a", "--address", "127.0.0.1:1"],
-        ["leases", "run", "--name", "a", "--address", "127.0.0.1:1", "--", "true"],
-        ["snapshots", "restore", "a", "--yes", "--address", "127.0.0.1:1"],
-        ["kv", "get", "a", "--endpoints", "127.0.0.1:1", "--timeout", "100ms"],
-        ["get", "pods", "--address", "127.0.0.1:1"],
-        ["apply", "-f", "/dev/null", "--address", "127.0.0.1:1"],
-        ["config", "check"],
-        ["certs", "issue", "--name", "a"],
-    ],
-    ids=" ".join,
-)
-def test_client_commands_import_no_module_of_the_server(arguments: list[str]) -> None:
-    modules = modules_after(*arguments)
-    assert "decube.cli.main" in modules
-    assert not [name for name in modules if name.startswith(SERVER)]
-    assert not [name for name in modules if name in HEAVY]
-
-
-@pytest.mark.parametrize(
-    "arguments",
-    [
-        ["version"],
-        ["pods", "get", "a", "--address", "[::1]:1"],
-        ["leases", "list", "--address", "[::1]:1"],
-    ],
-)
-def test_commands_over_http_import_neither_grpc_nor_asyncio(arguments: list[str]) -> None:
-    assert not modules_after(*arguments) & {"grpc", "asyncio", "yaml", "msgspec"}
+    imported = json.loads(done.stdout.splitlines()[-1])
+    assert "decube.cli.main" in imported[0]
+    assert not [
+        (line, name)
+        for (line, forbidden), names in zip(cases, imported, strict=True)
+        for name in forbidden
+        if name in names
+    ]
 
 
 def test_the_client_library_imports_neither_the_command_line_nor_a_large_library() -> None:

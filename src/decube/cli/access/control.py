@@ -6,10 +6,9 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 from decube.cli.access.policies import Kind, list_rbac_objects
-from decube.cli.options import TIMEOUT_DEFAULT, Output, Server
+from decube.cli.options import TIMEOUT_DEFAULT, ConfigFile, Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import read_all_pages
-from decube.cli.server.config import ConfigFile
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import OutputFormat, print_line, print_object

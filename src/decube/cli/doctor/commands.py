@@ -8,9 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
-from decube.cli.options import ObjectOutput, Timeout
+from decube.cli.options import ConfigFile, ObjectOutput, Timeout
 from decube.cli.parsing.declarations import App, Parameter
-from decube.cli.server.config import ConfigFile
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import escape_controls
 from decube.client.rest import RestClient

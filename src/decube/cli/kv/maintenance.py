@@ -5,15 +5,17 @@ alarm is disarmed.
 """
 
 import asyncio
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 from decube.cli.arguments import COUNT
 from decube.cli.kv.output import KvOutput
 from decube.cli.kv.target import EtcdTarget, run_with_store
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.output import print_line, print_object
-from decube.store.remote import RemoteStore
 from decube.store.types import Alarm, Revision
+
+if TYPE_CHECKING:
+    from decube.store.remote import RemoteStore
 
 alarm_app = App(name="alarm", help="List and disarm the alarms of the store.")
 
@@ -40,7 +42,7 @@ def compact(
         decube kv compact --physical
     """
 
-    async def run(store: RemoteStore) -> Revision:
+    async def run(store: "RemoteStore") -> Revision:
         oldest = (await store.status()).revision if revision is None else Revision(revision)
         await store.compact(oldest, physical=physical)
         return oldest
@@ -74,7 +76,7 @@ def disarm(*, target: EtcdTarget = EtcdTarget(), output: KvOutput = "simple") ->
         decube kv alarm disarm
     """
 
-    async def disarm_all(store: RemoteStore) -> tuple[Alarm, ...]:
+    async def disarm_all(store: "RemoteStore") -> tuple[Alarm, ...]:
         raised = await store.alarms()
         for alarm in raised:
             await store.disarm(alarm)

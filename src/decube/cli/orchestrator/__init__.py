@@ -1,6 +1,6 @@
 """The kubectl-like commands, one module for each.
 
-Help imports them all, so they import the Kubernetes client and the model inside functions.
+So that their help starts fast, they import the Kubernetes client and the model inside functions.
 """
 
 from typing import Final

@@ -128,8 +128,9 @@ def _convert(argument: Argument, text: str) -> object:
         raise _NotWellFormed
     if converter := argument.settings.get("converter"):
         return converter(text)
-    if text in argument.choices:
-        return text
+    for choice in argument.choices:
+        if text == str(choice):
+            return choice
     if value_type in (str, Path) or (value_type is int and text.isdigit()):
         return value_type(text)
     raise _NotWellFormed

@@ -8,9 +8,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
-from decube.cli.options import ObjectOutput
+from decube.cli.options import ConfigFile, ObjectOutput
 from decube.cli.parsing.declarations import App, Parameter
-from decube.cli.server.config import ConfigFile
 from decube.cli.server.start import load_settings
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object

@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from typing import Annotated
 
-from decube.cli.options import ObjectOutput
+from decube.cli.options import Assignments, ConfigFile, ObjectOutput
 from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.server.start import StartupOptions
 from decube.cli.terminal.output import print_object
@@ -14,14 +14,6 @@ from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.warnings import collect_config_warnings
 
 app = App(name="config", help="Show, check and explain the settings.")
-
-ConfigFile = Annotated[
-    Path | None, Parameter(env_var="DECUBE_CONFIG", help="The configuration file.")
-]
-Assignments = Annotated[
-    tuple[str, ...],
-    Parameter(name="--set", help="KEY=VALUE for any key; can be repeated.", negative=()),
-]
 
 
 @app.command

@@ -5,10 +5,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Annotated, Final, Literal
 
-from decube.cli.options import Credentials, ObjectOutput, Server
+from decube.cli.options import ConfigFile, Credentials, ObjectOutput, Server
 from decube.cli.parsing.declarations import App, Parameter
-from decube.cli.server.config import ConfigFile
-from decube.cli.server.start import load_settings
 from decube.cli.server_selection import installed_settings
 from decube.cli.terminal.output import print_object
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
@@ -66,6 +64,7 @@ def _check_local_health(
     data_dir: Path | None, config: Path | None, credentials: Credentials, excluded: str
 ) -> str:
     """Return the problem of the first local server that exists, or "". Raises `Unavailable`."""
+    from decube.cli.server.start import load_settings
     from decube.daemon import data_directory
     from decube.daemon.health.client import NoServer, query_health
 

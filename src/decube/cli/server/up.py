@@ -3,9 +3,8 @@
 from pathlib import Path
 from typing import Annotated, Literal
 
+from decube.cli.options import Assignments, ConfigFile
 from decube.cli.parsing.declarations import App, Parameter
-from decube.cli.server.config import Assignments, ConfigFile
-from decube.cli.server.start import StartupOptions, start_server
 
 app = App(name="up")
 
@@ -59,6 +58,8 @@ def up(
         decube up --endpoints 127.0.0.1:2379 --set logging.format=console
         decube --config config/config.yaml
     """
+    from decube.cli.server.start import StartupOptions, start_server
+
     options = {
         "--data-dir": data_dir,
         "--rest-address": rest_address,

@@ -5,9 +5,8 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, NamedTuple
 
-from decube.cli.options import OUTPUT, Credentials, ObjectOutput
+from decube.cli.options import OUTPUT, ConfigFile, Credentials, ObjectOutput
 from decube.cli.parsing.declarations import App, Parameter
-from decube.cli.server.config import ConfigFile
 from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object

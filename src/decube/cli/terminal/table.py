@@ -5,7 +5,6 @@ narrow, free text is shortened and the last columns are omitted, both with a mar
 always complete: the next command needs them.
 """
 
-import shutil
 import sys
 import unicodedata
 from collections.abc import Sequence
@@ -38,6 +37,8 @@ def print_table(columns: Columns | Sequence[str], rows: Sequence[Sequence[str]])
     widths = [max(text_width(row[index]) for row in cells) for index in range(len(columns.names))]
     is_terminal = sys.stdout.isatty()
     if is_terminal:
+        import shutil  # it imports three compression libraries
+
         widths = fit_column_widths(columns, widths, shutil.get_terminal_size().columns)
     for row_index, row in enumerate(cells):
         line = _GAP.join(_pad_cell(cell, width) for cell, width in zip(row, widths, strict=False))

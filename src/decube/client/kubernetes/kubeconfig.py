@@ -10,7 +10,6 @@ import os
 import ssl
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -18,7 +17,6 @@ from decube.client.destination import Destination, FailoverList, ServerAddress
 from decube.client.kubernetes.failover import find_relay_config
 from decube.kit.crypto.trust import client_context
 from decube.kit.documents.go_base64 import decode_base64
-from decube.kit.documents.yaml_reader import parse_document
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.net.addresses import parse_address
 from decube.kit.text import read_text
@@ -79,6 +77,8 @@ def has_ca(file: Path, ca: str) -> bool:
 
 
 def _read_kubeconfig(file: Path) -> Mapping[str, Any]:
+    from decube.kit.documents.yaml_reader import parse_document  # noqa: PLC0415 - only for files
+
     try:
         document = parse_document(read_text(file), repeated=[])
     except OSError as error:
@@ -204,6 +204,8 @@ def _pem(entry: _Entry, field: str) -> bytes:
 
 def load_client_certificate(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
     """Load a client certificate and key from PEM into a TLS context."""
+    from tempfile import NamedTemporaryFile  # noqa: PLC0415 - only for client certificates
+
     # Python's `ssl` reads them only from files.
     with ExitStack() as files:
         names = []

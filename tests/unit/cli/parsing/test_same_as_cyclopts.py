@@ -26,10 +26,11 @@ if TYPE_CHECKING:
 
     from decube.cli.parsing.declarations import App
 
+# All have 256 colours or none: rich keeps the first code that it finds for a style.
 TERMINALS = [
     {"COLUMNS": "80"},
     {"COLUMNS": "41", "FORCE_COLOR": "1", "TERM": "xterm-256color"},
-    {"COLUMNS": "133", "TTY_COMPATIBLE": "1", "TERM": "xterm"},
+    {"COLUMNS": "133", "TTY_COMPATIBLE": "1", "TERM": "xterm", "COLORTERM": "truecolor"},
     {"COLUMNS": "60", "FORCE_COLOR": "1", "TERM": "xterm", "NO_COLOR": "1"},
 ]
 SAMPLES = {int: "3", Path: "a/b", Duration: "90s"}
@@ -49,7 +50,7 @@ def parser() -> cyclopts.App:
 def test_help_is_the_same(parser: cyclopts.App, monkeypatch: pytest.MonkeyPatch) -> None:
     for index, path in enumerate(paths(app)):
         terminal = TERMINALS[index % len(TERMINALS)]
-        for name in {"COLORTERM"}.union(*TERMINALS):
+        for name in set().union(*TERMINALS):
             monkeypatch.delenv(name, raising=False)
         for name, value in terminal.items():
             monkeypatch.setenv(name, value)
