@@ -3,45 +3,80 @@
 from __future__ import annotations
 
 import asyncio
+import resource
 import socket
+from collections import Counter
 from contextlib import suppress
-from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+from decube.kit.tasks import finish_or_cancel, run_all
 
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Collection
+
+    Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
+    Connect = Callable[[str], Awaitable[Streams]]
+    """Opens the upstream connection for a client IP. Raises `OSError`."""
     SelectEndpoint = Callable[[str], str]
     """Returns the endpoint for a client IP, such as `10.244.1.2 . 8080`, or "" to reject it."""
 
 _BUFFER_BYTES: Final = 65536
 _CONNECT_TIMEOUT_S: Final = 10.0
+_TCP_CONNECTIONS_MAX: Final = 10_000
 _UDP_IDLE_TIMEOUT_S: Final = 60.0
 _UDP_SESSIONS_MAX: Final = 10_000
 
 
 class TcpRelay:
-    """Relays TCP connections. Established connections outlive their listener."""
+    """Relays TCP connections. Established connections outlive their listener.
 
-    def __init__(self) -> None:
-        self._connections: set[asyncio.Task[None]] = set()
+    It uses at most half of the process's file descriptors, and one client IP half of that. Further
+    connections are reset, and `on_rejection` gets the reason.
+    """
 
-    async def listen(self, select: SelectEndpoint, host: str, port: int) -> asyncio.Server:
-        """Accept connections, and relay each to the selected endpoint. Raises `OSError`."""
-        return await asyncio.start_server(partial(self.accept, select), host, port)
+    def __init__(self, on_rejection: Callable[[str], None] = lambda _: None) -> None:
+        descriptors_max = resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+        self.connections_max = min(_TCP_CONNECTIONS_MAX, descriptors_max // 4)
+        self._on_rejection = on_rejection
+        self._connections: dict[asyncio.Task[None], str] = {}
+        self._count_by_client: Counter[str] = Counter()
 
     def accept(
-        self, select: SelectEndpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+        self, connect: Connect, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Start relaying a new connection to the selected endpoint."""
-        task = asyncio.create_task(_relay_tcp_connection(select, reader, writer), name="relay")
-        self._connections.add(task)
-        task.add_done_callback(self._connections.discard)
+        """Start relaying a new connection to the one that `connect` opens."""
+        client_ip = (writer.get_extra_info("peername") or ("",))[0]
+        if reason := self._reason_to_reject(client_ip):
+            self._on_rejection(reason)
+        if reason or not client_ip:  # Without an address, the client has left already.
+            writer.transport.abort()
+            return
+        task = asyncio.create_task(_relay(connect, client_ip, reader, writer), name="relay")
+        self._connections[task] = client_ip
+        self._count_by_client[client_ip] += 1
+        task.add_done_callback(self._forget)
+
+    async def drain(self, timeout_s: float) -> None:
+        """Give the connections some time to end, and close the rest."""
+        await finish_or_cancel(list(self._connections), timeout_s)
 
     def close(self) -> None:
         """Close all connections."""
         for task in self._connections:
             task.cancel()
+
+    def _reason_to_reject(self, client_ip: str) -> str:
+        if (count := self._count_by_client[client_ip]) >= self.connections_max // 2:
+            return f"{client_ip} has {count} connections, the limit for one client"
+        if (count := len(self._connections)) >= self.connections_max:
+            return f"the node relays {count} connections, which is its limit"
+        return ""
+
+    def _forget(self, task: asyncio.Task[None]) -> None:
+        client_ip = self._connections.pop(task)
+        self._count_by_client[client_ip] -= 1
+        if not self._count_by_client[client_ip]:
+            del self._count_by_client[client_ip]
 
 
 class _UdpSession(NamedTuple):
@@ -105,30 +140,31 @@ class UdpRelay(asyncio.DatagramProtocol):
         session.socket.close()
 
 
-async def _relay_tcp_connection(
-    select: SelectEndpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+async def connect_to_endpoint(select: SelectEndpoint, client_ip: str) -> Streams:
+    """Connect to the endpoint that is selected for a client. Raises `OSError`."""
+    if not (endpoint := select(client_ip)):
+        raise ConnectionRefusedError("no endpoint serves this client")
+    async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+        return await asyncio.open_connection(*_split_host_and_port(endpoint))
+
+
+async def _relay(
+    connect: Connect, client_ip: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     """Relay a TCP connection until both sides have closed it."""
-    to_endpoint: asyncio.StreamWriter | None = None
     try:
-        if endpoint := select(writer.get_extra_info("peername")[0]):
-            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
-                from_endpoint, to_endpoint = await asyncio.open_connection(
-                    *_split_host_and_port(endpoint)
-                )
-            await asyncio.gather(
-                copy_stream(reader, to_endpoint), copy_stream(from_endpoint, writer)
-            )
-    except OSError:
-        # The client sees a reset, as it would from the endpoint itself.
+        from_upstream, to_upstream = await connect(client_ip)
+        try:
+            await run_all(_copy_stream(reader, to_upstream), _copy_stream(from_upstream, writer))
+        finally:
+            to_upstream.close()
+    except (OSError, RuntimeError):  # uvloop raises the latter for a closed transport.
         writer.transport.abort()
     finally:
         writer.close()
-        if to_endpoint is not None:
-            to_endpoint.close()
 
 
-async def copy_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _copy_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Copy one direction of a connection, including its end. Raises `OSError`."""
     while chunk := await reader.read(_BUFFER_BYTES):
         writer.write(chunk)

@@ -19,7 +19,7 @@ from decube.kit.net.addresses import Address
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.service_proxy.frontends import DROPPING_FRONTEND
 from decube.parts.orchestrator.service_proxy.nft import ROUTE_PROTOCOL
-from decube.parts.orchestrator.service_proxy.relays import TcpRelay, UdpRelay
+from decube.parts.orchestrator.service_proxy.relays import TcpRelay, UdpRelay, connect_to_endpoint
 from decube.parts.orchestrator.service_proxy.table import REMEMBERED_CLIENTS_MAX
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ class UserspaceProxier:
         select = partial(self._select_endpoint, desired, address)
         if protocol == _TCP:
             self._listeners[address] = await asyncio.start_server(
-                partial(self._tcp_relay.accept, select),
+                partial(self._tcp_relay.accept, partial(connect_to_endpoint, select)),
                 sock=_bind_socket(socket.SOCK_STREAM, bind_address),
             )
         elif protocol == _UDP:

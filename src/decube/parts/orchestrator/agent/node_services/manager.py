@@ -16,7 +16,7 @@ from decube.kit.process.interpreter import python_command
 from decube.kit.process.pidfd import open_pidfd
 from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.agent.node_services import standby
-from decube.parts.orchestrator.agent.node_services.api_relay import ApiServerRelay
+from decube.parts.orchestrator.agent.node_services.api_relay import relay_api_connections
 from decube.parts.orchestrator.agent.node_services.handover import CONTROL_ADDRESS
 from decube.parts.orchestrator.agent.node_services.standby import API_PORT, DNS_PORT
 from decube.parts.orchestrator.dns.journal import ZONE_FILE
@@ -41,7 +41,9 @@ if TYPE_CHECKING:
 _SHELL: Final = ("/bin/sh", "-c", 'read -r _; exec "$@"', "decube-standby")
 """Waits for the end of its input, which only the agent can write. Python would take megabytes."""
 _RETRY_S: Final = 2.0
+_REJECTION_REPORTED_S: Final = 60.0
 _API_RELAY_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "APIAddressUnavailable")
+_API_RELAY_FULL: Final = NodeProblem(NETWORK_DEGRADED, "TooManyAPIConnections")
 _NO_STANDBY: Final = NodeProblem(DNS_DEGRADED, "DNSWithoutStandby")
 
 
@@ -100,7 +102,16 @@ class NodeServiceManager:
                 await self._clock.sleep(_RETRY_S)
             else:
                 self._problems.clear(_API_RELAY_FAILED)
-                await ApiServerRelay(self._servers.addresses).run(listener)
+                await relay_api_connections(
+                    listener, self._servers.addresses, self._report_rejection
+                )
+
+    def _report_rejection(self, reason: str) -> None:
+        """Report the first connection that the relay rejects, for a minute."""
+        if _API_RELAY_FULL not in self._problems.messages:
+            self._problems.report(_API_RELAY_FULL, f"connections to the API are rejected: {reason}")
+            loop = asyncio.get_running_loop()
+            loop.call_later(_REJECTION_REPORTED_S, self._problems.clear, _API_RELAY_FULL)
 
     async def keep_standby(self) -> None:
         """Keep a dormant standby with the current sockets and servers. Cancelling wakes it."""

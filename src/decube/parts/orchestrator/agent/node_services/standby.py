@@ -18,7 +18,7 @@ from decube.client.destination import FailoverList, ServerAddress
 from decube.kit.clock import SystemClock
 from decube.kit.imports import import_dnspython
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.orchestrator.agent.node_services.api_relay import ApiServerRelay
+from decube.parts.orchestrator.agent.node_services.api_relay import relay_api_connections
 from decube.parts.orchestrator.agent.node_services.handover import (
     DISMISS,
     adopt_socket,
@@ -90,7 +90,7 @@ class _Standby:
             await TcpListener(shared, resolver).run()
         else:
             servers = FailoverList(ServerAddress(*server) for server in self._config.servers)
-            await ApiServerRelay(servers).run(shared)
+            await relay_api_connections(shared, servers)
 
     async def _accept_agents(self, control: socket.socket) -> None:
         while True:
