@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import subprocess
@@ -15,6 +16,7 @@ from tests.support.orchestrator.stateful_set import keep_data_of_two_pods
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 
+from decube.containers.client import ContainerRuntime
 from decube.parts.orchestrator.agent.runtime.dns import host_dns_config
 from decube.parts.orchestrator.model.kinds import ENDPOINTS, PERSISTENT_VOLUMES, PODS
 
@@ -66,6 +68,24 @@ def test_a_pod_ends_with_its_exit_code(cluster: Cluster) -> None:
     cluster.wait_for_phase("bad", "Failed")
     state = cluster.pod("bad")["status"]["containerStatuses"][0]["state"]["terminated"]
     assert (state["exitCode"], state["reason"]) == (3, "Error")
+
+
+def test_a_sandbox_that_keeps_dying_backs_off(cluster: Cluster, containerd: Containerd) -> None:
+    """The agent started one sandbox after the other."""
+
+    async def stop_sandboxes() -> None:
+        runtime = ContainerRuntime(containerd.socket)
+        for sandbox in await runtime.list_sandboxes({}):
+            await runtime.stop_sandbox(sandbox.id)
+        await runtime.close()
+
+    def backs_off() -> bool:
+        asyncio.run(stop_sandboxes())
+        return "Back-off restarting failed pod sandbox" in str(cluster.pod("dying")["status"])
+
+    cluster.run_pod("dying")
+    wait_until(backs_off, "the status says why the pod waits")
+    cluster.wait_for_event("dying", "failed pod sandbox")
 
 
 def test_a_pod_fails_at_its_deadline(cluster: Cluster) -> None:

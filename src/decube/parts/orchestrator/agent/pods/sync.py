@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 from decube.containers.cgroups import PodCgroup
 from decube.containers.features import RuntimeFeatures
 from decube.kit.errors import DecubeError, Internal, Unavailable
+from decube.parts.orchestrator.agent.pods.sandbox_backoff import SandboxBackoff
 from decube.parts.orchestrator.agent.pods.termination import (
     stop_container,
     termination_grace_period_s,
@@ -53,6 +54,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, Pod
 
 _RETRY_AFTER_S: Final = 2.0
+_SANDBOX_BACKOFF: Final = "Back-off restarting failed pod sandbox"
 
 
 class PodSyncer:
@@ -67,6 +69,7 @@ class PodSyncer:
         self._resizer = resizer
         self._node = node
         self._waiting_reasons = waiting_reasons
+        self._sandbox_backoff = SandboxBackoff(node.clock)
         self._runtime_handler: str | None = None
         self._variables: dict[str, dict[str, str]] = {}
         """The last environment of each container, for restarts while the API server is down."""
@@ -104,17 +107,29 @@ class PodSyncer:
                 await node.runtime.stop_sandbox(old.id)
             else:
                 await node.runtime.remove_sandbox(old.id)
+        if state.ready_sandbox is not None:  # It has not failed: the node replaces it.
+            self._sandbox_backoff.reset()
+        self._raise_if_sandbox_backs_off(pod)
         await self._set_up_volumes(pod)
         try:
             with node.metrics.track_sandbox_start(pod):
                 config = await self._build_sandbox_config(pod, attempt)
                 config.log_directory.mkdir(parents=True, exist_ok=True)
+                self._sandbox_backoff.record_attempt()
                 with node.metrics.track_runtime_operation("run_podsandbox"):
                     await node.runtime.run_sandbox(config)
         except DecubeError as error:
             message = f"Failed to create pod sandbox: {error.message}"
             node.events.record_pod_event(pod, "FailedCreatePodSandBox", message, is_warning=True)
             raise
+
+    def _raise_if_sandbox_backs_off(self, pod: Pod) -> None:
+        """Raise `ContainerStartError` for the first container, until the next attempt is due."""
+        if remaining_s := self._sandbox_backoff.remaining_s:
+            name, message = pod["spec"]["containers"][0]["name"], _SANDBOX_BACKOFF
+            if name not in self._waiting_reasons:
+                self._node.events.record_pod_event(pod, "BackOff", message, is_warning=True)
+            raise ContainerStartError(name, "ContainerCreating", message, remaining_s)
 
     async def _build_sandbox_config(self, pod: Pod, attempt: int) -> SandboxConfig:
         if self._runtime_handler is None:
