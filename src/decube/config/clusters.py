@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
 SIZES: Final = (1, 3, 5)
 # The gossip port is etcd's peer port plus this offset: 2380 and 7980.
+PEER_PORT: Final = 2380
+"""The port of etcd's peers with the backend `auto`."""
 GOSSIP_PORT_OFFSET: Final = 5600
 
 

@@ -16,6 +16,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
 from decube.containers.managed_containerd import cni_plugin_directories
 from decube.containers.types import CONTAINERD_SOCKET
 from decube.installation import systemd
@@ -45,7 +46,7 @@ if TYPE_CHECKING:
 _GIB: Final = 1 << 30
 _DATA_BYTES_MIN: Final = _GIB
 _AGENT_PORT: Final = 10250
-_MEMBER_PORTS: Final = (2380, 7980)
+_MEMBER_PORTS: Final = (PEER_PORT, PEER_PORT + GOSSIP_PORT_OFFSET)
 """Those of etcd's peers and of gossip, which a server needs when the cluster has grown."""
 _HIDDEN_DIRECTORIES: Final = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
 """The server's unit hides these."""

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 import tarfile
+from contextlib import closing
 from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.cli import Cli, InnerCli
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.network.shell import shell
 from tests.support.node import NodeProcess
 from tests.support.waiting import wait_until
 
@@ -65,6 +68,23 @@ def test_a_healthy_server_has_only_warnings(server: NodeProcess) -> None:
     assert (code, warnings) == (0, {"backups/location", "cluster/nodes"})
     assert "matches the store" in findings["secret/store"][0]["message"]
     assert doctor(server, "backups/location", "--strict")[0] == 7
+
+
+@pytest.mark.requires("nft")
+def test_closed_ports_of_a_server_are_found_with_their_remedy(tmp_path: Path) -> None:
+    config = tmp_path / "config.yaml"
+    config.write_text("orchestrator: {enabled: true, address: ':7443'}\n")
+    options = ("--data-dir", str(tmp_path), "--config", str(config), "-o", "json")
+
+    def check() -> dict[str, str]:
+        (finding,) = json.loads(Cli()("doctor", "network/ports", *options).stdout)["findings"]
+        return finding
+
+    with closing(LoopbackOnly()) as network, network.entered():
+        shell("nft 'table inet own { chain c { type filter hook input priority 0; reject; }; }'")
+        assert (finding := check())["message"].endswith("closes 7443/tcp (Kubernetes API)")
+        shell(finding["remedy"].split("`")[1])
+        assert check()["severity"] == "ok"
 
 
 def test_the_bundle_has_no_secrets(server: NodeProcess, tmp_path: Path) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import os
 import socket
@@ -17,6 +18,8 @@ from tests.support.old_release import extract_old_program
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
+from decube.parts.orchestrator.agent.network.firewall.controller import read_host_filters
+from decube.parts.orchestrator.agent.network.firewall.ports import Port, find_closed_ports
 from decube.parts.orchestrator.model.kinds import NODES, SERVICES
 
 if TYPE_CHECKING:
@@ -72,6 +75,21 @@ def accepts(address: str, port: int) -> bool:
     return True
 
 
+def verify_remedy_for_a_closed_port(agent: Agent, firewall: str) -> None:
+    """Run the command that `decube doctor` prints for a port of a server."""
+
+    def find() -> dict[str, str]:
+        with agent.containerd.network.entered():
+            filters = asyncio.run(read_host_filters())
+            found = asyncio.run(find_closed_ports(filters, [Port(10256)], "IPv4"))
+        return {closed.firewall: closed.command for closed in found}
+
+    assert not accepts(agent.machine.address, 10256)
+    run(agent, find()[firewall])
+    wait_until(lambda: accepts(agent.machine.address, 10256), "the port is open")
+    assert not find()
+
+
 def link_to(cluster: Cluster, source: int, target: str) -> str:
     route = run(cluster.agents[source], f"ip route get {cluster.pod(target)['status']['podIP']}")
     return route.partition(" dev ")[2].split()[0]
@@ -105,6 +123,7 @@ def test_ufw_stays_closed_except_for_pods(cluster: Cluster) -> None:
     assert not check(agent)
     assert not accepts(agent.machine.address, 10250)
     assert link_to(cluster, 0, "two") == "eth0"
+    verify_remedy_for_a_closed_port(agent, "ufw")
     agent.stop()
     agent.set_option("--firewall", "ignore")
     agent.start()
@@ -141,7 +160,7 @@ def test_firewalld_stays_closed_except_for_pods(cluster: Cluster, programs: Path
     run(agent, f"firewalld --nofork --nopid > {programs}/log 2>&1 &")
     wait_until(lambda: run(agent, "firewall-cmd --state || :") == "running\n", "firewalld runs")
     wait_for_traffic(cluster)
-    run(agent, "firewall-cmd --reload")
+    verify_remedy_for_a_closed_port(agent, "firewalld")  # It reloads.
     wait_for_traffic(cluster)
     assert not check(agent)
     assert not accepts(agent.machine.address, 10250)

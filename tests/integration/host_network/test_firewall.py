@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import re
 from contextlib import closing
 from typing import TYPE_CHECKING, Final
@@ -21,6 +22,11 @@ from decube.parts.orchestrator.agent.network.firewall.controller import (
     read_host_filters,
     remove_firewall_rules,
     sync_firewalls,
+)
+from decube.parts.orchestrator.agent.network.firewall.ports import (
+    ClosedPorts,
+    Port,
+    find_closed_ports,
 )
 from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
 
@@ -42,6 +48,10 @@ CLOSED: Final = """*filter
 COMMIT
 """
 """Like Docker's rules, on the image of a cloud that ends its input chain with a rejection."""
+NFT_INPUT: Final = """nft 'table inet own {
+    chain services { udp dport 7980 accept; }
+    chain arriving { type filter hook input priority 0; %s; }
+}'"""
 
 
 @pytest.fixture
@@ -133,3 +143,34 @@ def test_the_remedy_for_a_hand_written_chain_opens_it(rules: str, *, is_closed: 
     assert ("6443 and 8080" in describe_remedy(closed)) == is_closed
     shell("\n".join(chain.command for chain in closed))
     assert not asyncio.run(find_closed_chains(filters, TRAFFIC))
+
+
+@pytest.mark.usefixtures("host")
+@pytest.mark.parametrize(
+    ("script", "expected"),
+    [
+        (NFT_INPUT % "policy drop; iif lo accept; ct state established accept", "6443 7980 8080"),
+        (NFT_INPUT % "tcp dport { 22, 6000-7999 } accept; counter reject", "7980 8080"),
+        (NFT_INPUT % "tcp dport 8080 drop; ip saddr 192.0.2.1 drop", "8080"),
+        (NFT_INPUT % "policy drop; ip saddr 192.0.2.0/24 accept", ""),
+        (NFT_INPUT % "policy drop; meta l4proto icmp accept; jump services", "6443 8080"),
+        (load(CLOSED), "6443 7980 8080"),
+        (
+            load(CLOSED) + "iptables -I INPUT -p tcp -m multiport --dports 80,8000:8100 -j ACCEPT",
+            "6443 7980",
+        ),
+        (load(CLOSED) + "iptables -I INPUT ! -i lo -j ACCEPT", ""),
+        ("ip6tables -P INPUT DROP", ""),
+    ],
+    ids=itertools.count(),
+)
+def test_a_port_is_closed_if_no_rule_can_accept_it(script: str, expected: str) -> None:
+    def find() -> list[ClosedPorts]:
+        ports = [Port(6443), Port(7980, "udp"), Port(8080)]
+        return asyncio.run(find_closed_ports(asyncio.run(read_host_filters()), ports, "IPv4"))
+
+    shell(script)
+    found = find()
+    assert " ".join(str(port.number) for closed in found for port in closed.ports) == expected
+    shell("\n".join(closed.command for closed in found))
+    assert not find()

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
+from decube.config.clusters import PEER_PORT
 from decube.kit.net.addresses import ALL_INTERFACES, Address
 from decube.model.joining import MEMBERS_MIN, SERVERS_MAX
 
@@ -16,8 +17,6 @@ if TYPE_CHECKING:
     from decube.daemon.backends.cluster import MemberPlan
     from decube.installation.server_list import ServerState
     from decube.model.joining import Server
-
-PEER_PORT: Final = 2380
 
 
 def peer_address(server: Server) -> Address:

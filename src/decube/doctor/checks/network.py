@@ -13,21 +13,22 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from decube.client.responses import failure_reason
-from decube.config.clusters import GOSSIP_PORT_OFFSET
+from decube.config.clusters import GOSSIP_PORT_OFFSET, PEER_PORT
 from decube.doctor.findings import Check, Result, count_of, join_names, ok_unless
 from decube.installation.checks import check_networks
 from decube.installation.components import load_failover_config
 from decube.kit.errors import DecubeError
 from decube.kit.net.addresses import Address, parse_address
+from decube.kit.net.ip_families import ip_family_of
 from decube.kit.net.local_addresses import default_route_host
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.parts.orchestrator.agent.cluster_networks import read_saved_cluster_networks
 from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config
 from decube.parts.orchestrator.agent.network.firewall.controller import (
-    SERVER_PORTS_REMEDY,
     find_closed_chains,
     read_host_filters,
 )
+from decube.parts.orchestrator.agent.network.firewall.ports import Port, find_closed_ports
 from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
 from decube.parts.orchestrator.agent.network.overlaps import read_local_networks
 from decube.parts.orchestrator.agent.network.pod_network import find_disabled_required_sysctls
@@ -35,6 +36,7 @@ from decube.parts.orchestrator.agent.network.pod_network import find_disabled_re
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from decube.config.settings import Settings
     from decube.doctor.target import Target
 
 _CONNECT_TIMEOUT_S: Final = 3.0
@@ -159,13 +161,11 @@ def check_firewall(target: Target) -> Iterator[Result]:
         return
     traffic = PodTraffic(_networks_of(target).pod_cidrs)
     closed = asyncio.run(find_closed_chains(asyncio.run(read_host_filters()), traffic))
-    server_ports = f"; {SERVER_PORTS_REMEDY}" if target.server else ""
     problems = (
         Result(
             "error" if target.agent_data else "warning",
             f"{chain.firewall} drops the traffic of pods",
-            f"run `{chain.command}`, and add these rules to the firewall's file"
-            + (server_ports if chain.hook == "input" else ""),
+            f"run `{chain.command}`, and add these rules to the firewall's file",
         )
         for chain in closed
         if not chain.is_managed
@@ -173,9 +173,49 @@ def check_firewall(target: Target) -> Iterator[Result]:
     fine = "no firewall drops the traffic of pods by default"
     if names := sorted({chain.firewall for chain in closed}):
         fine = f"the agent opens {join_names(names)} for pods; `decube agent check` tries that"
-    if any(chain.hook == "input" for chain in closed):
-        fine += server_ports
     yield from ok_unless(problems, fine)
+
+
+def check_own_ports(target: Target) -> Iterator[Result]:
+    """Find firewalls of this machine that close the server's ports. The agent never opens those."""
+    if target.settings is None or not (ports := _public_ports(target.settings)):
+        return
+    if os.geteuid() != 0:
+        yield Result("skipped", "only root can inspect the firewall")
+        return
+    host = target.installation.host if target.installation else default_route_host()
+    filters = asyncio.run(read_host_filters())
+    problems = (
+        Result(
+            "warning",
+            f"{closed.firewall} closes " + ", ".join(f"{at} ({ports[at]})" for at in closed.ports),
+            f"if other machines need them, run `{closed.command}`",
+        )
+        for closed in asyncio.run(find_closed_ports(filters, list(ports), ip_family_of(host)))
+    )
+    yield from ok_unless(problems, f"no firewall here closes {', '.join(map(str, ports))}")
+
+
+def _public_ports(settings: Settings) -> dict[Port, str]:
+    """Return the ports on which a server expects other machines, with their purpose."""
+    node, api, orchestrator = settings.node, settings.api, settings.orchestrator
+    listeners = (
+        (orchestrator.enabled, orchestrator.address, "Kubernetes API"),
+        (api.rest.enabled, api.rest.address, "REST API"),
+        (api.grpc.enabled, api.grpc.address, "gRPC API"),
+        (True, node.listen_address, "etcd clients"),
+    )
+    ports = {
+        Port(address.port): purpose
+        for is_enabled, address, purpose in listeners
+        if is_enabled and address.port and not address.is_loopback
+    }
+    if settings.store.backend in ("auto", "cluster") and not node.listen_address.is_loopback:
+        own = settings.cluster.own_address or next(iter(node.peer_addresses), None)
+        peer = own.port if own else PEER_PORT
+        gossip = peer + GOSSIP_PORT_OFFSET
+        ports |= {Port(peer): "etcd peers", Port(gossip): "gossip", Port(gossip, "udp"): "gossip"}
+    return ports
 
 
 def check_proxy(target: Target) -> Iterator[Result]:
@@ -220,5 +260,6 @@ CHECKS: Final = (
     Check("network/overlaps", check_overlaps, lambda target: target.may_run_pods),
     Check("network/forwarding", check_forwarding, lambda target: target.agent_data),
     Check("network/firewall", check_firewall, lambda target: target.may_run_pods),
+    Check("network/ports", check_own_ports),
     Check("network/proxy", check_proxy),
 )

@@ -33,7 +33,7 @@ _READ_FAILURES_MAX: Final = 3
 _UNREADABLE: Final = NodeProblem(NETWORK_DEGRADED, "FirewallUnreadable")
 _RULES_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "FirewallRulesFailed")
 _BLOCKED: Final = NodeProblem(NETWORK_DEGRADED, "FirewallBlocksPods")
-SERVER_PORTS_REMEDY: Final = (
+_SERVER_PORTS_REMEDY: Final = (
     "on a server, also open TCP 6443 and 8080 to all machines, and TCP 2379, 2380 and TCP and UDP "
     "7980 to the other servers"
 )
@@ -163,5 +163,5 @@ def describe_remedy(chains: Iterable[ClosedChain]) -> str:
         for chain in chains
     )
     if any(chain.hook == "input" for chain in chains):
-        remedies[SERVER_PORTS_REMEDY] = None
+        remedies[_SERVER_PORTS_REMEDY] = None
     return "; ".join(remedies)

@@ -123,11 +123,10 @@ def list_closed_chains(table: FilterTable, traffic: PodTraffic) -> Iterator[Clos
     if not (pods := first_of_family(traffic.cluster_cidrs, table.family)):
         return
     port = traffic.tunnel_port
-    is_ufw = any(_UFW_DEFAULTS.match(rule) for rule in table.rules.get("INPUT", ()))
     for chain, hook in _BUILT_IN_CHAINS.items():
         if not _is_closed(table, chain):
             continue
-        if is_ufw:
+        if is_ufw(table):
             commands = {
                 "input": [f"ufw allow in on {BRIDGE}", f"ufw allow {port}/udp"],
                 "forward": [f"ufw route allow from {pods}", f"ufw route allow to {pods}"],
@@ -140,7 +139,12 @@ def list_closed_chains(table: FilterTable, traffic: PodTraffic) -> Iterator[Clos
                 "output": [f"-d {pods}", f"-p udp --dport {port}"],
             }[hook]
             commands = [f"{table.program} -I {chain} {match} -j ACCEPT" for match in matches]
-        yield ClosedChain("ufw" if is_ufw else "iptables", hook, " && ".join(commands))
+        yield ClosedChain("ufw" if is_ufw(table) else "iptables", hook, " && ".join(commands))
+
+
+def is_ufw(table: FilterTable) -> bool:
+    """Return whether ufw manages a table."""
+    return any(_UFW_DEFAULTS.match(rule) for rule in table.rules.get("INPUT", ()))
 
 
 def _accept_rules(hook: Hook, family: IpFamily, traffic: PodTraffic) -> list[str]:

@@ -62,11 +62,11 @@ def find_closed_chain(chain: FilterChain, listing: str, traffic: PodTraffic) -> 
         matches += (f"{family} {direction}addr {cidr}" for direction in directions)
     place = f"{chain.family} {chain.table} {chain.name}"
     script = "; ".join(f"insert rule {place} {match} accept" for match in matches)
-    command = f"{_nft_for_shell()} '{script}'"
+    command = f"{nft_for_shell()} '{script}'"
     return ClosedChain(f"the nftables chain {place}", chain.hook, command, is_managed=False)
 
 
-def _nft_for_shell() -> str:
+def nft_for_shell() -> str:
     """Return how an administrator calls `nft`: by its path, if only the release has one."""
     release = running_release()
     if release is None or shutil.which("nft", path=user_environment().get("PATH")):
