@@ -1,11 +1,14 @@
-"""NetworkPolicies limit the connections of pods."""
+"""NetworkPolicies limit the connections of pods, also while the node has to repair itself."""
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from tests.support.network.shell import shell
 from tests.support.nodes.agent import Cluster, cluster_of_one
+from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import wait_until
 
 from decube.parts.orchestrator.model.kinds import NETWORK_POLICIES, PODS
@@ -67,6 +70,45 @@ def test_policies_of_pods(cluster: Cluster) -> None:
     wait_until(lambda: cluster.kubectl(*ask) == "closed\n", "the policy has an effect")
     cluster.kubectl("label", "pod", "client", "role=friend")
     wait_until(lambda: cluster.kubectl(*ask) == "open\n", "the new label is known")
+
+
+def test_an_agent_without_its_server_restores_flushed_rules(cluster: Cluster) -> None:
+    """After a restart it knew no rules: Services and host ports were gone, and pods were open."""
+    agent = cluster.agents[0]
+
+    def rules() -> list[str]:
+        with agent.containerd.network.entered():
+            tables = shell("nft --stateless list ruleset").split("table ")
+        ours = (table for table in tables if re.match(r"ip6? decube_", table))
+        return sorted(re.findall(r"[^\s,]+", "".join(ours)))
+
+    def flush() -> None:
+        with agent.containerd.network.entered():
+            shell("nft flush ruleset")
+
+    ports = [{"containerPort": 8080, "hostPort": 8181}]
+    cluster.run_pod("web", containers=[{"name": "main", "image": IMAGE, "ports": ports}])
+    create_policy(cluster, "web", ingress=[{"from": [{"podSelector": {}}]}])
+    cluster.kubectl("expose", "pod", "web", "--port=8282", "--target-port=8080")
+    cluster.wait_for_ready_pods("web")
+    wait_until(lambda: {"8181", "8282", "any_1"} <= set(rules()), "the rules are loaded")
+    saved = agent.directory / "data" / "nftables" / "decube_services.nft"
+    address = cluster.pod("web")["status"]["podIP"]
+    wait_until(lambda: saved.exists() and f"{address} . 8080" in saved.read_text(), "it is saved")
+    agent.stop()
+    intact = rules()
+    cluster.stop()
+    try:
+        flush()
+        agent.begin()
+        wait_until(lambda: rules() == intact, "missing tables are restored")
+        flush()
+        wait_until(lambda: rules() == intact, "flushed tables are restored")
+    finally:
+        with agent.containerd.network.entered():
+            cluster.ensure_started()
+    cluster.kubectl("delete", "service", "web")
+    wait_until(lambda: "8282" not in rules(), "the server's state counts again")
 
 
 def test_pods_have_no_other_way_to_each_other(cluster: Cluster) -> None:

@@ -110,7 +110,9 @@ def verify_that_pods_cannot_reach_loopback(client: LoopbackOnly) -> None:
         assert connects(client, "127.0.0.1", 9000)
 
 
-def test_host_ports_follow_their_pod_and_are_repaired(machines: dict[str, LoopbackOnly]) -> None:
+def test_host_ports_follow_their_pod_and_are_repaired(
+    machines: dict[str, LoopbackOnly], tmp_path: Path
+) -> None:
     async def list_sandboxes(_: object) -> list[object]:
         return [SimpleNamespace(uid="web", is_ready=True, labels={POD_UID_LABEL: "web"})]
 
@@ -118,7 +120,9 @@ def test_host_ports_follow_their_pod_and_are_repaired(machines: dict[str, Loopba
         problems, clock = NodeProblemTracker(), SystemClock()
         runtime: Any = SimpleNamespace(list_sandboxes=list_sandboxes)
         reconciler = HostNetworkReconciler(problems, clock)
-        controller = HostPortController(runtime, reconciler, NETWORKS, problems, clock)
+        controller = HostPortController(
+            runtime, reconciler, NETWORKS, problems, clock, data_directory=tmp_path
+        )
         shell("nft add table ip decube_host_ports")
         tasks = [asyncio.create_task(part.run()) for part in (reconciler, controller)]
         await asyncio.sleep(0.2)

@@ -46,7 +46,7 @@ async def wait_for(port: int, expected: tuple[int, int] | None) -> None:
             await asyncio.sleep(0.02)
 
 
-async def check(api: KubernetesClient) -> None:
+async def check(api: KubernetesClient, data: Path) -> None:
     await api.call("POST", NODES.path(), node("one", "127.0.0.1", "10.244.1.0/24"))
     item = service()
     item["spec"] |= {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}
@@ -55,7 +55,9 @@ async def check(api: KubernetesClient) -> None:
     part = slice_of("web", endpoint("10.244.2.2", "two"), ending)
     await api.call("POST", ENDPOINT_SLICES.path("default"), part)
     objects, nodes = SharedServiceInformerSet(api), SharedInformer(Informer(api, NODES))
-    running = ServiceProxy(nodes, objects, "one", NodeProblemTracker(), SystemClock())
+    running = ServiceProxy(
+        nodes, objects, "one", NodeProblemTracker(), SystemClock(), data_directory=data
+    )
     proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
     try:
         await wait_for(port, (503, 0))
@@ -79,5 +81,5 @@ def test_the_port_follows_the_endpoints_of_its_node(tmp_path: Path) -> None:
     network = LoopbackOnly()
     with network.entered(), Orchestrator(tmp_path) as server:
         server.ensure_started()
-        asyncio.run(check(KubernetesClient(load_client_config(server.kubeconfig))))
+        asyncio.run(check(KubernetesClient(load_client_config(server.kubeconfig)), tmp_path))
     network.close()

@@ -64,7 +64,7 @@ async def list_table() -> list[str]:
     return sorted((await run_program("nft", "list", "ruleset")).split())
 
 
-async def check(access: ClientConfig, machine: str, pods: list[Pod]) -> None:
+async def check(access: ClientConfig, machine: str, pods: list[Pod], data: Path) -> None:
     """Create a Service, change its endpoint, damage its rules, and remove them."""
     api = KubernetesClient(access)
     await api.call("POST", NODES.path(), node("one", machine, "10.244.1.0/24"))
@@ -73,7 +73,9 @@ async def check(access: ClientConfig, machine: str, pods: list[Pod]) -> None:
     await api.call("POST", ENDPOINT_SLICES.path("default"), part)
     objects = SharedServiceInformerSet(api)
     nodes = SharedInformer(Informer(api, NODES))
-    running = ServiceProxy(nodes, objects, "one", NodeProblemTracker(), SystemClock())
+    running = ServiceProxy(
+        nodes, objects, "one", NodeProblemTracker(), SystemClock(), data_directory=data
+    )
     proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
     await wait_for_response(pods[0], pods[0].address)
     part["endpoints"] = [endpoint(pods[1].address, "one")]
@@ -98,4 +100,4 @@ def test_the_proxy_syncs_with_the_server(network: PodNetwork, tmp_path: Path) ->
     machine, pods = network.machines[0], [network.add_pod(1, number) for number in (2, 3)]
     with machine.entered(), Orchestrator(tmp_path) as server:
         server.ensure_started()
-        asyncio.run(check(load_client_config(server.kubeconfig), machine.address, pods))
+        asyncio.run(check(load_client_config(server.kubeconfig), machine.address, pods, tmp_path))

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final, Self
 import msgspec
 
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.process.boot import read_boot_id
 from decube.kit.process.pidfd import open_pidfd, send_signal
 from decube.parts.etcd_clusters.process.binary import EtcdBinary, environment
 
@@ -156,5 +157,4 @@ def _process_start_time(pid: int, *, allow_zombie: bool = False) -> str:
         fields = file.read().rpartition(")")[2].split()
     if fields[0] in "ZX" and not allow_zombie:
         raise ProcessLookupError(pid)
-    with open("/proc/sys/kernel/random/boot_id", encoding="ascii") as file:  # noqa: PTH123
-        return f"{file.read().strip()}/{fields[_START_TIME_FIELD]}"
+    return f"{read_boot_id()}/{fields[_START_TIME_FIELD]}"

@@ -231,6 +231,7 @@ class _AgentComponentWiring:
                 clock,
                 problems=problems,
                 families=networks.families,
+                data_directory=options.data,
             )
         self._network = NetworkManager(
             api,

@@ -32,6 +32,7 @@ from decube.parts.orchestrator.agent.volumes.pod_directories import (
 )
 from decube.parts.orchestrator.dns.journal import ZONE_FILE
 from decube.parts.orchestrator.service_proxy.nft import remove_service_proxy_rules
+from decube.parts.orchestrator.service_proxy.saved_rules import RULES_DIRECTORY
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -72,7 +73,8 @@ async def reset_node(paths: AgentPathConfig) -> None:
             remove_pod_directory(directory)
         except OSError as error:
             errors.append(f"{error.filename}: {system_reason(error)}")
-    shutil.rmtree(paths.data / IPAM_DIRECTORY, ignore_errors=True)
+    for name in (IPAM_DIRECTORY, RULES_DIRECTORY):
+        shutil.rmtree(paths.data / name, ignore_errors=True)
     previous_kubeconfig_path(paths.data / "kubeconfig").unlink(missing_ok=True)
     for name in ("kubeconfig", "servers", NODE_NAME_FILE, INTERFACES_FILE, ZONE_FILE):
         (paths.data / name).unlink(missing_ok=True)
@@ -85,6 +87,7 @@ async def reset_node(paths: AgentPathConfig) -> None:
 
 async def remove_node_network(paths: AgentPathConfig) -> None:
     """Remove the rules, routes and devices of a node without pods. Raises `Unavailable`."""
+    shutil.rmtree(paths.data / RULES_DIRECTORY, ignore_errors=True)
     await remove_service_proxy_rules()
     await remove_pod_network_from_host(paths.cni, read_saved_cluster_networks(paths.data))
 

@@ -103,6 +103,21 @@ class NftablesProxier:
         errors |= self._rejected
         return {address: errors[address] for address in errors if address in desired.frontends}
 
+    def snapshot_table(self, family: IpFamily) -> Iterator[str]:
+        """Return the `nft` commands that replace the table. Another thread may read them."""
+        frontends, sets = dict(self._frontends), dict(self._sets)
+        empty_table = nft_script_for_empty_table(family, self._missing_features)
+
+        def commands() -> Iterator[str]:
+            delta = NftablesChangeSet(family, set(INITIAL_CHAINS))
+            for name, elements in sets.items():
+                delta.update_set(name, (), elements)
+            for address, frontend in frontends.items():
+                delta.update_service_frontend(address, None, frontend)
+            yield from (empty_table, delta.to_nft_script())
+
+        return commands()
+
     def close(self) -> None:
         """Do nothing: the rules stay, so Services keep working while the agent restarts."""
 

@@ -1,12 +1,14 @@
 """The sync loop of the Service proxy: from informers to a proxier, with retries and resyncs.
 
-When another program changes the nftables table, a full sync replaces it.
+When another program changes the nftables table, a full sync replaces it. Until the informers have
+synced, the table that the previous agent has saved does.
 """
 
 from __future__ import annotations
 
 import asyncio
 from contextlib import ExitStack
+from itertools import chain
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import structlog
@@ -27,11 +29,13 @@ from decube.parts.orchestrator.service_proxy.nft import is_nft_installed
 from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
 from decube.parts.orchestrator.service_proxy.proxy_health import ProxyHealthServer
+from decube.parts.orchestrator.service_proxy.saved_rules import SavedRules
 from decube.parts.orchestrator.service_proxy.table import TABLE_NAME
 from decube.parts.orchestrator.service_proxy.userspace import UserspaceProxier
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
+    from pathlib import Path
 
     from decube.kit.clock import Clock
     from decube.kit.net.ip_families import IpFamily
@@ -60,6 +64,7 @@ class ServiceProxy:
         problems: NodeProblemTracker,
         clock: Clock,
         *,
+        data_directory: Path,
         families: Sequence[IpFamily] = (IPV4,),
     ) -> None:
         """`nodes` must include the Node named `node`. `families` are those of the cluster."""
@@ -71,6 +76,8 @@ class ServiceProxy:
         mode = "nftables" if is_nft_installed() else "userspace"
         self._health = ProxyHealthServer(node, families, mode, clock)
         self._unsynced: set[object] = {nodes, informers.services, informers.slices}
+        self._has_synced = asyncio.Event()
+        self._saved = SavedRules(data_directory, TABLE_NAME, problems, clock)
 
     async def run(self) -> None:
         """Sync the proxy rules with the Services until cancelled.
@@ -96,6 +103,8 @@ class ServiceProxy:
                 ):
                     tasks.create_task(watch, name="proxy-watch")
                 tasks.create_task(self._resync_loop(), name="proxy-resync")
+                tasks.create_task(self._saved.keep_saved(), name="proxy-save")
+                await self._saved.restore_until(self._has_synced.wait())
                 for proxy in self._proxies:
                     tasks.create_task(self._sync_loop(proxy), name="proxy-sync")
 
@@ -117,6 +126,7 @@ class ServiceProxy:
     def _request_sync(self) -> None:
         # Wait for all caches: a Service without its endpoints would reject connections.
         if not self._unsynced:
+            self._has_synced.set()
             for proxy in self._proxies:
                 proxy.needs_sync.set()
 
@@ -139,6 +149,10 @@ class ServiceProxy:
                 await backoff.pause()
             else:
                 backoff.reset()
+                self._saved.save_soon(self._snapshot_tables)
+
+    def _snapshot_tables(self) -> Iterable[str]:
+        return chain.from_iterable([proxy.snapshot_table() for proxy in self._proxies])
 
     async def _resync_loop(self) -> None:
         """Periodically retry the Services that are not served, and less often sync all of them."""
@@ -194,6 +208,12 @@ class _SingleStackProxy:
         else:
             await self._health_checks.sync()
             self.sync_error, self.errors_by_service = "", self._find_errors_by_service()
+
+    def snapshot_table(self) -> Iterable[str]:
+        """Return the `nft` commands that replace the table; none for the userspace proxier."""
+        if isinstance(self._proxier, NftablesProxier):
+            return self._proxier.snapshot_table(self.desired.family)
+        return ()
 
     def close(self) -> None:
         """Close all sockets."""

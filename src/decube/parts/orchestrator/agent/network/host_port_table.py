@@ -69,16 +69,14 @@ def list_host_port_mappings(spec: PodSpec, pod_ips: Sequence[str]) -> Iterator[H
                 )
 
 
-async def load_host_port_rules(
-    mappings: Collection[HostPortMapping], networks: ClusterNetworks
-) -> None:
-    """Replace the tables in one transaction, leaving no empty one. Raises `Unavailable`."""
+def host_port_script(mappings: Collection[HostPortMapping], networks: ClusterNetworks) -> list[str]:
+    """Return the `nft` commands that replace the tables, leaving no empty one."""
     script = []
     for family in networks.families:
         script.append(nft_delete_table_script(family, TABLE_NAME))
         if of_family := [mapping for mapping in mappings if mapping.family == family]:
             script.append(_table_script(family, of_family, networks))
-    await commit_transaction(script)
+    return script
 
 
 async def remove_host_port_rules() -> None:

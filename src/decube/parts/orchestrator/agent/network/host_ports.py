@@ -9,23 +9,26 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.net.ip_families import IPV4, ip_family_of
-from decube.kit.tasks import wait_at_most
+from decube.kit.tasks import run_all, wait_at_most
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
 from decube.parts.orchestrator.agent.network.desired import DesiredNetwork, Sysctl
 from decube.parts.orchestrator.agent.network.host_port_table import (
     TABLE_NAME,
+    host_port_script,
     list_host_port_mappings,
-    load_host_port_rules,
 )
 from decube.parts.orchestrator.agent.network.reconciler import NetworkContribution, observe_network
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
 from decube.parts.orchestrator.service_proxy.conntrack import clean_stale_entries
+from decube.parts.orchestrator.service_proxy.nft import commit_transaction
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
+from decube.parts.orchestrator.service_proxy.saved_rules import SavedRules
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
+    from pathlib import Path
 
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
@@ -48,14 +51,17 @@ _LOOPBACK_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "LoopbackHostPortsFailed
 class HostPortController:
     """Loads the rules of host ports, and again when pods or another program change them."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - its dependencies
         self,
         runtime: ContainerRuntime,
         reconciler: HostNetworkReconciler,
         networks: ClusterNetworks,
         problems: NodeProblemTracker,
         clock: Clock,
+        *,
+        data_directory: Path,
     ) -> None:
+        self._saved = SavedRules(data_directory, TABLE_NAME, problems, clock)
         self._runtime = runtime
         self._reconciler = reconciler
         self._networks = networks
@@ -88,7 +94,10 @@ class HostPortController:
 
     async def run(self) -> None:
         """Keep the rules loaded until cancelled, and leave them in place."""
-        await self._wait_until_running_pods_are_tracked()
+        await self._saved.restore_until(self._wait_until_running_pods_are_tracked())
+        await run_all(self._keep_rules_loaded(), self._saved.keep_saved())
+
+    async def _keep_rules_loaded(self) -> None:
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
             try:
@@ -119,7 +128,7 @@ class HostPortController:
             self._problems.clear(_FAILED)
 
     async def _wait_until_running_pods_are_tracked(self) -> None:
-        """Leave the tables of the previous agent alone until then."""
+        """Until then, only the previous agent's tables have the ports of all pods."""
         backoff = Backoff(_RELISTS, clock=self._clock)
         while True:
             with suppress(DecubeError):  # The node's status reports a broken runtime.
@@ -136,11 +145,13 @@ class HostPortController:
         mappings = {mapping for of_pod in self._mappings_by_pod.values() for mapping in of_pod}
         udp = {mapping for mapping in mappings if mapping.protocol == "udp"}
         self._recent_udp |= udp
+        script = host_port_script(mappings, self._networks)
         try:
-            await load_host_port_rules(mappings, self._networks)
+            await commit_transaction(script)
         except Unavailable:
             self._sysctls = ()  # `portmap` may still serve 127.0.0.1.
             raise
+        self._saved.save_soon(lambda: script)
         has_ipv4 = any(mapping.family == IPV4 for mapping in mappings)
         old, new = ("0", "1") if has_ipv4 else ("1", "0")
         if self._sysctls != (sysctls := (Sysctl(_ROUTE_LOCALNET, new, only_from=old),)):

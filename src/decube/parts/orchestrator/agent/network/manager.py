@@ -87,7 +87,9 @@ class NetworkManager:
         self._addresses = addresses
         self._pod_cidrs = pod_cidrs
         self._reconciler = HostNetworkReconciler(problems, clock)
-        self.host_ports = HostPortController(runtime, self._reconciler, networks, problems, clock)
+        self.host_ports = HostPortController(
+            runtime, self._reconciler, networks, problems, clock, data_directory=options.data
+        )
         overlaps = NetworkOverlapDetector(networks, problems)
         self._reconciler.add_observer(
             lambda observed: overlaps.report_overlaps(
@@ -128,7 +130,13 @@ class NetworkManager:
             NodeProblem(DNS_DEGRADED, "StandbyCrashed"): services.keep_standby,
             NodeProblem(PROXY_DEGRADED, "ServiceProxyCrashed"): (
                 lambda: ServiceProxy(
-                    nodes, informers, name, problems, clock, families=self._networks.families
+                    nodes,
+                    informers,
+                    name,
+                    problems,
+                    clock,
+                    data_directory=self._options.data,
+                    families=self._networks.families,
                 ).run()
             ),
         }

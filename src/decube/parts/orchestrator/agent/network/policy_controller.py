@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from http import HTTPStatus
+from itertools import chain
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -40,9 +41,11 @@ from decube.parts.orchestrator.node_state.problems import (
 )
 from decube.parts.orchestrator.policies.protocol import PeerIpUpdate
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
+from decube.parts.orchestrator.service_proxy.saved_rules import SavedRules
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import AsyncIterator, Iterable, Sequence
+    from pathlib import Path
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.client.kubernetes.kubeconfig import ClientConfig
@@ -77,7 +80,9 @@ class NetworkPolicyController:
         *,
         problems: NodeProblemTracker,
         families: Sequence[IpFamily],
+        data_directory: Path,
     ) -> None:
+        self._saved = SavedRules(data_directory, TABLE_NAME, problems, clock)
         self._families = families
         self._problems = problems
         self._config = config
@@ -145,6 +150,7 @@ class NetworkPolicyController:
             tasks.create_task(self._watch_peer_pod_addresses(), name="policies-addresses")
             tasks.create_task(self._sync_rules_on_change(), name="policies-sync")
             tasks.create_task(self._retry_rejected_rules_periodically(), name="policies-retry")
+            tasks.create_task(self._saved.keep_saved(), name="policies-save")
 
     async def _watch_nftables_tables(self) -> None:
         """Request a full sync whenever another program changes the tables."""
@@ -240,7 +246,8 @@ class NetworkPolicyController:
     async def _sync_rules_on_change(self) -> None:
         """Sync the nftables rules after each change. Changes during a sync are batched."""
         backoff = Backoff(_BACKOFF, clock=self._clock)
-        await self._has_synced.wait()
+        async with self._table_lock:
+            await self._saved.restore_until(self._has_synced.wait())
         while True:
             await self._needs_sync.wait()
             self._needs_sync.clear()
@@ -277,6 +284,13 @@ class NetworkPolicyController:
                 await self._ipv6_block.sync()
             if errors:
                 raise errors[0]
+            self._saved.save_soon(self._snapshot_tables)
+
+    def _snapshot_tables(self) -> Iterable[str]:
+        scripts = [
+            table.snapshot_table(self._desired_chains(table.family)) for table in self._tables
+        ]
+        return chain(*scripts, self._ipv6_block.snapshot_table() if self._ipv6_block else ())
 
     def _desired_chains(self, family: IpFamily) -> PodChains:
         if family not in self._desired:

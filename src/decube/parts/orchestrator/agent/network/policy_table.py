@@ -12,6 +12,7 @@ dropped, and all other rules keep working.
 
 from __future__ import annotations
 
+import itertools
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -70,6 +71,10 @@ class Ipv6BlockingTable:
             self.error = ""
         self.is_synced = True
 
+    def snapshot_table(self) -> list[str]:
+        """Return the `nft` commands that replace the table, unless the kernel rejects them."""
+        return [_BLOCK_IPV6] if _IPV6_SYSCTLS.exists() and not self.error else []
+
 
 class NetworkPolicyNftablesTable:
     """The nftables table that enforces NetworkPolicies in one IP family, updated incrementally."""
@@ -120,6 +125,14 @@ class NetworkPolicyNftablesTable:
         """Request a full sync if `nft` now accepts rules that it rejected. Raises `Unavailable`."""
         if self.rejected and self._applied is not None:
             await self._refresh_rules_rejected_by_nft(self._applied)
+
+    def snapshot_table(self, desired: PodChains) -> Iterator[str]:
+        """Return the `nft` commands that replace the table. Another thread may read them."""
+        copy = NetworkPolicyNftablesTable(self.family)
+        copy.rejected = self.rejected
+        copy._group_elements = {name: set(ips) for name, ips in self._group_elements.items()}
+        empty_table = _nft_empty_table_script(self.family)
+        return itertools.chain([empty_table], copy._nft_update_commands(desired))
 
     def _mark_peer_ips_changed(self, group: str, elements: set[str]) -> None:
         self._toggled[group] = self._toggled.get(group, set()) ^ elements

@@ -1,0 +1,136 @@
+"""Keeps nftables tables in a file, so that an agent without a server can restore them.
+
+The owner of the tables computes them from the API. Until it can, this module loads the file when
+the tables are missing, or when another program changes them. Intact tables stay, because they may
+be newer than the file. The file counts only until the machine reboots, which ends all pods.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.kit.errors import Unavailable, system_reason
+from decube.kit.files import replace_file
+from decube.kit.process.boot import read_boot_id
+from decube.kit.process.subprocesses import run_program
+from decube.kit.tasks import cancel_and_wait
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.service_proxy.nft import commit_transaction
+from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable
+    from pathlib import Path
+
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
+
+RULES_DIRECTORY: Final = "nftables"
+"""The name of the files' directory in the agent's data directory."""
+_PAUSE_S: Final = 1.0
+"""Before each load and save. A server usually responds first, and changes come in bursts."""
+_SAVE_PAUSE_FACTOR: Final = 50
+"""Limits the share of time that a large table with constant changes spends on its file."""
+_RETRIES: Final = BackoffPolicy(initial_s=1.0, max_s=60.0)
+_log = structlog.get_logger("decube.agent")
+
+
+class SavedRules:
+    """The `nft` script that replaces the tables of one name, in all IP families."""
+
+    def __init__(
+        self, data_directory: Path, table: str, problems: NodeProblemTracker, clock: Clock
+    ) -> None:
+        self._file = data_directory / RULES_DIRECTORY / f"{table}.nft"
+        self._table = table
+        self._problems = problems
+        self._clock = clock
+        self._not_saved = NodeProblem(
+            NETWORK_DEGRADED,
+            table.removeprefix("decube_").title().replace("_", "") + "NotSaved",
+        )
+        self._unsaved: Callable[[], Iterable[str]] | None = None
+        self._needs_save = asyncio.Event()
+
+    async def restore_until(self, has_desired_state: Awaitable[object]) -> None:
+        """Keep the saved tables loaded until their owner can compute them. Then never again."""
+        restoring = asyncio.create_task(self._keep_restored(), name="restore-rules")
+        try:
+            await has_desired_state
+        finally:
+            await cancel_and_wait(restoring)
+
+    def save_soon(self, snapshot: Callable[[], Iterable[str]]) -> None:
+        """Request a save. `snapshot` is called on the loop, and its result read in a thread."""
+        self._unsaved = snapshot
+        self._needs_save.set()
+
+    async def keep_saved(self) -> None:
+        """Save the tables after each request until cancelled, and then a last time."""
+        try:
+            while True:
+                await self._needs_save.wait()
+                await self._clock.sleep(_PAUSE_S)
+                self._needs_save.clear()
+                started_s = self._clock.monotonic_s()
+                await self._save()
+                duration_s = self._clock.monotonic_s() - started_s
+                await self._clock.sleep(duration_s * _SAVE_PAUSE_FACTOR)
+        finally:
+            if self._needs_save.is_set():
+                await self._save()
+
+    async def _save(self) -> None:
+        if self._unsaved is None:
+            return
+        try:
+            await asyncio.to_thread(self._write, self._unsaved())
+        except OSError as error:
+            with suppress(OSError):  # Outdated rules could lead to the wrong pods.
+                self._file.unlink()
+            self._problems.report(
+                self._not_saved, f"cannot write {self._file}: {system_reason(error)}"
+            )
+            self._needs_save.set()
+        else:
+            self._problems.clear(self._not_saved)
+
+    def _write(self, script: Iterable[str]) -> None:
+        self._file.parent.mkdir(mode=0o700, exist_ok=True)
+        replace_file(self._file, "".join((_first_line(), *script)).encode())
+
+    def _read(self) -> str:
+        """Return the script, or "" if this boot has saved none."""
+        with suppress(OSError, ValueError), self._file.open(encoding="utf-8") as file:
+            if file.readline() == _first_line():
+                return file.read()
+        return ""
+
+    async def _keep_restored(self) -> None:
+        await self._clock.sleep(_PAUSE_S)
+        if not (script := await asyncio.to_thread(self._read)):
+            return
+        backoff, is_modified = Backoff(_RETRIES, clock=self._clock), asyncio.Event()
+        while True:
+            try:
+                with watch_tables({self._table}, is_modified.set):
+                    if self._table not in (await run_program("nft", "list", "tables")).split():
+                        is_modified.set()
+                    while True:
+                        await is_modified.wait()
+                        is_modified.clear()
+                        await commit_transaction([script])
+                        await self._clock.sleep(_PAUSE_S)
+            except Unavailable as error:
+                _log.warning("cannot restore rules", file=str(self._file), error=error.message)
+                is_modified.set()
+                await backoff.pause()
+
+
+def _first_line() -> str:
+    return f"# boot {read_boot_id()}\n"

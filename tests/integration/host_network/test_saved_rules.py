@@ -1,0 +1,63 @@
+"""Saved nftables tables return only in the boot that has saved them."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import closing
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.integration.host_network.test_reconciler import until
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.network.shell import shell
+
+from decube.kit.clock import SystemClock
+from decube.kit.process.boot import read_boot_id
+from decube.kit.tasks import cancel_and_wait
+from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
+from decube.parts.orchestrator.service_proxy.saved_rules import SavedRules
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+pytestmark = pytest.mark.requires("nft")
+
+
+async def save_at_stop(rules: SavedRules, script: str) -> None:
+    saving = asyncio.create_task(rules.keep_saved())
+    await asyncio.sleep(0)
+    rules.save_soon(lambda: [script])
+    await cancel_and_wait(saving)
+
+
+def test_only_missing_tables_of_this_boot_are_restored(tmp_path: Path) -> None:
+    async def scenario() -> None:
+        problems, clock, never = NodeProblemTracker(), SystemClock(), asyncio.Event()
+        names = ("old", "intact", "absent")
+        tables = {name: SavedRules(tmp_path, name, problems, clock) for name in names}
+        for name, rules in tables.items():
+            await save_at_stop(rules, f"add table ip {name}\nadd chain ip {name} from_{name}\n")
+        old = tmp_path / "nftables" / "old.nft"
+        old.write_text(old.read_text().replace(read_boot_id(), "another"))
+        shell("nft add table ip intact")
+        tasks = [asyncio.create_task(each.restore_until(never.wait())) for each in tables.values()]
+        for _ in range(2):  # The second round comes after all first ones.
+            await until(lambda: "from_absent" in shell("nft list ruleset"))
+            listing = shell("nft list ruleset; nft delete table ip absent")
+        await cancel_and_wait(*tasks)
+        assert "from_old" not in listing
+        assert "from_intact" not in listing
+
+    with closing(LoopbackOnly()) as network, network.entered():
+        asyncio.run(scenario())
+
+
+async def test_a_file_that_cannot_be_written_is_a_problem_of_the_node(tmp_path: Path) -> None:
+    problems = NodeProblemTracker()
+    rules = SavedRules(tmp_path, "decube_host_ports", problems, SystemClock())
+    (tmp_path / "nftables").touch()
+    await save_at_stop(rules, "")
+    assert [problem.reason for problem in problems.messages] == ["HostPortsNotSaved"]
+    (tmp_path / "nftables").unlink()
+    await save_at_stop(rules, "")
+    assert not problems.messages
