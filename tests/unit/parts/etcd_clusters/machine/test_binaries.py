@@ -9,7 +9,7 @@ import pytest
 from decube.kit.errors import Conflict, NotFound
 from decube.parts.etcd_clusters.machine.binaries import EtcdBinaries
 from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile
-from decube.parts.etcd_clusters.process.binary import Version, read_version
+from decube.parts.etcd_clusters.process.binary import Version, environment, read_version
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -97,3 +97,10 @@ def test_a_program_is_asked_once_for_its_version(tmp_path: Path) -> None:
     assert asked.read_text().split() == ["1"]
     install(program, "3.7.12")
     assert read_version(program) == Version(3, 7, 12)
+
+
+def test_members_reach_each_other_without_a_proxy(monkeypatch: pytest.MonkeyPatch) -> None:
+    names = {"HTTP_PROXY", "https_proxy", "ALL_PROXY"}
+    for name in names:
+        monkeypatch.setenv(name, "http://127.0.0.1:1")
+    assert names.isdisjoint(environment())

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, cast
 import pytest
 
 from decube.containers.messages import container_message
-from decube.containers.types import DnsConfig
+from decube.containers.types import DnsConfig, Mount
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     ContainerInputs,
@@ -46,6 +46,15 @@ def sent(target: Pod, image_user: str = "") -> Any:  # noqa: ANN401 - a message 
     return container_message(
         sandbox_config(target, 0, NodeConfig(Path("/logs"), 2**30, ())), container
     ).linux
+
+
+def test_the_runtime_relabels_only_the_mounts_that_need_it() -> None:
+    mounts = (Mount(path="/a", source="/a", needs_relabel=True), Mount(path="/b", source="/b"))
+    target, inputs = pod(), ContainerInputs({}, mounts)
+    container = container_config(target, target["spec"]["containers"][0], None, inputs, 2**30)
+    sandbox = sandbox_config(target, 0, NodeConfig(Path("/logs"), 2**30, ()))
+    sent_mounts = container_message(sandbox, container).mounts
+    assert [mount.container_path for mount in sent_mounts if mount.selinux_relabel] == ["/a"]
 
 
 def test_a_group_needs_no_user() -> None:
