@@ -1,4 +1,4 @@
-"""The limit of the REST framework: a Litestar handler that returns a constant."""
+"""The peer of the REST API: a Litestar handler that returns a constant."""
 
 from __future__ import annotations
 

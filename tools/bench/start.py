@@ -27,7 +27,7 @@ def measure(bench: Bench) -> Section:
     own, peer = seconds["decube"], seconds["etcd"]
     rest, bare_rest = seconds["rest"], seconds["bare rest"]
     port = f"etcd port ready on an empty store: {own:.2f} s; etcd 3.7.1: {peer:.2f} s"
-    api = f"REST ready: {rest:.2f} s; a bare app of the same framework: {bare_rest:.2f} s"
+    api = f"REST ready: {rest:.2f} s; a bare Litestar app: {bare_rest:.2f} s"
     memory = f"idle memory: {megabytes['decube']:.0f} MB; etcd: {megabytes['etcd']:.0f} MB"
     lines = [
         f"- {port} (target: not slower)",

@@ -12,8 +12,8 @@ from tests.support.api import ANY_PORT, NODE, parts_over
 
 from decube.access.guard import OpenGuard
 from decube.serving.rest.access import RestAccess
-from decube.serving.rest.app import create_app
 from decube.serving.rest.dependencies import RestOptions
+from decube.serving.rest.router import Router
 from decube.serving.rest.routing import RestStreams
 from decube.serving.rest.streams import Drain
 
@@ -33,14 +33,12 @@ async def test_exactly_the_existing_routes_are_described(api: RestApi) -> None:
     streams = RestStreams(drain=Drain(), bookmark_interval_s=1.0)
     async with parts_over(api.store, CollectorRegistry()) as parts:
         routes = [found for part in parts if (found := part.rest_routes(streams))]
-        app, _ = create_app(
-            routes, RestOptions(listen=ANY_PORT), NODE.info.version, RestAccess(OpenGuard())
-        )
+        options, access = RestOptions(listen=ANY_PORT), RestAccess(OpenGuard())
+        router = Router(routes, options, NODE.info.version, access)
     routed = {
-        (re.sub(r":str}", "}", route.path), method.lower())
-        for route in app.routes
-        for method in getattr(route, "methods", ())
-        if method != "OPTIONS" and not NOT_DESCRIBED.fullmatch(route.path)
+        (endpoint.route.path, endpoint.route.method.lower())
+        for endpoint in router.endpoints
+        if not NOT_DESCRIBED.fullmatch(endpoint.route.path)
     }
     document = (await api.client.get("/openapi.json")).json()
     described = {(path, method) for path, item in document["paths"].items() for method in item}

@@ -56,7 +56,6 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     },
     "releases.md": {
         "python3 -m venv": "it needs a package index; tests/integration/packaging does the same",
-        "echo polyfactory": "it needs a package index",
     },
     "three-machines.md": {
         "sudo": _INSTALLED,

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from litestar.types import ASGIApp
 
 from decube.serving.part import GrpcCall
+from decube.serving.rest.asgi import ASGIApp
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Response
 from decube.serving.rest.routing import get

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, Literal
 
 import msgspec
-from litestar.types import ASGIApp, Scope
 from msgspec import UNSET, UnsetType
 from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
@@ -14,6 +13,7 @@ from decube.daemon.health.checks import unhealthy_reason
 from decube.kit.clock import Clock, SystemClock
 from decube.model.timestamps import rfc3339
 from decube.serving.node_info import ALARMS, NodeInfo, NodeInfoSource
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.headers import headers_of, prefers_html
 from decube.serving.rest.openapi.schemas import STRING
 from decube.serving.rest.parameters import Query, read_query

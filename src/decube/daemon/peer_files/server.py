@@ -19,9 +19,8 @@ from decube.serving.rest.transport.connection import certificate_of
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from litestar.types import Scope as LitestarScope
-
     from decube.parts.orchestrator.apiserver.app import KubernetesApi, Receive, Scope, Send
+    from decube.serving.rest.asgi import Scope as RestScope
 
 _BODY_BYTES_MAX: Final = 1 << 20
 _DECODER: Final = msgspec.json.Decoder(protocol.FileRequest)
@@ -41,7 +40,7 @@ class PeerFileServer:
 
     async def _serve_peer(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
-            _require_server(certificate_of(cast("LitestarScope", scope)))
+            _require_server(certificate_of(cast("RestScope", scope)))
             status, body = HTTPStatus.OK.value, await self._execute(await _read_request(receive))
         except DecubeError as error:
             status, body = status_codes_for_error(error).http_status, error.message.encode()

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec
-from litestar.types import Scope
 
 from decube.client.local_token import LOCAL_ACCESS, proof_of
 from decube.serving.part import Part
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.parameters import Query
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.routing import RestRoutes, RestStreams, get

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import msgspec
-from litestar.types import Scope
 
 from decube.client.routes import KUBERNETES
 from decube.kit.errors import Unavailable
 from decube.kit.net.addresses import Address
 from decube.model.servers import ServerInfo
 from decube.serving.part import Part
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.routing import RestRoutes, RestStreams, get
 from decube.serving.rest.transport.connection import address_of, is_owner

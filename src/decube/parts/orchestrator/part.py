@@ -45,14 +45,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from pathlib import Path
 
-    from litestar.types import ASGIApp
-
     from decube.access.control import AlwaysOnGuard
     from decube.kit.crypto.encryption import Encryption
     from decube.parts.orchestrator.apiserver.handlers.machine_join import MachineRegistrar
     from decube.parts.orchestrator.controllers.runtime.controller import AnyController
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory
     from decube.serving.node_info import NodeInfoSource
+    from decube.serving.rest.asgi import ASGIApp
     from decube.serving.rest.routing import RestRoutes, RestStreams
     from decube.serving.rest.streams import Drain
     from decube.store.protocol import Store

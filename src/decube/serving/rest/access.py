@@ -8,7 +8,7 @@ has a session; its streams end with that session.
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.access.guard import ABSENT, Guard, RequestCredentials
 from decube.access.guarded_mode import GuardedMode, is_guarded, is_open
@@ -32,10 +32,9 @@ from decube.serving.rest.transport.connection import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from litestar import Request
-    from litestar.types import Scope
-
     from decube.access.audit.policy import Stage
+    from decube.serving.rest.asgi import Scope
+    from decube.serving.rest.request import Request
 
 _USER_KEY: Final = "decube.user"
 _ATTRIBUTES_KEY: Final = "decube.attributes"
@@ -59,11 +58,6 @@ class RestAccess:
         self._guard = guard
         self._mode = mode
 
-    @property
-    def audits_bodies(self) -> bool:
-        """Whether the audit policy records request bodies."""
-        return self._guard.audit is not None and self._guard.audit.has_bodies
-
     async def authenticate(self, scope: Scope, headers: Mapping[bytes, bytes]) -> None:
         """Authenticate the user of a request. Raises `Unauthenticated` and `Exhausted`."""
         if not self._guard.is_on:
@@ -81,7 +75,7 @@ class RestAccess:
             state[DENIAL_KEY] = error.message
             raise
 
-    async def authorize(self, request: Request[Any, Any, Any]) -> None:
+    async def authorize(self, request: Request) -> None:
         """Check the permission that the route declares. Raises `Denied` and `Unauthenticated`."""
         required = endpoint_of(request.scope).route.permission
         mode = None if is_open(required.permission) else self._mode
@@ -93,7 +87,7 @@ class RestAccess:
         elif mode is not None:
             await _check_guarded_mode(mode, request.scope)
 
-    async def keep_body(self, request: Request[Any, Any, Any]) -> None:
+    async def keep_body(self, request: Request) -> None:
         """Save the body of an authorized request, if the audit policy records it."""
         audit = self._guard.audit
         if audit is None or not audit.has_bodies:

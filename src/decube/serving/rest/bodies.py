@@ -28,7 +28,7 @@ from decube.serving.rest.parameters import spelling_hint
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from litestar.types import Scope
+    from decube.serving.rest.asgi import Scope
 
 S = TypeVar("S", bound=msgspec.Struct)
 

@@ -1,7 +1,6 @@
 """Errors over REST. Every error has the body `{"error": {"code", "message", "details"}}`.
 
-Errors of HTTP itself (routes, methods, media types, bodies) are `HttpError`s. The transport and the
-Kubernetes API import this module, so it must not import Litestar.
+Errors of HTTP itself (routes, methods, media types, bodies) are `HttpError`s.
 """
 
 from __future__ import annotations

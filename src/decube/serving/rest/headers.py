@@ -9,7 +9,7 @@ from decube.serving.rest.errors import HttpError
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from litestar.types import Scope
+    from decube.serving.rest.asgi import Scope
 
 HEADERS_KEY: Final = "decube.headers"
 """Key of the header fields in the state of the ASGI scope."""

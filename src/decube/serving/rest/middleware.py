@@ -1,4 +1,4 @@
-"""The outermost ASGI layer, which every request passes before Litestar.
+"""The outermost ASGI layer, which every request passes before the router.
 
 It handles:
 
@@ -39,18 +39,7 @@ from decube.serving.rest.websocket import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from litestar import Litestar
-    from litestar.types import (
-        ASGIApp,
-        HTTPDisconnectEvent,
-        HTTPScope,
-        Message,
-        Receive,
-        Scope,
-        Send,
-    )
-
-    from decube.serving.rest.app import FastPath
+    from decube.serving.rest.asgi import ASGIApp, Message, Receive, Scope, Send
     from decube.serving.rest.dependencies import RestDependencies, RestOptions
 
 _REQUEST_ID: Final = re.compile(rb"[A-Za-z0-9._~+/=-]{1,128}")
@@ -69,18 +58,16 @@ disable_created_metrics()  # type: ignore[no-untyped-call]
 
 
 class RestMiddleware:
-    """The ASGI application that uvicorn runs. It wraps Litestar and the mounted applications."""
+    """The ASGI application that uvicorn runs. It wraps the router and the mounted applications."""
 
     def __init__(
         self,
-        app: Litestar,
-        fast_path: FastPath,
+        app: ASGIApp,
         mounts: Mapping[str, ASGIApp],
         dependencies: RestDependencies,
     ) -> None:
         options = dependencies.options
         self._app = app
-        self._fast_path = fast_path
         self._mounts = mounts
         self._web_sessions = dependencies.web_sessions
         self._clock = dependencies.clock
@@ -88,11 +75,10 @@ class RestMiddleware:
         self._hosts = HostValidator(options)
         self._cors = Cors(options.cors_origins, options.cors_headers)
         self._metrics = RestMetrics(dependencies.metrics)
-        self._body_bytes_max = options.body_bytes_max
         self._token_header = options.token_header
         self._access = RestAccess(dependencies.guard)
 
-    async def __call__(self, scope: HTTPScope, receive: Receive, send: Send) -> None:
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         if scope["method"] == "HEAD":
             # Handled like GET. uvicorn's own scope still has HEAD, so that it omits the body. A
@@ -125,7 +111,7 @@ class RestMiddleware:
                 await mounted(scope, receive, recorder.send_from_mount)
                 return
             await self._access.authenticate(scope, headers)
-            app: ASGIApp = self._fast_path.find(scope, headers) or self._app
+            app = self._app
             if scope["method"] == "OPTIONS":
                 app = self._options_response(scope["path"], headers) or app
             elif scope["method"] == "GET" and (IF_NONE_MATCH in headers or IF_MATCH in headers):
@@ -133,7 +119,7 @@ class RestMiddleware:
             await app(scope, receive, send)
         except (HttpError, DecubeError) as error:
             # Raised above, before the response: the application handles its own errors.
-            response = error_response(error, self._body_bytes_max, request_id.decode())
+            response = error_response(error, request_id.decode())
             await response(scope, receive, recorder.send)
         finally:
             # A mounted application has its own metrics and audit entries.
@@ -143,9 +129,7 @@ class RestMiddleware:
                 self._metrics.count(scope, recorder.status, observed_s)
                 self._access.record(scope, recorder.status, duration_s, recorder.body)
 
-    async def _resolve_web_session(
-        self, scope: HTTPScope, headers: dict[bytes, bytes]
-    ) -> HTTPScope:
+    async def _resolve_web_session(self, scope: Scope, headers: dict[bytes, bytes]) -> Scope:
         """Replace a web session token by the credential with which the user signed in."""
         if is_websocket(scope):
             check_origin(headers.get(b"origin"), headers.get(b"host", b""), self._cors)
@@ -160,7 +144,7 @@ class RestMiddleware:
             headers[b"authorization"] = credential.authorization
         return {**with_peer_identity(scope, credential.facts), "headers": list(headers.items())}
 
-    def _find_mounted_app(self, scope: HTTPScope) -> ASGIApp | None:
+    def _find_mounted_app(self, scope: Scope) -> ASGIApp | None:
         """Return the application mounted at the path's prefix, and move that to `root_path`."""
         prefix = "/" + scope["path"][1:].partition("/")[0]
         app = self._mounts.get(prefix)
@@ -179,7 +163,7 @@ class RestMiddleware:
         return response
 
 
-async def _disconnected() -> HTTPDisconnectEvent:
+async def _disconnected() -> Message:
     return {"type": "http.disconnect"}
 
 
@@ -318,10 +302,10 @@ class RestMetrics:
         self._counters: dict[tuple[int, str, str], Counter] = {}
         self._timers: dict[tuple[str, str], Histogram] = {}
 
-    def count(self, scope: HTTPScope, status: int, duration_s: float | None) -> None:
+    def count(self, scope: Scope, status: int, duration_s: float | None) -> None:
         """Count one request, and its duration if there is one."""
         method = scope["method"]
-        # Litestar adds the template of the route, like "/api/v1/pods/{name}".
+        # The router adds the template of the route, like "/api/v1/pods/{name}".
         route = scope.get("path_template") or _NO_ROUTE
         counter = self._counters.get((status, method, route))
         if counter is None:

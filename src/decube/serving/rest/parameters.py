@@ -22,7 +22,7 @@ from decube.objects.pagination import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
 
-    from litestar.types import Scope
+    from decube.serving.rest.asgi import Scope
 
 Schema = dict[str, Any]
 """A JSON schema. A class within it stands for a reference to the schema of that class."""

@@ -8,7 +8,7 @@ It is a required argument of every route, so none can be left open by mistake.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal
 from urllib.parse import parse_qs
 
 import msgspec
@@ -26,7 +26,7 @@ from decube.serving.rest.headers import headers_of
 from decube.serving.rest.parameters import is_false
 
 if TYPE_CHECKING:
-    from litestar import Request
+    from decube.serving.rest.request import Request
 
 NamespaceSource = Literal["", "query", "body", "path"]
 
@@ -70,7 +70,7 @@ class _NamespaceField(msgspec.Struct):
 _namespace_decoder = msgspec.json.Decoder(_NamespaceField)
 
 
-async def attributes_of(required: RoutePermission, request: Request[Any, Any, Any]) -> Attributes:
+async def attributes_of(required: RoutePermission, request: Request) -> Attributes:
     """Return the authorization attributes of a request: permission, namespace and name."""
     permission = required.permission
     query: dict[str, list[str]] = {}
@@ -85,13 +85,13 @@ async def attributes_of(required: RoutePermission, request: Request[Any, Any, An
         if required.namespace == "body":
             requested = await _namespace_in_body(request)
         elif required.namespace == "path":
-            requested = str(request.path_params["namespace"])
+            requested = request.scope["path_params"]["namespace"]
         namespace = requested_namespace(requested)
-    name = str(request.path_params[required.name]) if required.name else ""
+    name = request.scope["path_params"][required.name] if required.name else ""
     return Attributes(permission, namespace, name)
 
 
-async def _namespace_in_body(request: Request[Any, Any, Any]) -> str:
+async def _namespace_in_body(request: Request) -> str:
     """Return the namespace of a new object. The handler rejects an invalid body."""
     content_type = headers_of(request.scope).get(b"content-type", b"").decode("latin-1")
     try:

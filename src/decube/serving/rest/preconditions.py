@@ -27,9 +27,8 @@ from decube.serving.rest.responses import Header, Response
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from litestar.types import Message, Receive, Scope, Send
-
     from decube.model.metadata import Resource
+    from decube.serving.rest.asgi import Message, Receive, Scope, Send
 
 IF_MATCH: Final = b"if-match"
 IF_NONE_MATCH: Final = b"if-none-match"

@@ -1,8 +1,4 @@
-"""Responses as ASGI applications: a status, headers, and a body in bytes.
-
-Litestar's own responses check types, cookies and encoders for each request. Here the handler has
-already decided these.
-"""
+"""Responses as ASGI applications: a status, headers, and a body in bytes."""
 
 from __future__ import annotations
 
@@ -12,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 if TYPE_CHECKING:
-    from litestar.types import Receive, Scope, Send
+    from decube.serving.rest.asgi import Receive, Scope, Send
 
 Header = tuple[bytes, bytes]
 Headers = Iterable[Header]

@@ -53,9 +53,8 @@ from decube.serving.rest.responses import json_response
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping
 
-    from litestar.types import ASGIApp, Scope
-
     from decube.serving.open_streams import Revocation
+    from decube.serving.rest.asgi import ASGIApp, Scope
     from decube.serving.rest.parameters import Schema
     from decube.serving.rest.permissions import RoutePermission
     from decube.serving.rest.streams import Drain
@@ -103,8 +102,6 @@ class Route:
     """Whether the response has an ETag."""
     conditional: bool = False
     """Whether the handler of a write evaluates `If-Match` and `If-None-Match`."""
-    fast_path: bool = False
-    """Whether to serve this POST route without Litestar where possible."""
     operation_id: str = ""
     """By default the name of the handler, in camel case."""
     documented: bool = True

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 from decube.serving.open_streams import OpenStreams
 from decube.serving.rest.access import RestAccess
-from decube.serving.rest.app import create_app
 from decube.serving.rest.middleware import RestMiddleware
+from decube.serving.rest.router import Router
 from decube.serving.rest.routing import RestRoutes, RestStreams
 from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
@@ -54,10 +54,8 @@ class RestServer:
             for part in self._dependencies.parts
             if (part_routes := part.rest_routes(streams))
         ]
-        litestar, fast_path = create_app(routes, options, self._dependencies.version, access)
         app = RestMiddleware(
-            litestar,
-            fast_path,
+            Router(routes, options, self._dependencies.version, access),
             {prefix: mounted for part in routes for prefix, mounted in part.mounts.items()},
             self._dependencies,
         )

@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
-    from litestar.types import Scope
-
     from decube.access.web_sessions import WebSessions
+    from decube.serving.rest.asgi import Scope
 
 _TOKEN_KEY: Final = "decube.web-session"  # noqa: S105 - the name of a field
 _SESSIONS_KEY: Final = "decube.web-sessions"

@@ -14,9 +14,8 @@ from decube.serving.rest.transport.connection import is_disconnected, on_disconn
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping
 
-    from litestar.types import Scope
-
     from decube.serving.open_streams import Revocation
+    from decube.serving.rest.asgi import Scope
 
 
 class Drain:

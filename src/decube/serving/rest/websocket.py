@@ -28,8 +28,7 @@ from decube.serving.rest.transport.connection import abort_connection, take_over
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping
 
-    from litestar.types import Message, Scope, Send
-
+    from decube.serving.rest.asgi import Message, Scope, Send
     from decube.serving.rest.cors import Cors
 
     ChunkSender = Callable[["WebSocket", bytes], Awaitable[None]]
@@ -98,7 +97,7 @@ class WebSocket:
             *([(_PROTOCOL, protocol)] if protocol else ()),
         ]
         start = {"type": "http.response.start", "status": _SWITCHING_PROTOCOLS, "headers": fields}
-        await send(start)  # type: ignore[arg-type]  # a message, typed as a dict
+        await send(start)
         return socket
 
     async def send_text(self, text: str) -> None:

@@ -4,7 +4,6 @@ import json
 from typing import Any
 
 import pytest
-from litestar.exceptions import HTTPException, InternalServerException
 
 from decube.kit.errors import (
     ERROR_MAPPINGS,
@@ -17,11 +16,13 @@ from decube.kit.errors import (
 )
 from decube.serving.rest.error_responses import error_response
 from decube.serving.rest.errors import HttpError
+from decube.serving.rest.headers import HEADERS_KEY
+from decube.serving.rest.request import Request
 from decube.store.types import QUOTA, QUOTA_HINT
 
 
 def response_to(error: Exception) -> tuple[int, dict[str, Any], dict[bytes, bytes]]:
-    response = error_response(error, 1024, "request-1")
+    response = error_response(error, "request-1")
     body = json.loads(response.body)
     assert body.keys() == {"error"}
     assert body["error"].keys() == {"code", "message", "details"}
@@ -66,17 +67,17 @@ def test_a_standby_reports_its_leader() -> None:
 
 
 def test_an_internal_error_contains_only_its_request_id() -> None:
-    for cause in (ValueError("secret"), InternalServerException("secret")):
-        status, error, _ = response_to(cause)
-        assert (status, error["code"]) == (500, "internal")
-        assert error["details"] == {"request_id": "request-1"}
-        assert "secret" not in error["message"]
+    status, error, _ = response_to(ValueError("secret"))
+    assert (status, error["code"]) == (500, "internal")
+    assert error["details"] == {"request_id": "request-1"}
+    assert "secret" not in error["message"]
 
 
-def test_a_client_that_disconnects_is_not_an_internal_error() -> None:
-    assert response_to(InternalServerException("client disconnected prematurely"))[0] == 400
+async def test_a_client_that_disconnects_is_not_an_internal_error() -> None:
+    async def receive() -> dict[str, Any]:
+        return {"type": "http.disconnect"}
 
-
-def test_a_problem_and_a_rejection_of_the_framework_keep_their_status() -> None:
-    assert response_to(HttpError(415, "unsupported_media_type", "what", field="x"))[0] == 415
-    assert response_to(HTTPException("what", status_code=400))[1]["code"] == "invalid"
+    scope: Any = {"state": {HEADERS_KEY: {}}}
+    with pytest.raises(HttpError) as raised:
+        await Request(scope, receive, 1024).body()
+    assert response_to(raised.value)[0] == 400

@@ -10,8 +10,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
-from litestar.types import ASGIApp, Scope
-
 from decube.access.authorization.types import GROUP, Subject
 from decube.kit.errors import Invalid
 from decube.model.names import ALL_NAMESPACES, NAMESPACE_DEFAULT, Namespace
@@ -20,6 +18,7 @@ from decube.parts.access.api.rest import ROOT
 from decube.parts.access.policies import KINDS, Policies
 from decube.parts.access.reviews import acting_user
 from decube.serving.rest.access import set_object, user_of
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.parameters import ContinueToken, Query
 from decube.serving.rest.permissions import RoutePermission, needs
 from decube.serving.rest.responses import Deleted, json_response

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
-from litestar.types import Scope
 
 from decube.access.permissions import Attributes, Permission
 from decube.kit.errors import Invalid
@@ -32,6 +31,7 @@ from decube.parts.access.types import (
     view_of,
 )
 from decube.serving.rest.access import set_object, set_user, user_of
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs

@@ -22,11 +22,10 @@ from decube.serving.rest.transport.connection import is_owner
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from litestar.types import Scope
-
     from decube.access.guard import Guard
     from decube.config.settings import Settings
     from decube.serving.part import Caller
+    from decube.serving.rest.asgi import Scope
 
 _HINT_FOR_OTHERS: Final = (
     "run this as the owner of the server, or let other users in with `decube access init`"

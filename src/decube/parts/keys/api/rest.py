@@ -9,7 +9,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Annotated
 
 import msgspec
-from litestar.types import Scope
 from msgspec import UNSET, UnsetType
 
 from decube.access.users import ADMINISTRATORS
@@ -18,6 +17,7 @@ from decube.kit.errors import Invalid
 from decube.parts.keys.service import LIMIT_DEFAULT, LIMIT_MAX, Keys
 from decube.parts.keys.types import Encoding, KeyInfo, KeyView, info_of, view_of
 from decube.serving.rest.access import user_of
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
 from decube.serving.rest.parameters import ContinueToken, Query, parse_count
 from decube.serving.rest.permissions import needs

@@ -7,8 +7,6 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from litestar.types import ASGIApp, Scope
-
 from decube.model.lease_ttl import TTL_S_MAX, TTL_S_MIN
 from decube.model.names import SUBDOMAIN_LENGTH_MAX, SUBDOMAIN_PATTERN
 from decube.parts.leases.api.bodies import (
@@ -21,6 +19,7 @@ from decube.parts.leases.api.bodies import (
 from decube.parts.leases.service import ID_PATTERN, LeaseDraft, Leases
 from decube.parts.leases.types import HOLDER_LENGTH_MAX, TTL_S_DEFAULT
 from decube.serving.rest.access import set_object
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.openapi.schemas import ANNOTATIONS, NON_EMPTY_STRING, PRINTABLE
 from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query, Schema
 from decube.serving.rest.permissions import needs

@@ -41,12 +41,12 @@ from decube.store.types import QUOTA
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
-    from litestar.types import Scope as LitestarScope
     from prometheus_client import CollectorRegistry
 
     from decube.parts.orchestrator.apiserver.audit import Auditor, RequestAuditContext
     from decube.parts.orchestrator.apiserver.http.responses import Headers
     from decube.parts.orchestrator.apiserver.router import Router
+    from decube.serving.rest.asgi import Scope as RestScope
 
     Scope = dict[str, Any]
     Receive = Callable[[], Awaitable[dict[str, Any]]]
@@ -116,7 +116,7 @@ class KubernetesApi:
                 await _send_streamed_response(response, revocation, scope, observed)
             if revocation.done():
                 audit.reason = revocation.result().message
-            if is_disconnected(cast("LitestarScope", scope)):
+            if is_disconnected(cast("RestScope", scope)):
                 await wait_for_disconnect(receive)
         finally:
             request.run_cleanup_callbacks()
@@ -146,7 +146,7 @@ class KubernetesApi:
         headers = [*_CHUNKED, *warning_headers(request.warnings)]
         await send({"type": _START, "status": _OK, "headers": headers})
         try:
-            with until_stream_ends(cast("LitestarScope", request.scope), self._drain, revocation):
+            with until_stream_ends(cast("RestScope", request.scope), self._drain, revocation):
                 async with aclosing(lines):
                     async for line in lines:
                         if line:
@@ -165,7 +165,7 @@ class KubernetesApi:
 
 async def _send_response(response: Response, headers: Headers, scope: Scope, send: Send) -> None:
     status, body = response.status, response.body
-    if not respond_in_one_write(cast("LitestarScope", scope), status, headers, body):
+    if not respond_in_one_write(cast("RestScope", scope), status, headers, body):
         await send({"type": _START, "status": status, "headers": headers})
         await send({"type": _BODY, "body": body})
 
@@ -186,7 +186,7 @@ async def _send_streamed_response(
     if is_complete:
         await send({"type": _BODY, "body": b""})
     else:
-        abort_connection(cast("LitestarScope", scope))
+        abort_connection(cast("RestScope", scope))
 
 
 async def _try_send_chunks(chunks: AsyncGenerator[bytes], scope: Scope, send: Send) -> bool:
@@ -195,7 +195,7 @@ async def _try_send_chunks(chunks: AsyncGenerator[bytes], scope: Scope, send: Se
         async with aclosing(chunks):
             async for chunk in chunks:
                 await send({"type": _BODY, "body": chunk, "more_body": True})
-                if is_disconnected(cast("LitestarScope", scope)):
+                if is_disconnected(cast("RestScope", scope)):
                     return True
     except (StatusError, DecubeError) as error:
         _log.warning("a list cannot be completed", path=scope["path"], error=error.message)

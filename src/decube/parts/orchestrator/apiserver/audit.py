@@ -21,13 +21,12 @@ from decube.serving.rest.transport.connection import address_of
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from litestar.types import Scope
-
     from decube.access.audit.log import AuditLog
     from decube.access.audit.policy import Stage
     from decube.access.guard import Guard
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.responses import Headers, Response
+    from decube.serving.rest.asgi import Scope
 
     Send = Callable[[dict[str, Any]], Awaitable[None]]
 

@@ -7,7 +7,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, TypeVar, cast
 
 import msgspec
-from litestar.types import ASGIApp, Scope
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import LEASES, NODES, ResourceKind
@@ -23,6 +22,7 @@ from decube.parts.orchestrator.node_registry.nodes import (
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.serving.rest.access import set_object, user_of
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Response
 from decube.serving.rest.routing import get, post

@@ -5,7 +5,6 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final
 
-from litestar.types import ASGIApp, Scope
 from msgspec import UNSET, UnsetType
 
 from decube.kit.errors import Invalid
@@ -25,6 +24,7 @@ from decube.parts.pods.api.watch_stream import ErrorLine, WatchStream
 from decube.parts.pods.service import PodChange, PodDraft, Pods
 from decube.parts.pods.types import PHASE_LENGTH_MAX, Pod, view_of
 from decube.serving.rest.access import set_object, user_of
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.openapi.schemas import ANNOTATIONS, PRINTABLE, label_map
 from decube.serving.rest.parameters import (
     RESOURCE_VERSION_SCHEMA,

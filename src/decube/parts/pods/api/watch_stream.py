@@ -29,9 +29,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from contextlib import AbstractAsyncContextManager
 
-    from litestar.types import Receive, Scope, Send
-
     from decube.objects.watch import ObjectEvent, ObjectEventBatch
+    from decube.serving.rest.asgi import Receive, Scope, Send
     from decube.serving.rest.routing import RestStreams
 
 _log = structlog.get_logger("decube.api.rest")

@@ -6,8 +6,6 @@ import asyncio
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated, Final
 
-from litestar.types import ASGIApp, Scope
-
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.snapshots.api.bodies import (
@@ -21,6 +19,7 @@ from decube.parts.snapshots.api.bodies import (
 from decube.parts.snapshots.service import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX, SnapshotDraft
 from decube.parts.snapshots.types import NAME_LENGTH_MAX, SnapshotProgress, SnapshotVerification
 from decube.serving.rest.access import set_object
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.schemas import ANNOTATIONS, BINARY, NON_EMPTY_STRING, PRINTABLE
@@ -34,10 +33,9 @@ from decube.serving.rest.transport.connection import abort_connection
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from litestar.types import Receive, Send
-
     from decube.model.recovery import Consequence
     from decube.parts.snapshots.service import Download, Snapshots
+    from decube.serving.rest.asgi import Receive, Send
 
 STREAMED_SUFFIX: Final = b"/archive"
 ARCHIVE_TYPES: Final = ("application/octet-stream", "application/x-tar")

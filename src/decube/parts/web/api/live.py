@@ -11,17 +11,17 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 import structlog
-from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import DecubeError
 from decube.parts.web.live import ChangedLine, LiveUpdates, StateLine
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import NDJSON, STREAMED
 from decube.serving.rest.routing import RestStreams, get
 from decube.serving.rest.streams import until_stream_ends
 
 if TYPE_CHECKING:
-    from litestar.types import Receive, Send
+    from decube.serving.rest.asgi import Receive, Send
 
 
 _HEADERS: Final = (NDJSON, (b"cache-control", b"no-store"), STREAMED)

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from litestar.types import ASGIApp, Scope
-
 from decube.access.users import ANONYMOUS
 from decube.access.web_sessions import CODE_S_MAX, Credential, WebSessions
 from decube.kit.errors import Conflict, Denied
 from decube.parts.web.files import compressed, page_file
 from decube.parts.web.types import WebCode, WebSessionCreated, WebSignIn
 from decube.serving.rest.access import user_of
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs

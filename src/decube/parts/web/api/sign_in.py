@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from litestar.types import Scope
-
 from decube.kit.errors import Denied, NotFound
 from decube.parts.web.types import (
     IdentityProvider,
@@ -19,6 +17,7 @@ from decube.parts.web.types import (
     SignInStarted,
     WebSessionCreated,
 )
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.routing import get, post

@@ -12,8 +12,7 @@ import zlib
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from litestar.types import ASGIApp, Scope
-
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.openapi.document import openapi_json
 from decube.serving.rest.permissions import PUBLIC_ROUTE

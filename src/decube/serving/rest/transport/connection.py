@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING, Any, Final, cast
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from litestar.types import HTTPScope, Scope
     from uvicorn.protocols.http.flow_control import FlowControl
 
+    from decube.serving.rest.asgi import Scope
     from decube.serving.rest.transport.framing import HeaderList
 
 ABORT = "decube.abort"
@@ -129,7 +129,7 @@ def peer_identity_of(scope: Scope) -> dict[str, Any]:
     return {name: extensions[name] for name in (_CERTIFICATE, _IS_OWNER) if name in extensions}
 
 
-def with_peer_identity(scope: HTTPScope, identity: Mapping[str, Any]) -> HTTPScope:
+def with_peer_identity(scope: Scope, identity: Mapping[str, Any]) -> Scope:
     """Return a scope with the peer identity of another connection."""
     unrelated = {
         name: value

@@ -11,14 +11,15 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import httptools
 from uvicorn.protocols.http.httptools_impl import HEADER_VALUE_RE, STATUS_LINE
 
 if TYPE_CHECKING:
-    from litestar.types import ASGIApp, Message, Receive, Scope, Send
     from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
+
+    from decube.serving.rest.asgi import ASGIApp, Message, Receive, Scope, Send
 
 _ABSOLUTE: Final = re.compile(rb"(?i:https?)://([^/?#]*)(.*)", re.DOTALL)
 
@@ -100,7 +101,7 @@ def close_if_required(cycle: RequestResponseCycle, app: ASGIApp) -> ASGIApp:
                 cycle.chunked_encoding = False
         elif is_unbounded:
             # uvicorn compares each chunk with the rest of the announced length.
-            cycle.expected_content_length = len(cast("dict[str, bytes]", message)["body"])
+            cycle.expected_content_length = len(message["body"])
         await cycle.send(message)  # type: ignore[arg-type]  # the same messages, typed twice
 
     async def run(scope: Scope, receive: Receive, _send: Send) -> None:

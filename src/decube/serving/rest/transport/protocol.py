@@ -50,11 +50,11 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable
 
-    from litestar.types import ASGIApp
     from uvicorn.config import Config
     from uvicorn.protocols.http.httptools_impl import RequestResponseCycle
     from uvicorn.server import ServerState
 
+    from decube.serving.rest.asgi import ASGIApp
     from decube.serving.rest.transport.framing import HeaderList
 
 RETRY_AFTER_S = 1

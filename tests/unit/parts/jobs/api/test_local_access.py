@@ -21,7 +21,7 @@ from decube.serving.rest.headers import HEADERS_KEY
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from litestar.types import Scope
+    from decube.serving.rest.asgi import Scope
 
 EVERYWHERE = Address("0.0.0.0", 2379)  # noqa: S104 - nothing listens here
 

@@ -13,7 +13,7 @@ from decube.serving.rest.transport.connection import respond_in_one_write
 from decube.serving.rest.transport.protocol import BoundedHttpProtocol, ConnectionLimits
 
 if TYPE_CHECKING:
-    from litestar.types import Scope
+    from decube.serving.rest.asgi import Scope
 
 BODY = b'{"kind":"Status"}'
 BOUNDS = ConnectionLimits(

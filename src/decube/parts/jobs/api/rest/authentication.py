@@ -9,7 +9,7 @@ from decube.serving.rest.routing import Endpoint, endpoints_of
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from litestar.types import ASGIApp, Scope
+    from decube.serving.rest.asgi import ASGIApp, Scope
 
 
 def authenticated(authenticate: Callable[[Scope], object], *routes: object) -> list[Endpoint]:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
-from litestar.types import Scope
 
 from decube.kit.errors import Unavailable
 from decube.parts.jobs.protocol import (
@@ -17,6 +16,7 @@ from decube.parts.jobs.protocol import (
     Work,
     WorkRequest,
 )
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
 from decube.serving.rest.parameters import Path
 from decube.serving.rest.permissions import needs
@@ -114,7 +114,6 @@ class ExecutorRoutes:
         EXECUTOR_WORK,
         example={"session": _EXAMPLE_SESSION, "free": 1, "wait_seconds": 0},
         errors=(409, *STORE_ERRORS),
-        fast_path=True,
         ignores_query=True,
     )
     async def get_work(self, scope: Scope, name: ExecutorName, body: WorkRequest) -> Work:
@@ -132,7 +131,6 @@ class ExecutorRoutes:
         EXECUTOR_WORK,
         example={"session": _EXAMPLE_SESSION, "reports": []},
         errors=(409, *STORE_ERRORS),
-        fast_path=True,
         ignores_query=True,
     )
     async def report_attempts(self, name: ExecutorName, body: Reports) -> Verdicts:

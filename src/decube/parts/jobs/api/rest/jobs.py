@@ -10,7 +10,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 import msgspec
-from litestar.types import ASGIApp, Scope
 from msgspec import UNSET, UnsetType
 
 from decube.kit.errors import Invalid
@@ -28,6 +27,7 @@ from decube.parts.jobs.types import (
     SecretName,
 )
 from decube.serving.rest.access import set_object
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.openapi.schemas import label_map
 from decube.serving.rest.parameters import (
     ContinueToken,

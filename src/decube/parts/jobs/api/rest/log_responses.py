@@ -34,9 +34,8 @@ from decube.serving.rest.transport.connection import abort_connection
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from litestar.types import Receive, Scope, Send
-
     from decube.parts.jobs.logs.blocks import LogId
+    from decube.serving.rest.asgi import Receive, Scope, Send
     from decube.serving.rest.cors import Cors
     from decube.serving.rest.routing import RestStreams
     from decube.serving.rest.websocket import WebSocket

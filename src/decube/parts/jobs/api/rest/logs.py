@@ -8,7 +8,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
 
 import msgspec
-from litestar.types import ASGIApp, Scope
 
 from decube.access.users import EXECUTORS
 from decube.kit.errors import DecubeError, Invalid
@@ -29,6 +28,7 @@ from decube.parts.jobs.logs.blocks import LogId
 from decube.parts.jobs.protocol import LogAppend, LogAppends, LogOutcome, LogOutcomes
 from decube.parts.jobs.runs.ids import validate_run_id
 from decube.serving.rest.access import user_of
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.schemas import BINARY, STRING
 from decube.serving.rest.parameters import Path, Query
@@ -38,11 +38,10 @@ from decube.serving.rest.routing import STORE_ERRORS, RestStreams, get, post, pu
 from decube.serving.rest.websocket import is_websocket
 
 if TYPE_CHECKING:
-    from litestar.types import Receive, Send
-
     from decube.parts.jobs.api.rest.log_responses import LogSink
     from decube.parts.jobs.logs.reader import SelectedLog
     from decube.parts.jobs.logs.service import LogService
+    from decube.serving.rest.asgi import Receive, Send
     from decube.serving.rest.cors import Cors
 ATTEMPT_MAX: Final = 1_000_000
 OFFSET_MAX: Final = 1 << 53

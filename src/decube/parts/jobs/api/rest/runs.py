@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
-from litestar.types import Scope
 
 from decube.kit.errors import Invalid
 from decube.model.names import quoted
 from decube.parts.jobs.runs.history import RunQuery
 from decube.parts.jobs.runs.types import Attempt, Run, RunRequest, State
 from decube.serving.rest.access import set_object, user_of
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import STORE_ERRORS, get, post

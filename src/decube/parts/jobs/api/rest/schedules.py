@@ -6,12 +6,12 @@ import asyncio
 from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
-from litestar.types import Scope
 
 from decube.kit.errors import Invalid
 from decube.parts.jobs.schedules.service import ScheduleChange, ScheduleService
 from decube.parts.jobs.schedules.types import Overlap, Schedule
 from decube.serving.rest.access import set_object, user_of
+from decube.serving.rest.asgi import Scope
 from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted

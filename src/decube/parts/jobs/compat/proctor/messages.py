@@ -20,9 +20,8 @@ from decube.serving.rest.responses import Response
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from litestar.types import ASGIApp
-
     from decube.parts.jobs.runs.types import Run
+    from decube.serving.rest.asgi import ASGIApp
 
 _STATUSES: Final = {"PENDING": "CREATED", "ASSIGNED": "CREATED", "SUCCEEDED": "SUCCEEDED"}
 _STARTED, _FAILED = "POD_READY", "FAILED"

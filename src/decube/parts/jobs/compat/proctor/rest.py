@@ -6,8 +6,6 @@ import codecs
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from litestar.types import ASGIApp, Scope
-
 from decube.kit.errors import DecubeError, Invalid, NotFound
 from decube.parts.jobs.api.rest.log_responses import AsgiExchange, send_log
 from decube.parts.jobs.compat.proctor.messages import (
@@ -28,6 +26,7 @@ from decube.parts.jobs.compat.proctor.messages import (
 from decube.parts.jobs.definitions.validation import may_run
 from decube.parts.jobs.runs.types import Run, RunRequest
 from decube.parts.jobs.types import JobSpec
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.routing import RestStreams, delete, get, post
 from decube.serving.rest.websocket import (
@@ -41,10 +40,9 @@ from decube.serving.rest.websocket import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from litestar.types import Receive, Send
-
     from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.logs.reader import SelectedLog
+    from decube.serving.rest.asgi import Receive, Send
     from decube.serving.rest.cors import Cors
 
 NOT_A_NUMBER: Final = "Failed to translate path parameter to uint64"

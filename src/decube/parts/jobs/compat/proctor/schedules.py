@@ -10,7 +10,6 @@ import hashlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
-from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import AlreadyExists, Invalid, NotFound
 from decube.parts.jobs.compat.proctor.messages import (
@@ -34,6 +33,7 @@ from decube.parts.jobs.definitions.validation import validate_receivers
 from decube.parts.jobs.schedules.recurrence import parse_cron
 from decube.parts.jobs.schedules.service import ScheduleChange
 from decube.parts.jobs.types import Job, Notification
+from decube.serving.rest.asgi import ASGIApp, Scope
 from decube.serving.rest.permissions import needs
 
 if TYPE_CHECKING:

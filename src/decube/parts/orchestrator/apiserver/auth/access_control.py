@@ -27,14 +27,13 @@ from decube.serving.rest.transport.connection import address_of, certificate_of,
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from litestar.types import Scope
-
     from decube.access.control import AlwaysOnGuard
     from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
     from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
     from decube.parts.orchestrator.model.metadata import Object
+    from decube.serving.rest.asgi import Scope
 
 _PATH_VERBS: Final[Mapping[str, Verb]] = {
     "GET": "get",

@@ -36,14 +36,13 @@ from decube.serving.rest.transport.connection import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from litestar.types import Scope
-
     from decube.access.users import User
     from decube.parts.orchestrator.aggregation.connection import Connection
     from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
     from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.responses import Headers
+    from decube.serving.rest.asgi import Scope
 
     Send = Callable[[dict[str, Any]], Awaitable[None]]
 

@@ -12,10 +12,9 @@ from decube.serving.rest.transport.connection import requested_upgrade
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from litestar.types import Scope
-
     from decube.access.users import User
     from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.serving.rest.asgi import Scope
 
     Receive = Callable[[], Awaitable[dict[str, Any]]]
 

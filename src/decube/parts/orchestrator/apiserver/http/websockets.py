@@ -7,7 +7,7 @@ request gets here.
 from __future__ import annotations
 
 import base64
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.serving.rest.errors import HttpError
@@ -21,15 +21,12 @@ from decube.serving.rest.websocket import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from litestar.types import Scope
-    from litestar.types import Send as LitestarSend
+    from collections.abc import Mapping
 
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.serving.rest.asgi import Scope, Send
     from decube.serving.rest.websocket import ChunkSender
 
-    Send = Callable[[dict[str, Any]], Awaitable[None]]
 
 _PROTOCOL_HEADER: Final = b"sec-websocket-protocol"
 
@@ -63,19 +60,19 @@ def wrap_send_for_watch(request: ApiRequest, send: Send) -> Send:
     """Return a `send` that makes each watch event a text message, if the client asks for that."""
     if not (offered := _offered_subprotocols(request)):
         return send
-    scope, inner = cast("Scope", request.scope), cast("LitestarSend", send)
-    return cast("Send", StreamSocket(scope, inner, offered[0], WebSocket.send_lines).send)
+    scope = cast("Scope", request.scope)
+    return StreamSocket(scope, send, offered[0], WebSocket.send_lines).send
 
 
 def wrap_send_for_log(request: ApiRequest, send: Send) -> Send:
     """Return a `send` that streams a log like upstream's `wsstream.Reader`, if the client asks."""
     if (protocol := select_log_subprotocol(request)) is None:
         return send
-    scope, inner = cast("Scope", request.scope), cast("LitestarSend", send)
+    scope = cast("Scope", request.scope)
     socket = StreamSocket(
-        scope, inner, protocol, _LOG_PROTOCOLS[protocol], starts_with_empty_message=True
+        scope, send, protocol, _LOG_PROTOCOLS[protocol], starts_with_empty_message=True
     )
-    return cast("Send", socket.send)
+    return socket.send
 
 
 def select_log_subprotocol(request: ApiRequest) -> bytes | None:

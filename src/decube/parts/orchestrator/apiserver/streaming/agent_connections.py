@@ -27,10 +27,9 @@ from decube.serving.rest.transport.connection import (
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
 
-    from litestar.types import Scope as LitestarScope
-
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.model.api import Pod
+    from decube.serving.rest.asgi import Scope as RestScope
 
     Scope = dict[str, Any]
     Send = Callable[[dict[str, Any]], Awaitable[None]]
@@ -58,7 +57,7 @@ class AgentConnection:
     """A connection that a node agent opened to the API server for one `exec`, log or tunnel."""
 
     def __init__(self, scope: Scope, send: Send) -> None:
-        self._received = take_over_connection(cast("LitestarScope", scope))
+        self._received = take_over_connection(cast("RestScope", scope))
         self._send = send
         self._buffer = b""
         self._is_framed = False
@@ -174,13 +173,13 @@ class AgentConnectionBroker:
             await send({"type": _BODY, "body": b""})
             return
         link = AgentConnection(scope, send)
-        on_disconnect(cast("LitestarScope", scope), link.close)
+        on_disconnect(cast("RestScope", scope), link.close)
         headers = [(b"connection", b"Upgrade"), (b"upgrade", b"decube")]
         await send({"type": _START, "status": _SWITCHING, "headers": headers})
         if not pending.done():
             pending.set_result(link)
             await link.closed.wait()
-        abort_connection(cast("LitestarScope", scope))
+        abort_connection(cast("RestScope", scope))
 
 
 async def relay_agent_response_to_client(link: AgentConnection, scope: Scope, send: Send) -> None:
@@ -188,17 +187,17 @@ async def relay_agent_response_to_client(link: AgentConnection, scope: Scope, se
     try:
         head = await link.read_response_headers()
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
-        litestar = cast("LitestarScope", scope)
+        rest_scope = cast("RestScope", scope)
         if head.status != _SWITCHING:
-            on_disconnect(litestar, link.close)
+            on_disconnect(rest_scope, link.close)
             await send({"type": _START, "status": head.status, "headers": fields})
             await _relay_agent_bytes_to_client(link, send)
             if link.is_incomplete:
-                abort_connection(litestar)
+                abort_connection(rest_scope)
             else:
                 await send({"type": _BODY, "body": b""})
             return
-        received = take_over_connection(litestar)
+        received = take_over_connection(rest_scope)
         await send({"type": _START, "status": _SWITCHING, "headers": fields})
 
         async def relay_to_agent() -> None:
@@ -213,7 +212,7 @@ async def relay_agent_response_to_client(link: AgentConnection, scope: Scope, se
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
             await cancel_and_wait(*tasks)
-        abort_connection(litestar)
+        abort_connection(rest_scope)
     finally:
         link.close()
 

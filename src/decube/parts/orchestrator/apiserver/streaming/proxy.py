@@ -27,8 +27,6 @@ from decube.parts.orchestrator.model.nodes import KUBELET_PORT, is_simulated, ku
 from decube.serving.rest.transport.connection import address_of
 
 if TYPE_CHECKING:
-    from litestar.types import Scope
-
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
     from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
@@ -37,6 +35,7 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.model.api import Endpoints, ObjectReference, Pod
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.serving.rest.asgi import Scope
 
 _MOVED_PERMANENTLY: Final = 301
 _DROPPED_HEADERS: Final = frozenset(

@@ -1,4 +1,4 @@
-"""Routes that are served without the framework respond like those that are served with it."""
+"""The router finds a request's endpoint, limits its body, and turns errors into responses."""
 
 from __future__ import annotations
 
@@ -42,14 +42,11 @@ async def greet(name: str, body: Greeting) -> Greeting:
 
 
 class Greetings(Part):
-    """One handler with the framework, and one without."""
+    """One route with a parameter and a body."""
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes."""
-        return RestRoutes(
-            post("/direct/{name}/greet", PUBLIC_ROUTE, fast_path=True).bind(greet),
-            post("/framed/{name}/greet", PUBLIC_ROUTE).bind(greet),
-        )
+        return RestRoutes(post("/people/{name}/greet", PUBLIC_ROUTE).bind(greet))
 
 
 @pytest.fixture
@@ -76,6 +73,11 @@ async def _pieces() -> AsyncIterator[bytes]:
     yield b'"hello"}'
 
 
+async def _too_many_pieces() -> AsyncIterator[bytes]:
+    for _ in range(2):
+        yield b" " * BODY_BYTES_MAX
+
+
 @pytest.mark.parametrize(
     ("status", "request_"),
     [
@@ -84,6 +86,11 @@ async def _pieces() -> AsyncIterator[bytes]:
         (200, {"content": b'{"text": "hello"}', "headers": JSON | {"expect": "100-continue"}}),
         (400, {"content": b'{"text": ', "headers": JSON}),
         (403, {"content": b'{"text": "denied"}', "headers": JSON}),
+        (200, {"url": "/people//Ann%20B/greet/", "json": {"text": "hello"}}),
+        (204, {"method": "OPTIONS"}),
+        (404, {"url": "/people/Ann"}),
+        (404, {"url": "/people/Ann/greet/twice"}),
+        (413, {"content": _too_many_pieces, "headers": JSON}),
         (405, {"method": "GET"}),
         (413, {"content": b" " * (BODY_BYTES_MAX + 1), "headers": JSON}),
         (415, {"content": b'{"text": "hello"}'}),
@@ -91,28 +98,21 @@ async def _pieces() -> AsyncIterator[bytes]:
         (500, {"content": b'{"text": "defect"}', "headers": JSON | {"x-request-id": "1"}}),
     ],
 )
-async def test_a_direct_route_responds_like_the_framework(
+async def test_a_request_gets_its_status(
     client: httpx2.AsyncClient, status: int, request_: dict[str, Any]
 ) -> None:
-    responses = []
-    for kind in ("direct", "framed"):
-        given = {"method": "POST", "url": f"/{kind}/Ann%20B/greet", **request_}
-        if callable(given.get("content")):
-            given["content"] = given["content"]()
-        response = await client.request(**given)
-        headers = {
-            name: value
-            for name, value in response.headers.items()
-            if name not in ("date", "x-request-id")
-        }
-        responses.append((response.status_code, headers, response.content))
-    assert responses[0] == responses[1]
-    assert responses[0][0] == status
+    given = {"method": "POST", "url": "/people/Ann%20B/greet", **request_}
+    if callable(given.get("content")):
+        given["content"] = given["content"]()
+    response = await client.request(**given)
+    assert response.status_code == status
+    if status == 200:
+        assert response.json() == {"text": "hello Ann B"}
 
 
-async def test_requests_to_a_direct_route_are_counted(
+async def test_requests_are_counted_by_their_route(
     client: httpx2.AsyncClient, metrics: CollectorRegistry
 ) -> None:
-    await client.post("/direct/Ann/greet", content=b'{"text": "hello"}', headers=JSON)
-    labels = {"method": "POST", "route": "/direct/{name}/greet", "status": "200"}
+    await client.post("/people/Ann/greet", content=b'{"text": "hello"}', headers=JSON)
+    labels = {"method": "POST", "route": "/people/{name}/greet", "status": "200"}
     assert metrics.get_sample_value("decube_http_requests_total", labels) == 1
