@@ -37,6 +37,12 @@ def test_a_unit_runs_a_valid_command_of_the_current_release(role: str, tmp_path:
     assert units.is_written_by_decube(tmp_path / "unit")
 
 
+@pytest.mark.parametrize("role", ["agent", "executor"])
+def test_a_standby_and_jobs_outlive_a_restart_of_their_unit(role: str, tmp_path: Path) -> None:
+    text = getattr(units, f"render_{role}_unit")(Layout(), INSTALLATION)
+    assert parse(text, tmp_path).get("KillMode") == ["process"]
+
+
 def test_the_server_has_the_sandbox_of_the_unit_in_deploy(tmp_path: Path) -> None:
     by_hand = ROOT / "deploy/systemd/decube.service"
     text = units.render_server_unit(Layout(), INSTALLATION, [Path("/srv/100% safe")])
