@@ -211,8 +211,9 @@ def _public_ports(settings: Settings) -> dict[Port, str]:
         if is_enabled and address.port and not address.is_loopback
     }
     if settings.store.backend in ("auto", "cluster") and not node.listen_address.is_loopback:
-        own = settings.cluster.own_address or next(iter(node.peer_addresses), None)
-        peer = own.port if own else PEER_PORT
+        peers = node.peer_addresses
+        own = [address for address in peers if str(address) == settings.cluster.own_address]
+        peer = (own or peers)[0].port if peers else PEER_PORT
         gossip = peer + GOSSIP_PORT_OFFSET
         ports |= {Port(peer): "etcd peers", Port(gossip): "gossip", Port(gossip, "udp"): "gossip"}
     return ports
