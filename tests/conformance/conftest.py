@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from functools import cache
 from typing import TYPE_CHECKING
 
@@ -19,9 +19,6 @@ if TYPE_CHECKING:
 
     from decube.store.protocol import Store
 
-# These suites use only the store's protocol, whose own contract runs on every backend.
-ABOVE_THE_STORE = ("leases", "tables")
-ONE_OF_EACH_IMPLEMENTATION = ("embedded-log", "remote-tikv", "remote-etcd-3.7")
 RELIABLE_PROGRESS = ("3.6", "3.7")
 # The other versions report progress reliably only when their timer is due.
 TIMED_PROGRESS = f"--experimental-watch-progress-notify-interval={PROGRESS_INTERVAL_S}s"
@@ -43,20 +40,16 @@ def etcd_addresses(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Callabl
         yield address
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
 def tikv() -> Iterator[TikvStandIn]:
-    """Start one cluster for all tests. Each test has its own server on it."""
+    """Start a cluster for one test. A shared one gets slower with each version of a key."""
     with TikvStandIn() as cluster:
         yield cluster
 
 
-def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
-    """Run a test with the fixture `backend` on each backend, on some only in `make test-slow`."""
-    if "backend" in metafunc.fixturenames:
-        is_above_store = metafunc.definition.path.parent.name in ABOVE_THE_STORE
-        quick = ONE_OF_EACH_IMPLEMENTATION if is_above_store else BACKENDS
-        marks = {name: () if name in quick else pytest.mark.slow for name in BACKENDS}
-        metafunc.parametrize("backend", [pytest.param(n, marks=m) for n, m in marks.items()])
+@pytest.fixture(params=BACKENDS)
+def backend(request: pytest.FixtureRequest) -> str:
+    return str(request.param)
 
 
 @pytest.fixture
@@ -71,13 +64,13 @@ async def scene(
         address = request.getfixturevalue("tikv").address
     async with opened(backend, tmp_path, address) as store:
         yield Scene(store, backend)
-        if backend == "remote-tikv":
-            with suppress(Closed):  # by the test
+        if backend.startswith("remote-etcd-"):
+            assert address is not None
+            try:
                 await _end_leases(store)
-    if backend.startswith("remote-etcd-"):
-        assert address is not None
-        async with remote(address) as etcd:
-            await _end_leases(etcd)
+            except Closed:  # by the test
+                async with remote(address) as etcd:
+                    await _end_leases(etcd)
 
 
 async def _end_leases(store: Store) -> None:
