@@ -32,6 +32,11 @@ os.environ.update(NO_METADATA)
 # Fewer garbage collections save CPU time, in this process and in kubectl and etcd.
 os.environ.setdefault("GOGC", "400")
 gc.set_threshold(20_000, 20, 20)
+if "PYTEST_XDIST_WORKER" in os.environ:
+    # Parallel tests keep all cores busy, so Go's threads would only take time to look for work.
+    os.environ.setdefault("GOMAXPROCS", "1")
+# The default is for benchmarks of the start, and takes CPU time from a server that starts.
+ServerProcess.poll_interval_s = 0.04
 # Commands would change the cluster of the person who runs the tests.
 os.environ.pop("KUBECONFIG", None)
 # Agents would delay the shutdown of that person's machine.
@@ -49,9 +54,15 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
             item.add_marker(pytest.mark.slow)
 
 
-def pytest_collection_finish() -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Generator[None, object, object]:
     """Exclude modules and collected tests from garbage collections, which they slow down."""
-    gc.freeze()
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.hookimpl(wrapper=True)

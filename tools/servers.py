@@ -28,7 +28,6 @@ DECUBE = ROOT / ".venv" / "bin" / "decube"
 PEERS = ROOT / "tools" / "peers" / "bin"
 READY_SECONDS_MAX = 60.0
 STOP_SECONDS_MAX = 30.0
-_POLL_INTERVAL_S = 0.005
 
 
 class NotReadyError(AssertionError):
@@ -41,6 +40,8 @@ class ServerProcess:
     As a context manager, it kills the server at the end of the block.
     """
 
+    poll_interval_s = 0.005
+
     def __init__(self, command: list[str], ready_url: str, log: Path) -> None:
         self.command = command
         self.ready_url = ready_url
@@ -48,7 +49,6 @@ class ServerProcess:
         self.environment: Mapping[str, str] = {}
         self.starts = 0
         self.ready_seconds_max = READY_SECONDS_MAX
-        self.poll_interval_s = _POLL_INTERVAL_S
         # For a ready URL with https whose certificate no known CA signed.
         self.tls: ssl.SSLContext | None = None
         self.process: subprocess.Popen[bytes] | None = None

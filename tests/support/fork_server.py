@@ -26,6 +26,7 @@ NOT_PRELOADED = ("obstore", "botocore")
 
 def preload() -> None:
     """Import every module that needs none of `NOT_PRELOADED`."""
+    gc.disable()
     import decube  # noqa: PLC0415
     from decube.kit.imports import import_structlog  # noqa: PLC0415
 
@@ -48,6 +49,7 @@ def preload() -> None:
     # Otherwise each child's first collection copies all pages.
     gc.collect()
     gc.freeze()
+    gc.enable()
 
 
 def serve(requests: socket.socket) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING
 
 from tests.support.peers import etcd_of
@@ -30,6 +31,8 @@ class EtcdProcess(servers.EtcdProcess):
         self.command[0] = program
         # Old patch releases have no /readyz.
         self.ready_url = f"http://{self.etcd_address}/health"
+        # Its races need all cores, whatever other Go programs of the tests get.
+        self.environment = {"GOMAXPROCS": str(os.cpu_count())}
 
 
 class QuickEtcd(EtcdProcess):

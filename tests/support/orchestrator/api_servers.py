@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import httpx2
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
-from tests.support.node import EtcdProcess
+from tests.support.node import QuickEtcd
 from tests.support.orchestrator.controllers import new_aggregator
 from tests.support.orchestrator.token_key import shared_token_key
 from tests.support.tools import require
@@ -132,7 +132,7 @@ class RealApiServer(ServerProcess):
         disabled_plugins: str = "ServiceAccount",  # Its controller does not run.
     ) -> None:
         program = require("kube-apiserver")
-        self._etcd = EtcdProcess(directory, "--unsafe-no-fsync")
+        self._etcd = QuickEtcd(directory)
         self.address = f"https://127.0.0.1:{(port := free_port())}"
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

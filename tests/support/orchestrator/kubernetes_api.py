@@ -9,7 +9,7 @@ import ssl
 from copy import deepcopy
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from tests.support.node import EtcdProcess, ServerProcess
+from tests.support.node import QuickEtcd, ServerProcess
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.ports import free_port
@@ -63,7 +63,7 @@ class ValidationApiServer(ServerProcess):
         self, directory: Path, port: int | None = None, service_network: str = "10.96.0.0/16"
     ) -> None:
         program = require("kube-apiserver")
-        self._etcd, self._port = EtcdProcess(directory, "--unsafe-no-fsync"), port or free_port()
+        self._etcd, self._port = QuickEtcd(directory), port or free_port()
         (directory / "tokens").write_text(f"{_TOKEN},admin,admin,system:masters\n")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

@@ -21,7 +21,12 @@ if TYPE_CHECKING:
 
 # These halve the CPU time of a short command. kubectl parses its catalogue of help texts at each
 # start, and the Korean one has only a few headlines. All other output is English in any language.
-_QUICK_START: Final = {"GOGC": "off", "GOMEMLIMIT": "256MiB", "LANG": "ko_KR.UTF-8"}
+_QUICK_START: Final = {
+    "GOGC": "off",
+    "GOMEMLIMIT": "256MiB",
+    "GOMAXPROCS": "1",
+    "LANG": "ko_KR.UTF-8",
+}
 
 
 class Orchestrator(NodeProcess):
@@ -35,7 +40,6 @@ class Orchestrator(NodeProcess):
             **settings,
         )
         self.command.append("--orchestrator")
-        self.poll_interval_s = 0.04
         self.kubeconfig = directory / "data" / "kubernetes" / "kubeconfig"
 
     def kubectl(self, *arguments: str, given: str = "", is_ok: bool = True) -> str:
