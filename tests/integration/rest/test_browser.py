@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from playwright.async_api import async_playwright
+from tests.support.browser import CHROMIUM_OPTIONS
 from tests.support.network.prefix_proxy import prefix_proxy
 from tests.support.tools import require
 
@@ -17,10 +18,8 @@ if TYPE_CHECKING:
 async def test_a_visitor_creates_a_pod_from_the_docs_page(api: RestApi) -> None:
     """Below a prefix the page stayed empty, and "Try it out" sent a body that was rejected."""
     async with prefix_proxy(api.address) as url, async_playwright() as playwright:
-        # Chromium's own sandbox does not work for root and in containers.
         browser = await playwright.chromium.launch(
-            executable_path=require("chromium"),
-            args=["--no-sandbox", "--disable-background-networking"],
+            executable_path=require("chromium"), args=CHROMIUM_OPTIONS
         )
         page = await browser.new_page()
         problems: list[str] = []
