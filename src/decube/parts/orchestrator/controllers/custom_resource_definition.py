@@ -6,8 +6,8 @@ It combines the naming, establishing, approval and finalizer controllers of apie
 from __future__ import annotations
 
 from functools import partial
-from itertools import islice
-from typing import TYPE_CHECKING, Final, TypedDict, cast
+from itertools import chain, islice
+from typing import TYPE_CHECKING, Final, NotRequired, TypedDict, cast
 
 from typing_extensions import override
 
@@ -31,6 +31,7 @@ from decube.parts.orchestrator.model.api_approval import api_approval_of
 from decube.parts.orchestrator.model.conditions import find_condition, with_condition
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import (
+    Object,
     ObjectKey,
     has_finalizer,
     is_terminating,
@@ -42,7 +43,7 @@ from decube.parts.orchestrator.registry.strategies.custom_resource_definitions i
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
     from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
@@ -53,10 +54,12 @@ _DELETIONS_PER_PLAN_MAX: Final = 1000
 _DELETION_POLL_S: Final = 0.2
 _NAME_FIELD_GROUPS: Final = (("plural", "singular", "shortNames"), ("kind", "listKind"))
 """The fields of `spec.names`, grouped so that names conflict only within a group."""
+_NAME_FIELDS: Final = tuple(chain(*_NAME_FIELD_GROUPS))
 
 
 class _Status(TypedDict):
     acceptedNames: dict[str, object]
+    conditions: NotRequired[list[Object] | None]
 
 
 class _OnlyStatus(TypedDict):
@@ -66,18 +69,34 @@ class _OnlyStatus(TypedDict):
 _decode_status: Final = new_partial_object_decoder(_OnlyStatus)
 
 
-def _map_to_crds_in_same_api_group(
+def _map_to_crd_and_conflicting_siblings(
     changed: CachedObject, snapshot: Snapshot
-) -> Iterable[ObjectKey]:
-    """Return the keys of all CRDs in a changed CRD's API group, to recheck name conflicts."""
-    return (cached.key for cached in _list_crds_in_same_api_group(changed.name, snapshot))
+) -> Iterator[ObjectKey]:
+    """Yield a changed CRD, and those of its API group that wait for a name or share one with it.
+
+    Two CRDs share a name if they were reconciled at the same time.
+    """
+    yield changed.key
+    accepted = changed.decode_selected_fields(_decode_status)["status"]["acceptedNames"]
+    names = _names_in_fields([accepted], _NAME_FIELDS)
+    for key, status in _statuses_of_siblings(changed.name, snapshot).items():
+        condition = find_condition(status.get("conditions"), "NamesAccepted")
+        is_waiting = condition.get("status") == "False"
+        if is_waiting or names & _names_in_fields([status["acceptedNames"]], _NAME_FIELDS):
+            yield key
 
 
-def _list_crds_in_same_api_group(name: str, snapshot: Snapshot) -> list[CachedObject]:
-    """Select them by name, because the schemas of all CRDs can have tens of megabytes."""
+def _statuses_of_siblings(name: str, snapshot: Snapshot) -> dict[ObjectKey, _Status]:
+    """Return the statuses of the other CRDs in a CRD's API group.
+
+    They are selected by name, because the schemas of all CRDs can have tens of megabytes.
+    """
     group = name.partition(".")[2]
-    definitions = snapshot.list_undecoded_objects(CUSTOM_RESOURCE_DEFINITIONS)
-    return [cached for cached in definitions if cached.name.partition(".")[2] == group]
+    return {
+        cached.key: cached.decode_selected_fields(_decode_status)["status"]
+        for cached in snapshot.list_undecoded_objects(CUSTOM_RESOURCE_DEFINITIONS)
+        if (other := cached.name) != name and other.partition(".")[2] == group
+    }
 
 
 class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
@@ -85,7 +104,7 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
 
     name = "customresourcedefinition-controller"
     kind = CUSTOM_RESOURCE_DEFINITIONS
-    watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _map_to_crds_in_same_api_group),)
+    watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _map_to_crd_and_conflicting_siblings),)
     runs_on_full_store = True
     field_manager = "kube-apiserver"
 
@@ -141,19 +160,10 @@ def _status_with_accepted_names(
     """Return a CRD's status with `acceptedNames` set to the names still free in its API group."""
     requested: Mapping[str, object] = definition["spec"]["names"]
     accepted = dict(definition["status"]["acceptedNames"])
-    siblings = [
-        sibling.decode_selected_fields(_decode_status)["status"]["acceptedNames"]
-        for sibling in _list_crds_in_same_api_group(name_of(definition), snapshot)
-        if sibling.name != name_of(definition)
-    ]
+    siblings = _statuses_of_siblings(name_of(definition), snapshot).values()
     reason = message = ""
     for fields in _NAME_FIELD_GROUPS:
-        taken = {
-            name
-            for names in siblings
-            for field in fields
-            for name in _crd_names_in_field(names, field)
-        }
+        taken = _names_in_fields((sibling["acceptedNames"] for sibling in siblings), fields)
         for field in fields:
             if conflicts := [
                 name for name in _crd_names_in_field(requested, field) if name in taken
@@ -182,6 +192,17 @@ def _status_with_accepted_names(
         message = "the initial names have been accepted"
         _set_condition(status, ("Established", "True"), "InitialNamesAccepted", message, snapshot)
     return status
+
+
+def _names_in_fields(
+    names_of_crds: Iterable[Mapping[str, object]], fields: Sequence[str]
+) -> set[object]:
+    return {
+        name
+        for names in names_of_crds
+        for field in fields
+        for name in _crd_names_in_field(names, field)
+    }
 
 
 def _crd_names_in_field(names: Mapping[str, object], field: str) -> list[object]:

@@ -15,6 +15,7 @@ from decube.parts.orchestrator.controllers.custom_resource_definition import (
 )
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -98,6 +99,45 @@ async def test_the_schemas_of_other_definitions_are_not_decoded(api: OwnApi) -> 
     controller = CustomResourceDefinitionController(api.watch_caches.owner_graph)
     assert controller.plan(definitions[0], snapshot).steps
     assert snapshot.decode_count == 0
+
+
+def sibling(plural: str, short_name: str) -> Json:
+    """Return an established CRD of the group `example.com`."""
+    crd = definition("example.com")
+    names = {"plural": plural, "kind": plural.title(), "shortNames": [short_name]}
+    crd["metadata"] |= {"name": f"{plural}.example.com", "namespace": ""}
+    crd["spec"]["names"] = crd["status"]["acceptedNames"] = names
+    return crd
+
+
+async def test_a_change_enqueues_only_the_siblings_with_a_conflict(api: OwnApi) -> None:
+    """Each change reconciled the whole API group, and each of those plans read the whole group."""
+    waiting = sibling("waiting", "w")
+    waiting["status"]["conditions"] = [{"type": "NamesAccepted", "status": "False"}]
+    definitions = sibling("changed", "c"), sibling("sharing", "c"), sibling("other", "o"), waiting
+    snapshot = snapshot_of(datetime(2030, 1, 1, tzinfo=UTC), *definitions)
+    changed, *_ = snapshot.list_undecoded_objects(CUSTOM_RESOURCE_DEFINITIONS)
+    (watch,) = CustomResourceDefinitionController(api.watch_caches.owner_graph).all_watches()
+    enqueued = {name.partition(".")[0] for _, name in watch.keys(changed, snapshot)}
+    assert enqueued == {"changed", "sharing", "waiting"}
+
+
+async def test_a_definition_is_established_when_its_name_becomes_free() -> None:
+    def has_reason(reason: str) -> bool:
+        return reason in str([crd["status"] for crd in it.all(CUSTOM_RESOURCE_DEFINITIONS)])
+
+    def rename(crd: Json) -> Json:
+        crd["spec"]["names"]["shortNames"] = ["b"]
+        return crd
+
+    async with cluster() as it:
+        await it.create(CUSTOM_RESOURCE_DEFINITIONS, sibling("first", "a"))
+        await it.until(lambda: has_reason("NoConflicts"), "the first has the name")
+        await it.create(CUSTOM_RESOURCE_DEFINITIONS, sibling("second", "a"))
+        await it.until(lambda: has_reason("ShortNamesConflict"), "the second waits")
+        first = ("", "first.example.com")
+        await it.registry.update(CUSTOM_RESOURCE_DEFINITIONS, first, rename, WriteOptions())
+        await it.until(lambda: not has_reason("NotAccepted"), "the second is established")
 
 
 @pytest.mark.parametrize("query", ["", "?dryRun=All"])
