@@ -9,7 +9,7 @@ DeCube follows a newer release than the real server:
 - '^CSINode: .*\.status: real "ABSENT", ours \{\}'
 - '^ServiceCIDR: .*status'
 - '^RuntimeClass: (create|update) .*\.causes\.(handler|scheduling\.tolerations)'
-- '^StorageClass: update \.(parameters|provisioner|reclaimPolicy)'
+- '^StorageClass: (update |apply: \.body\.details\.causes)\.(parameters|provisioner|reclaimPolicy)'
 - '^StatefulSet: update .*\.causes\.spec( Forbidden|\..*field is immutable)'
 - '^(Cluster)?RoleBinding: .*cannot change roleRef'
 - '^Node: update .*\.causes\.spec\.providerID'
@@ -32,6 +32,8 @@ Errors have the same code, but say more, or leave out the internals of Go and et
 - '^Namespace: delete collection: \.body\.details'
 - '^reviews: .*\.body\.(message|details\.kind)'
 - '^Event: .*\.body\.(message: real "Event \\"|details\.group)'
+DeCube connects to the pods of a webhook, and the real server to the cluster IP of its Service:
+- 'conversion webhook .*network is unreachable", ours "conversion webhook .*no endpoints available'
 Both reject the object, but name other causes:
 - '^(APIService|CustomResourceDefinition|IPAddress|Job|ValidatingAdmissionPolicy|ClusterTrustBundle): create with \{.name.: .*\.causes\.'
 - '^(CustomResourceDefinition|APIService|ServiceCIDR|ControllerRevision): (create|update) \..*\.causes\.'
@@ -73,6 +75,7 @@ Managed fields differ in who owns defaults and empty values, and in times:
 - '^(reviews: |ServiceAccount: token).*(managedFields|creationTimestamp)'
 - '\.managedFields\[\d\]\.time: real "ABSENT"'
 - '^(Namespace|Node|warnings): .*managedFields'
+- '^ClusterRole: dry run: .*managedFields.*\.f:rules: real \{\}'
 - '^Job: (dry run|generate): .*managedFields.*\.f:metadata'
 - '^(ResourceClaim|CustomResourceDefinition): update the labels by status: .*managedFields'
 - '^\w+: create \S+ (= (\[\]|\{\}|..)|removed): .*managedFields'

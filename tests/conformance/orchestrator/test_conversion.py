@@ -112,7 +112,12 @@ async def test_objects_are_converted_for_reads_and_writes(
         assert (await own.send(established)).status == 200
         wait_until(lambda: real.exchange(Request("GET", NEW)).status == 200, "boxes are served")
         for request in (
+            # Dry runs did not call the webhook, and so accepted what a write could not store.
+            Request("POST", f"{OLD}?dryRun=All", {**box, "spec": {"size": "wrong"}}),
+            Request("POST", f"{OLD}?dryRun=All", {**box, "spec": {"size": "1x2"}}),
             Request("POST", OLD, {**box, "spec": {"size": "1x2"}}),
+            Request("PATCH", f"{OLD}/a?dryRun=All", {"spec": {"size": "wrong"}}, MERGE),
+            Request("PATCH", f"{OLD}/a?dryRun=All", {"spec": {"size": "2x2"}}, MERGE),
             Request("GET", f"{NEW}/a"),
             Request("GET", f"{OLD}/a"),
             Request("PATCH", f"{OLD}/a", {"spec": {"size": "3x4"}}, MERGE),

@@ -41,6 +41,7 @@ from decube.parts.orchestrator.registry.storage.transactions import (
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.parts.orchestrator.registry.storage.versioned_store import (
+    dry_run_object_in_request_version,
     store_with_version_conversion,
     written_object_in_request_version,
 )
@@ -122,7 +123,8 @@ class ObjectCreator:
                     pass
                 if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
                     raise _name_in_use_error(kind, rows[0])
-                return with_default_status(kind, allocated)
+                unwritten = await dry_run_object_in_request_version(store, allocated)
+                return with_default_status(kind, unwritten)
             conditions = ExtraTxnOperations((mod_revision_condition(key, 0), *namespace_conditions))
             result = await self._commit_new_object(
                 store, kind, allocated, conditions.combined_with(extra)

@@ -70,6 +70,7 @@ from decube.parts.orchestrator.registry.storage.transactions import (
 )
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.parts.orchestrator.registry.storage.versioned_store import (
+    dry_run_object_in_request_version,
     needs_storage_migration,
     store_with_version_conversion,
     written_object_in_request_version,
@@ -248,7 +249,7 @@ class Registry:
                 async with self._quotas.charge(kind, new, old):
                     pass
                 new["metadata"]["resourceVersion"] = str(row.mod_revision)
-                return new
+                return await dry_run_object_in_request_version(store, new)
             lease = await self._event_leases.ttl_lease_for_kind(kind) or row.lease
             write: Operation = Put(row.key, value, lease)
             if should_delete_during_update(new):

@@ -53,6 +53,13 @@ async def written_object_in_request_version(store: Store, item: Object) -> Objec
     return await store.convert_last_write_to_request_version(item["metadata"]["resourceVersion"])
 
 
+async def dry_run_object_in_request_version(store: Store, item: Object) -> Object:
+    """Return an object as it would be read after a write, without one. Raises `StatusError`."""
+    if not isinstance(store, VersionConvertingStore):
+        return item
+    return await store.convert_to_storage_version_and_back(item)
+
+
 async def convert_stored_objects(
     kind: ResourceKind, rows: Sequence[KeyValue], converter: CustomResourceConverter
 ) -> Sequence[KeyValue]:
@@ -128,6 +135,12 @@ class VersionConvertingStore(DelegatingStore):
         version = self._kind.api_version
         (item,) = await self._converter.convert(self._kind, [self._written or {}], version)
         item["metadata"]["resourceVersion"] = revision
+        return item
+
+    async def convert_to_storage_version_and_back(self, item: Object) -> Object:
+        """Convert an object as a write and a read do, like `DryRunnableStorage.copyInto`."""
+        for kind in (_kind_in_storage_version(self._kind), self._kind):
+            (item,) = await self._converter.convert(self._kind, [item], kind.api_version)
         return item
 
     async def _to_request_version(self, result: RangeResult) -> RangeResult:
