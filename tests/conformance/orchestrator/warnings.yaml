@@ -77,6 +77,13 @@ type: kubernetes.io/tls
 stringData: {tls.crt: "", tls.key: ""}
 ---
 apiVersion: v1
+kind: Secret
+type: kubernetes.io/tls
+stringData:
+  tls.crt: "-----BEGIN CERTIFICATE-----\n<your-certificate>\n-----END CERTIFICATE-----\n"
+  tls.key: "-----BEGIN PRIVATE KEY-----\n<your-key>\n-----END PRIVATE KEY-----\n"
+---
+apiVersion: v1
 kind: ServiceAccount
 metadata: {annotations: {kubernetes.io/enforce-mountable-secrets: "true"}}
 ---

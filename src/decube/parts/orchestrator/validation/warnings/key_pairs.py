@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import re
+from typing import TYPE_CHECKING, Final
 
 from cryptography import x509
 from cryptography.exceptions import UnsupportedAlgorithm
@@ -11,11 +12,16 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+_PEM_BLOCK: Final = re.compile(
+    rb"^-----BEGIN [^:\n]*+\n(?:[^:\n]*+:.*+\n)*+[A-Za-z0-9+/=\s]*+-----END ", re.MULTILINE
+)
+"""A block with its headers. Go's `pem.Decode` skips one whose content is not base64."""
+
 
 def key_pair_warnings(certificate_pem: bytes, key_pem: bytes) -> Iterator[str]:
     """Warn unless a key belongs to the first certificate, like Go's `tls.X509KeyPair`."""
     for name, pem in (("certificate", certificate_pem), ("key", key_pem)):
-        if b"-----BEGIN " not in pem:
+        if not _PEM_BLOCK.search(pem):
             yield f"tls: failed to find any PEM data in {name} input"
             return
     try:
