@@ -17,6 +17,7 @@ DeCube follows a newer release than the real server:
 - '^PodDisruptionBudget: status .*\.causes\.status\.conditions\[0\]\.(status|type) '
 - '^PodTemplate: .*RestartAllContainers'
 - '^reviews: .*(exactly one of nonResourceAttributes|in combination with resourceAttributes)'
+- '^CustomResourceDefinition: apply: \.warning: real \[\], ours .*unrecognized format \W+cidr'  # on a list
 - '^warnings: (ResourceQuota|ValidatingWebhookConfiguration) \d+: \.warning: real \[\]'
 - '^warnings: Service \d+: \.warning: .*ours .*(PreferClose|externalIPs is deprecated)'
 These kinds have no effect, and are only validated against their schema:
