@@ -82,7 +82,8 @@ def test_closed_ports_of_a_server_are_found_with_their_remedy(tmp_path: Path) ->
 
     with closing(LoopbackOnly()) as network, network.entered():
         shell("nft 'table inet own { chain c { type filter hook input priority 0; reject; }; }'")
-        assert (finding := check())["message"].endswith("closes 7443/tcp (Kubernetes API)")
+        finding = check()
+        assert finding["message"].endswith("closes 7443/tcp (Kubernetes API)")
         shell(finding["remedy"].split("`")[1])
         assert check()["severity"] == "ok"
 
