@@ -59,7 +59,8 @@ def _parse_and_run(arguments: Sequence[str]) -> object:
     command, rest = app.split(arguments)
     if command.default_command is None or set(HELP_FLAGS) & set(takewhile("--".__ne__, rest)):
         if (text := _help_for(arguments)) is not None:
-            return print(text)
+            print(text)
+            return 0
     elif (call := bind_arguments(command.default_command, rest)) is not None:
         return call()
     from decube.cli.usage_errors import run_with_cyclopts

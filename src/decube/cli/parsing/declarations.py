@@ -87,7 +87,9 @@ class App:
     @overload
     def command(self, target: FunctionT, /, *, name: str = "") -> FunctionT: ...
     @overload
-    def command(self, *, name: str = "", alias: str = "") -> Callable[[FunctionT], FunctionT]: ...
+    def command(
+        self, target: None = None, /, *, name: str = "", alias: str = ""
+    ) -> Callable[[FunctionT], FunctionT]: ...
     def command(
         self, target: "App | str | Function | None" = None, /, *, name: str = "", alias: str = ""
     ) -> object:
