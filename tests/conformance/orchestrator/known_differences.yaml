@@ -68,7 +68,7 @@ Only DeCube rejects these:
 - '^PodTemplate: create \S+localhostProfile = ..:'
 Kubernetes fails with 500:
 - '^Pod: bind to nothing'
-- ': apply: \.body\.reason: real "ABSENT", ours "InternalError"'
+- ': (apply|dry run): \.body\.reason: real "ABSENT", ours "InternalError"'
 - ': apply: \.body\.message: real "failed to create typed patch object.*errors:'
 - '(?s): apply: real 500 failed to (create typed patch|convert new) object.*, ours (400|422) '
 Managed fields differ in who owns defaults and empty values, and in times:
