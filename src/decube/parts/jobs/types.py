@@ -5,6 +5,7 @@ Job files, the APIs and the stored `spec` use the same field names.
 
 from __future__ import annotations
 
+import re
 from typing import Final, Literal
 
 import msgspec
@@ -13,18 +14,24 @@ from decube.model.metadata import Resource
 
 OnLost = Literal["retry", "fail", "keep"]
 """The policy for a run whose executor is lost; see `Task.on_lost`."""
-ParameterType = Literal["string", "integer", "number", "boolean"]
+ParameterType = Literal["string", "integer", "number", "boolean", "file"]
 
 TIMEOUT_S_DEFAULT: Final = 3600
 PRIORITY_DEFAULT: Final = 50
 PRIORITY_MAX: Final = 100
+OUTPUTS_MAX: Final = 100
+OUTPUTS_BYTES_MAX: Final = 32 << 10
+FILES_MAX: Final = 100
+"""The limits of what one run produces: its status holds the values, and lists the files."""
+OUTPUT_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 
 
 class Parameter(msgspec.Struct, frozen=True, omit_defaults=True):
     """A parameter of a job, passed to it as an environment variable of the same name.
 
     `pattern` must match the whole value. The value of a `secret` parameter is treated like the
-    job's secrets: encrypted, masked in logs, and never returned.
+    job's secrets: encrypted, masked in logs, and never returned. The argument for a `file` is
+    `sha256:` and the digest of an upload, and the variable holds the path of a copy.
     """
 
     name: str
@@ -80,6 +87,28 @@ class Notification(msgspec.Struct, frozen=True, omit_defaults=True):
     when: Literal["always", "failure", "success"] = "always"
 
 
+class StoredFile(msgspec.Struct, frozen=True):
+    """A file of a run. `name` is a relative path, and `sha256` the hex digest of its content."""
+
+    name: str
+    sha256: str
+    size_bytes: int
+    is_executable: bool = False
+
+
+class InputFile(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A file that a run gets at `path` below `$DECUBE_INPUTS`.
+
+    `run` is the run that produced it, or "" for an upload. The environment variable `variable`, if
+    one is named, holds its absolute path.
+    """
+
+    path: str
+    file: StoredFile
+    run: str = ""
+    variable: str = ""
+
+
 class Task(msgspec.Struct, frozen=True, omit_defaults=True):
     """The fields of a job that an executor needs. A run copies them when it is queued.
 
@@ -89,6 +118,9 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
     the job there and requeues the run; `fail` stops it, and the run ends as LOST; `keep` lets it
     continue, and no new attempt starts until its executor reports or an administrator decides.
     `log_bytes_max` 0 means the server's limit; `memory_bytes` and `cpus` 0 mean no limit.
+
+    `outputs` names the values that a successful run writes to the file `$DECUBE_OUTPUTS`, and
+    `results` the files that it leaves in the directory `$DECUBE_RESULTS`.
     """
 
     image_name: str = ""
@@ -100,6 +132,8 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
     log_bytes_max: int = 0
     memory_bytes: int = 0
     cpus: float = 0.0
+    outputs: tuple[str, ...] = ()
+    results: tuple[str, ...] = ()
 
 
 class JobSpec(Task, frozen=True, omit_defaults=True):

@@ -18,6 +18,7 @@ from decube.model.labels import label_value_error as label_value_fault
 from decube.model.labels import validate_labels
 from decube.model.names import Name, quoted
 from decube.parts.jobs.definitions.arguments import match_weight, validate_pattern, value_error
+from decube.parts.jobs.definitions.artifacts import validate_artifacts, validate_file_parameter
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.types import PRIORITY_MAX, Job, JobSpec, Notification, Parameter
 
@@ -71,6 +72,7 @@ def validate_definition(job: Job) -> None:
     _validate_image_and_command(spec)
     _validate_numeric_fields(spec)
     _validate_label_limits(job)
+    validate_artifacts(spec)
     _validate_env_vars(spec)
     validate_receivers(spec.notify, [secret.name for secret in spec.env_vars.secrets])
 
@@ -188,6 +190,8 @@ def _validate_env_vars(spec: JobSpec) -> None:
 
 def _validate_parameter(parameter: Parameter) -> None:
     field = f"env_vars.args.{parameter.name}"
+    if parameter.type == "file":
+        validate_file_parameter(parameter)
     if parameter.pattern:
         validate_pattern(parameter.pattern, f"{field}.pattern")
     unrestricted = msgspec.structs.replace(parameter, choices=())

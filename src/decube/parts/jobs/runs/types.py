@@ -7,7 +7,7 @@ from typing import Final, Literal
 import msgspec
 
 from decube.model.metadata import Resource
-from decube.parts.jobs.types import PRIORITY_DEFAULT, Notification, Task
+from decube.parts.jobs.types import PRIORITY_DEFAULT, InputFile, Notification, StoredFile, Task
 
 State = Literal[
     "PENDING", "ASSIGNED", "RUNNING", "SUCCEEDED", "FAILED", "CANCELLED", "TIMED_OUT", "LOST"
@@ -53,6 +53,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     retry_of: str = ""
     notify: tuple[Notification, ...] = ()
     is_recreated: bool = False
+    inputs: tuple[InputFile, ...] = ()
 
 
 class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -62,7 +63,8 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     `session` identifies the executor's process, and `server` is the `node.id` of the server that it
     used last. `losses` counts lost executors. `not_before` delays the next attempt; `is_blocked`
     says that the cause is a missing prerequisite, such as a secret. `attempts` holds recent earlier
-    attempts. `slots` are the concurrency slots that the run holds, one per limit.
+    attempts. `slots` are the concurrency slots that the run holds, one per limit. `outputs` and
+    `files` are what the current attempt has produced; its executor stores them before its result.
 
     After a rollback of the store, a run `is_restored` until its executor has registered again. A
     run that `is_in_doubt` may have progressed further than this status says, and is never
@@ -89,6 +91,8 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     is_restored: bool = False
     is_in_doubt: bool = False
     is_notified: bool = False
+    outputs: dict[str, str] = {}
+    files: tuple[StoredFile, ...] = ()
 
 
 class Run(Resource, frozen=True, rename="camel", omit_defaults=True):

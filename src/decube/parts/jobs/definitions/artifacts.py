@@ -1,0 +1,54 @@
+"""Validates what a job declares about outputs and files. No I/O."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import Invalid
+from decube.model.names import quoted
+from decube.parts.jobs.file_names import file_name_error
+from decube.parts.jobs.types import FILES_MAX, OUTPUT_NAME, OUTPUTS_MAX
+
+if TYPE_CHECKING:
+    from decube.parts.jobs.types import Parameter, Task
+
+_VARIABLES: Final = {"outputs": "DECUBE_OUTPUTS", "results": "DECUBE_RESULTS"}
+
+
+def validate_artifacts(task: Task) -> None:
+    """Validate the `outputs` and `results` of a job or a step. Raises `Invalid`."""
+    for field, limit in (("outputs", OUTPUTS_MAX), ("results", FILES_MAX)):
+        declared, variable = getattr(task, field), _VARIABLES[field]
+        if len(declared) > limit:
+            raise Invalid(f"{field} has more than {limit} names", field=field)
+        # Without the variable, `cp app $DECUBE_RESULTS/` would write to the root directory.
+        use = re.compile(rf"\$({variable}\b|\{{{variable}\}})")
+        if not declared and any(use.search(word) for word in task.command):
+            raise Invalid(
+                f"command uses ${variable}, which is set only if {field} lists what it writes",
+                field=field,
+            )
+    for name in task.outputs:
+        if not OUTPUT_NAME.fullmatch(name):
+            raise Invalid(
+                f"outputs {quoted(name)} is not the name of a variable: use letters, digits and "
+                "'_', not starting with a digit",
+                field="outputs",
+            )
+    for pattern in task.results:
+        if reason := file_name_error(pattern):
+            raise Invalid(f"results {quoted(pattern)} {reason}", field="results")
+
+
+def validate_file_parameter(parameter: Parameter) -> None:
+    """Reject the options that a parameter of the type `file` cannot have. Raises `Invalid`."""
+    prefix = f"env_vars.args.{parameter.name}"
+    if parameter.secret:
+        raise Invalid(
+            f"{prefix} cannot be secret, because files are not encrypted: use a string instead",
+            field=f"{prefix}.secret",
+        )
+    for option in ("choices", "pattern", "default"):
+        if getattr(parameter, option) not in ((), "", None):
+            raise Invalid(f"{prefix} is a file, which has no {option}", field=f"{prefix}.{option}")

@@ -1,0 +1,31 @@
+"""The names of the files of runs, and the patterns that select them.
+
+A name is a relative path with `/`. Servers, executors and commands all validate it, because each
+of them gets it from another machine.
+"""
+
+from __future__ import annotations
+
+from fnmatch import fnmatchcase
+from typing import Final
+
+NAME_BYTES_MAX: Final = 255
+
+
+def file_name_error(name: str) -> str:
+    """Return why a string is not the name of a run's file, or "" if it is one."""
+    if not name.isprintable():
+        return "has a character that is not printable"
+    if len(name.encode()) > NAME_BYTES_MAX:
+        return f"has more than {NAME_BYTES_MAX} bytes"
+    if any(part in ("", ".", "..") for part in name.split("/")):
+        return "is not a relative path like reports/unit.xml"
+    return ""
+
+
+def selects(pattern: str, name: str) -> bool:
+    """Return whether a shell pattern matches a file, or a directory that contains it."""
+    wanted, parts = pattern.split("/"), name.split("/")
+    return len(wanted) <= len(parts) and all(
+        part == glob or fnmatchcase(part, glob) for part, glob in zip(parts, wanted, strict=False)
+    )
