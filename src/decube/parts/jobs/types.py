@@ -17,6 +17,7 @@ OnLost = Literal["retry", "fail", "keep"]
 ParameterType = Literal["string", "integer", "number", "boolean", "file"]
 
 TIMEOUT_S_DEFAULT: Final = 3600
+APPROVAL_TIMEOUT_S_DEFAULT: Final = 24 * 3600
 PRIORITY_DEFAULT: Final = 50
 PRIORITY_MAX: Final = 100
 OUTPUTS_MAX: Final = 100
@@ -136,6 +137,103 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
     results: tuple[str, ...] = ()
 
 
+class StepInput(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Something that a step takes: a `value` or `file` of an earlier `step`, or a `parameter`.
+
+    A value or parameter becomes a variable, and a file or directory appears in the directory of
+    inputs; `name` renames it. From a step with `fan_out`, a value is a JSON object by machine, and
+    each machine's files are in a directory with its name. The step fails if an input is missing,
+    unless that is `optional`.
+    """
+
+    step: str = ""
+    value: str = ""
+    file: str = ""
+    parameter: str = ""
+    name: str = ""
+    optional: bool = False
+
+
+class StepCondition(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A test that must hold for a step to run.
+
+    `equals` or `not_equals` compares a `parameter`, or a `value` of an earlier `step`; a missing
+    one is "". `states` or `exit_codes` lists the accepted results of an earlier `step`.
+    """
+
+    step: str = ""
+    value: str = ""
+    parameter: str = ""
+    equals: str | None = None
+    not_equals: str | None = None
+    states: tuple[str, ...] = ()
+    exit_codes: tuple[int, ...] = ()
+
+
+class FanOut(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Runs a step once on each executor that has the labels of its `requires` when it starts.
+
+    With `machines_of`, the machines are instead those on which that earlier step ran. The step
+    fails if fewer than `machines_min` match. `parallel_max` limits how many run at once; 0 means no
+    limit. After more than `failures_max` failures no further machine starts, and the step fails. A
+    machine fails if its executor stays disconnected for `wait_seconds`.
+    """
+
+    parallel_max: int = 0
+    failures_max: int = 0
+    machines_min: int = 1
+    machines_of: str = ""
+    wait_seconds: int = 60
+
+
+class Approval(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Makes a step wait until a member of one of `groups` approves or rejects it.
+
+    The user who started the run cannot decide, unless `allow_requester` is set. `message` is shown
+    to approvers. `timeout_seconds` 0 means no limit.
+    """
+
+    groups: tuple[str, ...] = ()
+    message: str = ""
+    timeout_seconds: int = APPROVAL_TIMEOUT_S_DEFAULT
+    allow_requester: bool = False
+
+
+class Step(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A step of a workflow: a `command` or `image_name`, another `job`, or an `approval`.
+
+    It starts when all steps in `needs` have ended, if `when` and all `conditions` hold. `success`:
+    each of them succeeded, has `allow_failure`, or was skipped by its own conditions. `failure`:
+    one of them failed. Without `needs`, a step that runs on `failure` or `always` waits for all
+    steps that run on `success`.
+
+    Its variables are the workflow's parameters, its own `arguments` and its `inputs`; a `job` gets
+    those that it declares as parameters. The last fields override those of the workflow, or of the
+    `job`; `requires` adds to its labels.
+    """
+
+    name: str
+    description: str = ""
+    command: tuple[str, ...] = ()
+    image_name: str = ""
+    job: str = ""
+    approval: Approval | None = None
+    needs: tuple[str, ...] = ()
+    when: Literal["success", "failure", "always"] = "success"
+    conditions: tuple[StepCondition, ...] = ()
+    allow_failure: bool = False
+    fan_out: FanOut | None = None
+    arguments: dict[str, str] = {}
+    inputs: tuple[StepInput, ...] = ()
+    requires: dict[str, str] = {}
+    timeout_seconds: int | None = None
+    on_lost: OnLost | None = None
+    retries: Retries | None = None
+    log_bytes_max: int | None = None
+    memory_bytes: int | None = None
+    cpus: float | None = None
+
+
 class JobSpec(Task, frozen=True, omit_defaults=True):
     """The specification of a job: its task, parameters, permissions and concurrency limits.
 
@@ -144,6 +242,9 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
     `max_running_by_label` limits the runs of all jobs that share the value of a label: with
     `{"database": 1}` and the label `database=orders`, one run at a time works on `orders`. The job
     must have these labels.
+
+    A job with `steps` is a workflow. It has no `command`, and its other task fields are the
+    defaults of its steps.
     """
 
     description: str = ""
@@ -156,6 +257,14 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
     priority: int = PRIORITY_DEFAULT
     max_running: int = 0
     max_running_by_label: dict[str, int] = {}
+    steps: tuple[Step, ...] = ()
+
+
+class StepJob(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A job that a step names, as it was published when the workflow's run was queued."""
+
+    spec: JobSpec
+    labels: dict[str, str] = {}
 
 
 class Job(Resource, frozen=True, rename="camel", omit_defaults=True):
