@@ -7,6 +7,7 @@ name=$1 disk=$2 role=$3 hierarchies=$4
 # Writes to a directory of the host go to the machine's disk instead.
 shadow() {
   mkdir -p "$disk/upper$1" "$disk/work$1"
+  chmod --reference="$1" "$disk/upper$1"
   mount -t overlay overlay -o "lowerdir=$1,upperdir=$disk/upper$1,workdir=$disk/work$1" "$1"
 }
 

@@ -15,6 +15,8 @@ import signal
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+import msgspec
+
 from tools.conformance.schedule import SLOW_PROCESSES_MAX, plan_schedule
 from tools.conformance.specs import E2E_TEST, focus_on
 from tools.ginkgo import read_report
@@ -116,7 +118,7 @@ class SpecRunner:
                 await _interrupt(await starting, output)
                 is_recorded = self._record(report, interruption)
         if not is_recorded:
-            reason = "its process ended without running a spec"
+            reason = "its process ended without reporting a spec"
             self._results |= {name: Result(name, "not run", reason, 0, log) for name in names}
 
     async def _copy_output(self, lines: asyncio.StreamReader, output: BinaryIO) -> None:
@@ -138,9 +140,10 @@ class SpecRunner:
 
     def _record(self, report: Path, interruption: str) -> bool:
         """Record the specs that a process has started, and return whether there are any."""
-        if not report.exists():
+        try:
+            started = [spec for spec in read_report(report.read_bytes()) if spec.is_started]
+        except (FileNotFoundError, msgspec.DecodeError):  # A signal can cut the report short.
             return False
-        started = [spec for spec in read_report(report.read_bytes()) if spec.is_started]
         report.unlink()  # It lists thousands of other specs too.
         for spec in started:
             reason = interruption if spec.state == "interrupted" else spec.reason

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 Share: TypeAlias = "Sequence[str]"
 
-SLOW_PROCESSES_MAX: Final = 14
+SLOW_PROCESSES_MAX: Final = 16
 """Slow specs mostly wait, so they run in addition to the others."""
 _SHARE_SPECS_MAX: Final = 12
 _SERIAL_SHARE_SPECS_MAX: Final = 3

@@ -19,16 +19,12 @@ if TYPE_CHECKING:
 E2E_TEST: Final = PEERS / "e2e.test"
 _SUITE_NAME: Final = "Kubernetes e2e suite"
 _TAGS: Final = re.compile(r" \[(?:(?:Node)?Conformance|Serial|Slow|Disruptive)\]")
-_SERIAL: Final = re.compile(
-    r"\[Serial\]|\[Disruptive\]"
-    # Each of these removes an extended resource from all nodes, which the others need.
-    r"|guaranteed qos - 1 container with resize policy"
-)
 _SLOW: Final = re.compile(
     r"\[Slow\]"
     # These lack the tag.
     r"|should \*not\* be restarted|monotonically increasing restart count|500 podspec updates"
     r"|6 containers - various operations|using 0\.0\.0\.0 hostIP|removing taint cancels eviction"
+    r"|should perform (canary|rolling) updates and"
 )
 
 
@@ -77,7 +73,7 @@ def keep_listed(names: Sequence[str], listed: Sequence[str]) -> list[str]:
 
 def is_serial(name: str) -> bool:
     """Return whether a spec needs a cluster for itself."""
-    return bool(_SERIAL.search(name))
+    return "[Serial]" in name or "[Disruptive]" in name
 
 
 def is_slow(name: str) -> bool:
