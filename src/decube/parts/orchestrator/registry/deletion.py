@@ -8,7 +8,7 @@ grace period. An unreadable row is removed at once. See `full_store.py` for a st
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 import msgspec
@@ -168,7 +168,7 @@ class ObjectDeleter:
             return None
         if old_grace_s is None and "generation" in metadata:
             metadata["generation"] += 1
-        deadline = self._clock.now() + timedelta(seconds=grace_s)
+        deadline, grace_s = _deletion_deadline_and_grace_s(metadata, grace_s, self._clock.now())
         metadata |= {
             "deletionTimestamp": rfc3339(deadline),
             "deletionGracePeriodSeconds": grace_s,
@@ -200,6 +200,20 @@ def _stub_for_undecodable_object(
     item = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
     check_preconditions(kind, item, options)
     return item
+
+
+def _deletion_deadline_and_grace_s(
+    metadata: Object, grace_s: int, now: datetime
+) -> tuple[datetime, int]:
+    """Count a grace period from the first deletion, like `rest.BeforeDelete`."""
+    old_grace_s = metadata.get("deletionGracePeriodSeconds")
+    if old_grace_s is None or not metadata.get("deletionTimestamp"):
+        return now + timedelta(seconds=grace_s), grace_s
+    deadline = datetime.fromisoformat(metadata["deletionTimestamp"])
+    deadline -= timedelta(seconds=old_grace_s - grace_s)
+    if grace_s < old_grace_s and deadline < now:
+        return now, min(grace_s, 1)  # Only a request for 0 may skip the node's confirmation.
+    return deadline, grace_s
 
 
 def _finalizers_for_deletion(

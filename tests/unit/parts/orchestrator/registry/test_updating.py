@@ -28,9 +28,14 @@ START, END = "2020-01-01T00:00:00Z", "2020-01-02T00:00:00Z"
 
 
 @pytest.fixture
-async def registry() -> AsyncIterator[Registry]:
+def clock() -> ManualClock:
+    return ManualClock()
+
+
+@pytest.fixture
+async def registry(clock: ManualClock) -> AsyncIterator[Registry]:
     async with embedded() as store:
-        registry = Registry(store, ManualClock(), SequentialIds())
+        registry = Registry(store, clock, SequentialIds())
         await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
         yield registry
 
@@ -127,3 +132,18 @@ async def test_the_end_of_a_grace_period_is_stored_before_the_removal(registry: 
     pod, is_gone = await registry.delete(PODS, *KEY, DeleteOptions(grace_period_seconds=0))
     assert (is_gone, pod["metadata"]["deletionGracePeriodSeconds"]) == (True, 0)
     assert await registry.current_store_revision() == revision + 2
+
+
+@pytest.mark.parametrize(
+    ("requested_s", "grace_s", "deadline"), [(20, 20, "00:00:20Z"), (5, 1, "00:00:10Z")]
+)
+async def test_a_shortened_grace_period_counts_from_the_first_deletion(
+    registry: Registry, clock: ManualClock, requested_s: int, grace_s: int, deadline: str
+) -> None:
+    """It counted from the second one, which could even postpone the deadline."""
+    await registry.create(PODS, item(pod_spec(nodeName="one")), WriteOptions())
+    await registry.delete(PODS, *KEY, DeleteOptions())
+    await clock.advance(10)
+    pod, _ = await registry.delete(PODS, *KEY, DeleteOptions(grace_period_seconds=requested_s))
+    assert pod["metadata"]["deletionTimestamp"].endswith(deadline)
+    assert pod["metadata"]["deletionGracePeriodSeconds"] == grace_s
