@@ -92,7 +92,10 @@ def _without_errors_of_stored_object(
     strategy_of(kind).set_defaults(stored)
     # Both are compared with the defaulted object. Otherwise a default that it lacks would look
     # like a change of an immutable field, and the same error would hide a real change.
-    of_update = _validate_update(attributes, attributes.new or {}, stored)
+    lacked_defaults = stored != attributes.old
+    of_update = (
+        _validate_update(attributes, attributes.new or {}, stored) if lacked_defaults else errors
+    )
     tolerated = Counter(map(_without_indexes, _validate_update(attributes, stored, stored)))
     fields = {error.field for error in errors}
     remaining = FieldErrorList()
