@@ -188,3 +188,11 @@ def test_a_pod_is_tracked_as_long_as_it_belongs_to_the_job() -> None:
     adopted = changed(plan(item, free), free)
     assert adopted["ownerReferences"] == [new_controller_reference(item)]
     assert adopted["finalizers"] == [TRACKING_FINALIZER]
+
+
+def test_a_job_that_finishes_while_suspended_has_a_start_time() -> None:
+    """It had none, which the API rejects in the status of a finished Job."""
+    item = job(suspend=True, completions=1)
+    item["status"] = {"conditions": [{"type": "Suspended", "status": "True"}]}
+    status = next_status(plan(item, pod(item, "a", "Succeeded")), item)
+    assert status["startTime"] == "2026-01-01T00:01:00Z"

@@ -161,7 +161,9 @@ def _new_job_status(
         "terminating": len(tracker.terminating) + len(deleted_uids),
         "uncountedTerminatedPods": counters["uncountedTerminatedPods"],
     }
-    if not is_condition_true(conditions, _SUSPENDED):
+    # The API requires a start of every finished Job, unless it was suspended and needed no pod.
+    is_finishing = outcome is not None and tracker.spec.get("completions") != 0
+    if is_finishing or not is_condition_true(conditions, _SUSPENDED):
         status["startTime"] = tracker.status.get("startTime") or snapshot.timestamp
     if tracker.has_backoff_limit_per_index:
         status["failedIndexes"] = format_completion_indexes(tracker.failed_indexes)
