@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 from contextlib import suppress
 from pathlib import Path
 
@@ -20,7 +21,7 @@ from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVIC
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
 from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy
-from decube.parts.orchestrator.service_proxy.proxy_health import HEALTH_PORT
+from decube.parts.orchestrator.service_proxy.proxy_health import HEALTH_PORT, STATUS_PORT
 
 CLOSE_WAIT_TIMEOUT = Path("/proc/sys/net/netfilter/nf_conntrack_tcp_timeout_close_wait")
 
@@ -55,12 +56,12 @@ async def check(api: KubernetesClient, data: Path) -> None:
     part = slice_of("web", endpoint("10.244.2.2", "two"), ending)
     await api.call("POST", ENDPOINT_SLICES.path("default"), part)
     objects, nodes = SharedServiceInformerSet(api), SharedInformer(Informer(api, NODES))
-    running = ServiceProxy(
-        nodes, objects, "one", NodeProblemTracker(), SystemClock(), data_directory=data
-    )
+    problems, other_program = NodeProblemTracker(), socket.create_server(("127.0.0.1", STATUS_PORT))
+    running = ServiceProxy(nodes, objects, "one", problems, SystemClock(), data_directory=data)
     proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
     try:
         await wait_for(port, (503, 0))
+        assert f"port {STATUS_PORT}: " in str(problems.build_node_conditions())
         part["endpoints"].append(endpoint("10.244.1.2", "one"))
         await api.call("PUT", ENDPOINT_SLICES.path("default", "web-a"), part)
         await wait_for(port, (200, 1))
@@ -72,6 +73,7 @@ async def check(api: KubernetesClient, data: Path) -> None:
         await api.patch(NODES, "", "one", {"spec": {"taints": [taint]}})
         await wait_for(HEALTH_PORT, (503, False))
     finally:
+        other_program.close()
         proxy.cancel()
         await asyncio.wait([proxy])
         api.close()

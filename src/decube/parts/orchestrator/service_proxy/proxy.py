@@ -50,6 +50,7 @@ _FULL_SYNC_PERIOD_S: Final = 1800.0
 _BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
 _RULES_FAILED: Final = NodeProblem(PROXY_DEGRADED, "ServiceRulesFailed")
 _NOT_SERVED: Final = NodeProblem(PROXY_DEGRADED, "ServiceNotServed")
+_HEALTH_PORT_BUSY: Final = NodeProblem(PROXY_DEGRADED, "HealthPortUnavailable")
 _log = structlog.get_logger("decube.service_proxy")
 
 
@@ -93,7 +94,7 @@ class ServiceProxy:
             for proxy in self._proxies:
                 stack.callback(proxy.close)
             stack.callback(self._health.close)
-            await self._health.listen()
+            await self._open_health_ports()
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._watch_node_eligibility(), name="proxy-watch")
                 for watch in (
@@ -118,6 +119,14 @@ class ServiceProxy:
                 update(proxy.desired, map(_as_deletion_if_for_other_proxy, changes))
             self._unsynced.discard(informer)
             self._request_sync()
+
+    async def _open_health_ports(self) -> None:
+        await self._health.listen()
+        self._problems.report_or_clear_for_objects(
+            _HEALTH_PORT_BUSY,
+            self._health.errors_by_port,
+            "Services work, but load balancers cannot check this proxy until the port is free",
+        )
 
     async def _watch_node_eligibility(self) -> None:
         async for changes in self._nodes.changes():
@@ -155,10 +164,11 @@ class ServiceProxy:
         return chain.from_iterable([proxy.snapshot_table() for proxy in self._proxies])
 
     async def _resync_loop(self) -> None:
-        """Periodically retry the Services that are not served, and less often sync all of them."""
+        """Retry the ports and Services that failed, and less often sync all Services."""
         last_full_sync_s = self._clock.monotonic_s()
         while True:
             await self._clock.sleep(_RETRY_PERIOD_S)
+            await self._open_health_ports()
             if self._clock.monotonic_s() - last_full_sync_s >= _FULL_SYNC_PERIOD_S:
                 last_full_sync_s = self._clock.monotonic_s()
                 self._request_full_sync()

@@ -10,8 +10,6 @@ import asyncio
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
-import structlog
-
 from decube.kit.errors import system_reason
 from decube.kit.http.server import (
     HEALTH_CHECK_LIMITS,
@@ -39,7 +37,6 @@ STATUS_PORT: Final = 10249
 _TO_BE_DELETED_TAINT: Final = "ToBeDeletedByClusterAutoscaler"
 _NEVER: Final = "0001-01-01T00:00:00Z"
 _TEXT: Final = "text/plain; charset=utf-8"
-_log = structlog.get_logger("decube.service_proxy")
 
 
 class ProxyHealthServer:
@@ -56,23 +53,29 @@ class ProxyHealthServer:
         self._is_synced_by_family = dict.fromkeys(families, False)
         self._last_updated = _NEVER
         self._is_node_eligible = False
-        self._listeners: list[asyncio.Server] = []
+        self._http = HttpServer(self._respond, HEALTH_CHECK_LIMITS)
+        self._listeners: dict[tuple[str, int], asyncio.Server] = {}
+        self.errors_by_port: dict[str, str] = {}
+        """Why a port is not open."""
 
     async def listen(self) -> None:
-        """Open the ports. One that another program has, such as a CNI plugin, is left to it."""
+        """Open the ports that are not open yet, and record those that another program has."""
         hosts = ["::" if family == IPV6 else ALL_INTERFACES for family in self._is_synced_by_family]
-        http = HttpServer(self._respond, HEALTH_CHECK_LIMITS)
-        for host, port in (*((host, HEALTH_PORT) for host in hosts), ("127.0.0.1", STATUS_PORT)):
-            try:
-                self._listeners.append(await asyncio.start_server(http.serve, host, port))
-            except OSError as error:
-                reason = system_reason(error)
-                _log.warning("cannot open a health port of the proxy", port=port, error=reason)
+        errors = {}
+        for address in (*((host, HEALTH_PORT) for host in hosts), ("127.0.0.1", STATUS_PORT)):
+            if address not in self._listeners:
+                try:
+                    self._listeners[address] = await asyncio.start_server(
+                        self._http.serve, *address
+                    )
+                except OSError as error:
+                    errors[f"port {address[1]}"] = system_reason(error)
+        self.errors_by_port = errors
 
     def close(self) -> None:
         """Close the ports."""
         while self._listeners:
-            self._listeners.pop().close()
+            self._listeners.popitem()[1].close()
 
     def record_sync(self, family: IpFamily, *, has_succeeded: bool) -> None:
         """Record the result of an attempt to update the rules of an IP family."""
