@@ -6,7 +6,7 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
-from tests.support.tools import ROOT
+from tests.support.tools import ROOT, uv_program
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -33,3 +33,13 @@ def extract_old_program(directory: Path) -> Path:
     program.write_text(PROGRAM.format(python=sys.executable, source=directory / "src"))
     program.chmod(0o755)
     return program
+
+
+def old_cel_environment(directory: Path) -> dict[str, str]:
+    """Install the CEL library of an unpacked release, and return what its CEL process needs."""
+    source = directory / "src"
+    install = ["pip", "install", "--quiet", "--no-deps", "cel-expr-python==0.1.4"]
+    subprocess.run(
+        [uv_program(), *install, "--python", sys.executable, "--target", source], check=True
+    )
+    return {"PYTHONPATH": str(source)}

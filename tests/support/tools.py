@@ -55,6 +55,11 @@ def require(name: str) -> Path:
     pytest.skip(SKIP_PREFIX + name)  # noqa: TID251 - this is the one place
 
 
+def uv_program() -> str:
+    """Return the path of uv: the installed one, or the one that `make` has fetched."""
+    return shutil.which("uv") or str(ROOT / ".tools" / "uv" / "bin" / "uv")
+
+
 def is_strict() -> bool:
     """Return whether missing tools fail tests."""
     return os.environ.get(STRICT_VARIABLE) == "1"

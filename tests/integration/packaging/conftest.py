@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import os
-import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import pytest
+from tests.support.tools import uv_program
 
 ROOT = Path(__file__).resolve().parents[3]
 
@@ -27,7 +27,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 def install(package: str | Path, venv: Path, python: str | Path = sys.executable) -> Path:
     """Install a wheel or a URL into a new venv that has pip, and return the venv's programs."""
-    uv = shutil.which("uv") or str(ROOT / ".tools" / "uv" / "bin" / "uv")
+    uv = uv_program()
     make = [uv, "venv", "--seed", "--python", python, venv]
     subprocess.run(make, check=True, capture_output=True)
     into = [uv, "pip", "install", "--python", venv / "bin" / "python", package]

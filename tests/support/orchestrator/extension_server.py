@@ -71,6 +71,19 @@ class FakeExtensionServer:
             await cancel_and_wait(serving)
             far.close()
 
+    async def serve_listener(self, listener: socket.socket) -> None:
+        """Serve the connections of a listening socket, until cancelled."""
+
+        async def serve_and_close(connection: socket.socket) -> None:
+            with connection:
+                await self._serve(connection)
+
+        listener.setblocking(False)  # noqa: FBT003
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                connection, _ = await asyncio.get_running_loop().sock_accept(listener)
+                tasks.create_task(serve_and_close(connection))
+
     def put(self, name: str, namespace: str = "default", **metadata: object) -> Object:
         """Create or change a Flunder, and return a reference to it as an owner."""
         new = {"name": name, "namespace": namespace, "uid": RandomIds().uid()}
