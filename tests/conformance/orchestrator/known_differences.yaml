@@ -15,14 +15,14 @@ DeCube follows a newer release than the real server:
 - '^Node: update .*\.causes\.spec\.providerID'
 - '^Event: .*\.causes\.reporting(Component|Controller)'
 - '^PodDisruptionBudget: status .*\.causes\.status\.conditions\[0\]\.(status|type) '
+- '^PriorityLevelConfiguration: .*\.causes\.spec\.\S*type (NotSupported|Required)'
 - '^PodTemplate: .*RestartAllContainers'
 - '^reviews: .*(exactly one of nonResourceAttributes|in combination with resourceAttributes)'
 - '^CustomResourceDefinition: apply: \.warning: real \[\], ours .*unrecognized format \W+cidr'  # on a list
 - '^warnings: (ResourceQuota|ValidatingWebhookConfiguration) \d+: \.warning: real \[\]'
 - '^warnings: Service \d+: \.warning: .*ours .*(PreferClose|externalIPs is deprecated)'
 These kinds have no effect, and are only validated against their schema:
-- '^(DeviceClass|Resource(Claim|ClaimTemplate|Slice)|FlowSchema|PriorityLevelConfiguration): (create|update) \.'
-- '^FlowSchema: .*cells\[5\]: real "False", ours "\?"'
+- '^(DeviceClass|Resource(Claim|ClaimTemplate|Slice)): (create|update) \.'
 Errors have the same code, but say more, or leave out the internals of Go and etcd:
 - ': create with a version: \.(body\.reason|warning)'
 - ': (JSON patch that fails|patch of another type|patch, Strict|update with \{.uid.*): \.(body\.(message|details)|warning)'
@@ -84,6 +84,8 @@ Managed fields differ in who owns defaults and empty values, and in times:
 - '^Widget: .*managedFields'
 Kubernetes sends one more MODIFIED event, for a first update without changes:
 - '^(Job|PersistentVolumeClaim): watch: '
+The comparison runs no controllers, so a FlowSchema has no condition:
+- '^FlowSchema: .*cells\[5\]: real "False", ours "\?"'
 Tables differ in details that kubectl does not show, or show no Go struct:
 - ': scale as a table: \.body\.columnDefinitions'
 - '^IPAddress: .*\.cells: '

@@ -216,13 +216,14 @@ class Owners(OpenGuard):
 
     def __init__(self) -> None:
         self.forbidden: set[str] = set()
+        self.user = OWNER
 
     async def wait_until_ready(self) -> None:
         """Return at once: there are no roles to load."""
 
     def authenticate(self, presented: RequestCredentials) -> User:  # noqa: ARG002 - nothing is needed
-        """Return the owner."""
-        return OWNER
+        """Return the owner, unless a test has set another user."""
+        return self.user
 
     def check(self, user: User, attributes: Attributes) -> None:  # noqa: ARG002
         """Deny the forbidden verbs."""
@@ -270,7 +271,9 @@ class OwnApi:
             usage=ResourceUsageCache(clock),
             addresses=NetworkPolicyPeerIpPublisher(self.watch_caches),
             links=AgentConnectionBroker(SequentialIds()),
-            readiness=ApiServerReadinessTracker(store, self.guard.wait_until_ready, clock),
+            readiness=ApiServerReadinessTracker(
+                self.watch_caches, self.guard.wait_until_ready, clock
+            ),
             aggregator=self.aggregator,
             limits=limits,
         )

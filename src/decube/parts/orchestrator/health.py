@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -12,7 +13,13 @@ from prometheus_client.registry import Collector
 
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import wait_at_most
-from decube.parts.orchestrator.model.kinds import NAMESPACES, SERVICE_ACCOUNTS, SERVICES
+from decube.parts.orchestrator.model.kinds import (
+    API_SERVICES,
+    CUSTOM_RESOURCE_DEFINITIONS,
+    NAMESPACES,
+    SERVICE_ACCOUNTS,
+    SERVICES,
+)
 from decube.parts.orchestrator.registry.storage.unreadable import describe_object_at_key
 from decube.store.types import KeyRange, RangeRequest
 
@@ -25,10 +32,19 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.reconcile.supervisor import Supervisor
     from decube.serving.node_info import NodeInfoSource
-    from decube.store.protocol import Store
 
 _NAMED_MAX: Final = 5
-_REQUIRED_KEYS: Final = (NAMESPACES.key("", "default"), SERVICES.key("default", "kubernetes"))
+_ROLES_HOOK: Final = "rbac/bootstrap-roles"
+_KINDS_BY_HOOK: Final = {
+    "crd-informer-synced": CUSTOM_RESOURCE_DEFINITIONS,
+    "start-kube-aggregator-informers": API_SERVICES,
+}
+_KEYS_BY_HOOK: Final = {
+    "start-system-namespaces-controller": NAMESPACES.key("", "default"),
+    "bootstrap-controller": SERVICES.key("default", "kubernetes"),
+}
+POST_START_HOOKS: Final = (_ROLES_HOOK, *_KINDS_BY_HOOK, *_KEYS_BY_HOOK)
+"""The steps of a start that kube-apiserver has too, by the names of its hooks."""
 _DEFAULT_ACCOUNT_KEY: Final = SERVICE_ACCOUNTS.key("default", "default")
 _POLL_S: Final = 0.02
 _START_S_MAX: Final = 10.0
@@ -69,7 +85,7 @@ class ControlPlaneHealthReporter(Collector):
 
 
 class ApiServerReadinessTracker:
-    """Tracks API readiness: RBAC is loaded and the leader has created the system objects.
+    """Tracks API readiness: RBAC, CRDs and APIServices are loaded, and system objects exist.
 
     Waits for the default ServiceAccount and the Service `kubernetes`, which pods need. `server`
     provides the store's health for `/healthz` and `/readyz`.
@@ -77,7 +93,7 @@ class ApiServerReadinessTracker:
 
     def __init__(
         self,
-        store: Store,
+        caches: WatchCacheManager,
         wait_for_roles: Callable[[], Awaitable[None]],
         clock: Clock,
         server: NodeInfoSource | None = None,
@@ -85,10 +101,9 @@ class ApiServerReadinessTracker:
         has_default_account: bool = True,
     ) -> None:
         self.server = server
-        self._required_keys = _REQUIRED_KEYS + (
-            (_DEFAULT_ACCOUNT_KEY,) if has_default_account else ()
-        )
-        self._store = store
+        self.finished_hooks: set[str] = set()
+        self._has_default_account = has_default_account
+        self._caches = caches
         self._wait_for_roles = wait_for_roles
         self._clock = clock
         self._ready = asyncio.Event()
@@ -107,16 +122,21 @@ class ApiServerReadinessTracker:
     async def run(self) -> None:
         """Poll until the API is ready."""
         await self._wait_for_roles()
-        while not await self._system_objects_exist():
-            await self._clock.sleep(_POLL_S)
+        self.finished_hooks.add(_ROLES_HOOK)
+        for hook, kind in _KINDS_BY_HOOK.items():
+            await self._caches.for_kind(kind).cache.wait_until_loaded()
+            self.finished_hooks.add(hook)
+        for hook, key in _KEYS_BY_HOOK.items():
+            await self._wait_until_stored(key)
+            self.finished_hooks.add(hook)
+        if self._has_default_account:
+            await self._wait_until_stored(_DEFAULT_ACCOUNT_KEY)
         self._ready.set()
 
-    async def _system_objects_exist(self) -> bool:
-        try:
-            for key in self._required_keys:
-                request = RangeRequest(range=KeyRange(key), count_only=True)
-                if not (await self._store.range(request)).count:
-                    return False
-        except DecubeError:
-            return False
-        return True
+    async def _wait_until_stored(self, key: bytes) -> None:
+        request = RangeRequest(range=KeyRange(key), count_only=True)
+        while True:
+            with suppress(DecubeError):
+                if (await self._caches.store.range(request)).count:
+                    return
+            await self._clock.sleep(_POLL_S)

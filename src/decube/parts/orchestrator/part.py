@@ -106,7 +106,7 @@ class KubernetesControlPlanePart(Part):
         self._usage = ResourceUsageCache(self._clock)
         self._addresses = NetworkPolicyPeerIpPublisher(self._watch_caches)
         self._readiness = ApiServerReadinessTracker(
-            store,
+            self._watch_caches,
             guard.wait_until_ready,
             self._clock,
             server,

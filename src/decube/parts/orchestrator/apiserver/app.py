@@ -89,12 +89,16 @@ class KubernetesApi:
             if warnings := request.warnings:
                 response = with_warnings(response, warnings)
             if isinstance(response, Response):
+                self._router.flow_control.release(request)
+                headers = audit.record_response_and_build_headers(response)
                 await _send_response(
-                    response, audit.record_response_and_build_headers(response), scope, send
+                    response, [*headers, *request.flow_control_headers], scope, send
                 )
                 if request.target is not None:
                     self._metrics.record_request(request.target, response.status, started_s)
                 return
+            if isinstance(response, HijackedResponse) or response.is_endless:
+                self._router.flow_control.release(request)  # Only a list works while it is sent.
             if request.target is not None:
                 running = self._metrics.track_streamed_request(request.target, _OK, started_s)
                 request.cleanup_callbacks.enter_context(running)
@@ -113,12 +117,13 @@ class KubernetesApi:
                 observed = audit.wrap_asgi_send_to_record_status(
                     send, is_long_running=isinstance(response, HijackedResponse)
                 )
-                await _send_streamed_response(response, revocation, scope, observed)
+                await _send_streamed_response(response, revocation, request, observed)
             if revocation.done():
                 audit.reason = revocation.result().message
             if is_disconnected(cast("RestScope", scope)):
                 await wait_for_disconnect(receive)
         finally:
+            self._router.flow_control.release(request)
             request.run_cleanup_callbacks()
             audit.log_response_complete()
 
@@ -143,7 +148,7 @@ class KubernetesApi:
         self, request: ApiRequest, lines: AsyncGenerator[bytes], revocation: Revocation, send: Send
     ) -> None:
         """Stream watch events until disconnection, loss of access or server shutdown."""
-        headers = [*_CHUNKED, *warning_headers(request.warnings)]
+        headers = [*_CHUNKED, *warning_headers(request.warnings), *request.flow_control_headers]
         await send({"type": _START, "status": _OK, "headers": headers})
         try:
             with until_stream_ends(cast("RestScope", request.scope), self._drain, revocation):
@@ -171,16 +176,19 @@ async def _send_response(response: Response, headers: Headers, scope: Scope, sen
 
 
 async def _send_streamed_response(
-    response: ChunkedResponse | HijackedResponse, revocation: Revocation, scope: Scope, send: Send
+    response: ChunkedResponse | HijackedResponse,
+    revocation: Revocation,
+    request: ApiRequest,
+    send: Send,
 ) -> None:
     """Send a chunked or raw response. Abort the connection on an error or loss of access."""
-    is_complete = False
+    scope, is_complete = request.scope, False
     with interruptible() as end:
         revocation.add_done_callback(lambda _: end())
         if isinstance(response, HijackedResponse):
             await response.run(scope, send)
             return
-        headers = [*_CHUNKED, *warning_headers(response.warnings)]
+        headers = [*_CHUNKED, *warning_headers(response.warnings), *request.flow_control_headers]
         await send({"type": _START, "status": _OK, "headers": headers})
         is_complete = await _try_send_chunks(response.content, scope, send)
     if is_complete:

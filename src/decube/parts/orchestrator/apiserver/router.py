@@ -1,19 +1,22 @@
-"""Authenticates and authorizes each request, and dispatches it to its handler."""
+"""Authenticates, admits and authorizes each request, and dispatches it to its handler."""
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.authorization.types import GROUP as RBAC_GROUP
-from decube.access.users import ADMINISTRATORS, User
+from decube.access.users import ADMINISTRATORS, ANONYMOUS, User
 from decube.kit.durations import parse_duration
+from decube.kit.errors import DecubeError
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
 from decube.parts.orchestrator.apiserver.auth.escalation import RbacEscalationChecker
 from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
 from decube.parts.orchestrator.apiserver.auth.signers import CERTIFICATES_GROUP
+from decube.parts.orchestrator.apiserver.flow_control.filter import FlowControlFilter
 from decube.parts.orchestrator.apiserver.handlers.deletes import DeleteHandler, EvictionHandler
 from decube.parts.orchestrator.apiserver.handlers.discovery import DiscoveryHandler
 from decube.parts.orchestrator.apiserver.handlers.metrics import METRICS_PATHS, MetricsHandler
@@ -126,7 +129,8 @@ class Router:
         registrar: MachineRegistrar | None = None,
     ) -> None:
         self._readiness = readiness
-        self.prometheus = MetricsHandler(readiness)
+        self.flow_control = FlowControlFilter(watch_caches, clock)
+        self.prometheus = MetricsHandler(readiness, self.flow_control)
         self._aggregator = aggregator
         self._watch_caches = watch_caches
         self._catalogue = watch_caches.catalogue
@@ -157,14 +161,17 @@ class Router:
         """Authenticate, authorize and handle a request. Raises `StatusError`."""
         if request.query.get("timeout"):
             _validate_timeout(request)
-        if public := self._serve_version_or_health(request):
-            return public
+        if request.path.startswith(PROBE_PATHS):
+            return health_endpoint_response(request.path, request.query, self._readiness)
+        if request.path.rstrip("/") == "/version":
+            return await self._serve_version(request)
         if request.path.startswith(JOIN_PATH):
             return await self._route_agent_or_join_request(request)
         user = await self.access.authenticate_request(request)
         if not self._aggregator.is_loaded and request.path.startswith("/apis"):
             await self._watch_caches.wait_until_synced(API_SERVICES)
         if server := self._aggregator.server_for_path(request.path):
+            await self.flow_control.admit(request, user)
             return await self._aggregated_apis.handle(server, user, request)
         return await self._route_local_request(user, request)
 
@@ -181,10 +188,12 @@ class Router:
             target = resolve_resource_request(
                 self._catalogue, request.method, request.path, request.query
             )
+        request.target = target
+        if target is None or target.subresource not in STREAMING_SUBRESOURCES:
+            await self.flow_control.admit(request, user)
         if target is None:
             self.access.authorize_unresolved_request(user, request)
             return await self._serve_non_resource_url(request)
-        request.target = target
         self.access.authorize_request(user, target, request.query)
         if target.subresource in STREAMING_SUBRESOURCES:
             return await self._pod_streams.handle(target, request)
@@ -308,13 +317,12 @@ class Router:
             raise path_not_found_error()
         return response
 
-    def _serve_version_or_health(self, request: ApiRequest) -> Response | None:
-        """Serve `/version` and the health probes without authentication; None for other paths."""
-        if request.path.rstrip("/") == "/version":
-            return json_response(VERSION)
-        if request.path.startswith(PROBE_PATHS):
-            return health_endpoint_response(request.path, request.query, self._readiness)
-        return None
+    async def _serve_version(self, request: ApiRequest) -> Response:
+        """Serve `/version` to everybody. Credentials only select the FlowSchema."""
+        with suppress(StatusError, DecubeError):
+            await self.access.authenticate_request(request)
+        await self.flow_control.admit(request, request.user or ANONYMOUS)
+        return json_response(VERSION)
 
 
 def _validate_timeout(request: ApiRequest) -> None:

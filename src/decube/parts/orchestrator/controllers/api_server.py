@@ -15,6 +15,10 @@ from decube.parts.orchestrator.controllers.custom_resource_definition import (
 from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import (
     KubernetesServiceController,
 )
+from decube.parts.orchestrator.controllers.flow_control import (
+    FlowControlDefaultsController,
+    FlowSchemaController,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.config import ControllerConfig
@@ -33,5 +37,7 @@ def new_api_server_controllers(
             config.client_ca_certificate or config.ca_certificate, config.aggregator
         ),
         CustomResourceDefinitionController(caches.owner_graph),
+        FlowControlDefaultsController(),
+        FlowSchemaController(),
         KubernetesServiceController(config.api_servers, config.networks),
     ]

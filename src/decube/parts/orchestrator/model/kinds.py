@@ -178,6 +178,9 @@ ENDPOINT_SLICES: Final[ResourceKind[api.EndpointSlice]] = built_in_kind(
     "discovery.k8s.io/v1", "EndpointSlice"
 )
 EVENTS: Final[ResourceKind[api.Event]] = built_in_kind("v1", "Event")
+FLOW_SCHEMAS: Final[ResourceKind[api.FlowSchema]] = built_in_kind(
+    "flowcontrol.apiserver.k8s.io/v1", "FlowSchema"
+)
 HORIZONTAL_POD_AUTOSCALERS: Final[ResourceKind[api.HorizontalPodAutoscaler]] = built_in_kind(
     "autoscaling/v2", "HorizontalPodAutoscaler"
 )
@@ -219,6 +222,9 @@ POD_DISRUPTION_BUDGETS: Final[ResourceKind[api.PodDisruptionBudget]] = built_in_
 )
 PRIORITY_CLASSES: Final[ResourceKind[api.PriorityClass]] = built_in_kind(
     "scheduling.k8s.io/v1", "PriorityClass"
+)
+PRIORITY_LEVEL_CONFIGURATIONS: Final[ResourceKind[api.PriorityLevelConfiguration]] = built_in_kind(
+    "flowcontrol.apiserver.k8s.io/v1", "PriorityLevelConfiguration"
 )
 REPLICATION_CONTROLLERS: Final[ResourceKind[api.ReplicationController]] = built_in_kind(
     "v1", "ReplicationController"

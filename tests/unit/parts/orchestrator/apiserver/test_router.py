@@ -50,6 +50,15 @@ async def test_a_verbose_probe_lists_its_checks(api: OwnApi) -> None:
     assert live.content == b"[+]ping ok\n[+]etcd ok\nlivez check passed\n"
     ready = await api.exchange(Request("GET", "/readyz?verbose"))
     assert (ready.status, b"[-]bootstrap failed" in ready.content) == (500, True)
+    assert b"[-]poststarthook/crd-informer-synced failed: not finished" in ready.content
+
+
+async def test_a_check_can_be_requested_alone_or_excluded(api: OwnApi) -> None:
+    paths = ("/readyz/etcd", "/readyz/poststarthook/bootstrap-controller", "/readyz/absent")
+    assert [(await api.exchange(Request("GET", path))).status for path in paths] == [200, 500, 404]
+    assert (
+        b"etcd" not in (await api.exchange(Request("GET", "/livez?verbose&exclude=etcd"))).content
+    )
 
 
 async def test_discovery_has_the_hash_of_the_storage_version(api: OwnApi) -> None:

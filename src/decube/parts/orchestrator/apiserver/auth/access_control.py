@@ -133,9 +133,7 @@ class AccessControl:
         suffix = f"/{target.subresource}" if target.subresource else ""
         permission = Permission(cast("Verb", target.verb), f"{kind.resource}{suffix}", kind.group)
         name = target.name or name_from_field_selector(target.verb, query)
-        # A Namespace counts as inside itself, so that its own Roles can grant access to it.
-        namespace = target.name if kind.group_resource == "namespaces" else target.namespace
-        action = Attributes(permission, namespace, name)
+        action = Attributes(permission, target.scope_namespace, name)
         try:
             self._guard.check(user, action)
         except (Denied, Unauthenticated) as error:

@@ -12,6 +12,7 @@ from decube.parts.orchestrator.apiserver.http.responses import Response
 from decube.parts.orchestrator.model.version import BUILD_INFO_LABELS
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.apiserver.flow_control.filter import FlowControlFilter
     from decube.parts.orchestrator.health import ApiServerReadinessTracker
 
 METRICS_PATHS: Final = ("/metrics", "/metrics/slis")
@@ -23,9 +24,12 @@ _OK: Final = 200
 class MetricsHandler:
     """Serves the metrics in `registry`, and those that only kube-apiserver's scrapers need."""
 
-    def __init__(self, readiness: ApiServerReadinessTracker) -> None:
+    def __init__(
+        self, readiness: ApiServerReadinessTracker, flow_control: FlowControlFilter
+    ) -> None:
         self.registry = CollectorRegistry()
         self._readiness = readiness
+        self._flow_control = flow_control
 
     def handle(self, path: str) -> Response:
         """Return one of the `METRICS_PATHS` in Prometheus' text format."""
@@ -35,6 +39,7 @@ class MetricsHandler:
     def _render_metrics(self) -> bytes:
         text, page = generate_latest(self.registry), MetricsPage()
         page.add("kubernetes_build_info", "The version of Kubernetes", [(BUILD_INFO_LABELS, 1)])
+        self._flow_control.add_metrics(page)
         # Rules for availability read the durations under a second name. A copy costs requests
         # nothing, but includes the time in webhooks, which upstream leaves out.
         durations = b"".join(line for line in text.splitlines(keepends=True) if _DURATION in line)

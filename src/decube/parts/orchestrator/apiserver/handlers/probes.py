@@ -14,7 +14,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.apiserver.http.responses import Response, add_warning_headers
+from decube.parts.orchestrator.apiserver.http.responses import (
+    Response,
+    add_warning_headers,
+    path_not_found_error,
+)
+from decube.parts.orchestrator.health import POST_START_HOOKS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -32,22 +37,43 @@ _NOT_BOOTSTRAPPED: Final = "the first objects are missing, or the roles of users
 def health_endpoint_response(
     path: str, query: Mapping[str, str], readiness: ApiServerReadinessTracker
 ) -> Response:
-    """Respond to `/livez`, `/healthz` or `/readyz`, ignoring the etcd alarm in `exclude`."""
-    server, is_liveness = readiness.server, path.startswith(_LIVE)
-    excluded, warning = query.get("exclude", ""), ""
-    failures = {"ping": "", "etcd": ""}
-    if server is not None:
-        alarm = "" if is_liveness or server.alarm() == excluded else server.alarm()
-        failures["etcd"] = server.stopped() or (alarm and f"ALARM {alarm}")
-        warning = "" if is_liveness or excluded else server.degraded()
-    if path.startswith(_READY):
-        failures["bootstrap"] = "" if readiness.is_ready else _NOT_BOOTSTRAPPED
+    """Respond to `/livez`, `/healthz` or `/readyz`, or to one of its checks, as in `/readyz/etcd`.
+
+    `exclude` names a check, or an etcd alarm, to ignore. Raises `StatusError`.
+    """
+    endpoint, _, check = path.strip("/").partition("/")
+    server, excluded = readiness.server, query.get("exclude", "")
+    failures = _run_checks(f"/{endpoint}", excluded, readiness)
+    if check and check not in failures:
+        raise path_not_found_error()
+    failures = {check: failures[check]} if check else failures
+    failures.pop(excluded, None)
+    is_quiet = path.startswith(_LIVE) or excluded or check
+    warning = "" if server is None or is_quiet else server.degraded()
     failure = next(filter(None, failures.values()), "")
     text = failure or (f"degraded: {warning}" if warning else "ok")
     if "verbose" in query:
-        text = _format_checks(path.split("/")[1], failures)
+        text = _format_checks(endpoint, failures)
     response = Response(_FAILED if failure else _OK, text.encode(), _TEXT)
     return add_warning_headers(response, (warning,)) if warning and not failure else response
+
+
+def _run_checks(
+    endpoint: str, excluded_alarm: str, readiness: ApiServerReadinessTracker
+) -> dict[str, str]:
+    """Return why each check of an endpoint fails, or "". Only `/readyz` waits for the start."""
+    failures = {"ping": "", "etcd": ""}
+    if (server := readiness.server) is not None:
+        alarm = "" if endpoint == _LIVE or server.alarm() == excluded_alarm else server.alarm()
+        failures["etcd"] = server.stopped() or (alarm and f"ALARM {alarm}")
+    if endpoint == _READY:
+        failures["bootstrap"] = "" if readiness.is_ready else _NOT_BOOTSTRAPPED
+    for hook in POST_START_HOOKS:
+        if hook in readiness.finished_hooks:
+            failures[f"poststarthook/{hook}"] = ""
+        elif endpoint == _READY:
+            failures[f"poststarthook/{hook}"] = "not finished"
+    return failures
 
 
 def _format_checks(endpoint: str, failures: dict[str, str]) -> str:

@@ -13,6 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from decube.access.users import User
+    from decube.parts.orchestrator.apiserver.flow_control.priority_levels import PriorityLevel
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.serving.rest.asgi import Scope
 
@@ -43,6 +44,10 @@ class ApiRequest:
         """The name of the object for the audit log, if the path lacks it."""
         self.target: ResourceRequest | None = None
         """The resource and verb, set after authentication. None for a non-resource URL."""
+        self.flow_control_headers: tuple[tuple[bytes, bytes], ...] = ()
+        """The response headers that name its FlowSchema and priority level."""
+        self.priority_level: PriorityLevel | None = None
+        """The priority level of which it occupies a seat."""
         self.write_options: WriteOptions | None = None
         self.content = b""
         """The body of a write, once it was read."""

@@ -56,6 +56,11 @@ class ResourceRequest(NamedTuple):
         """The namespace and name of the object."""
         return self.namespace, self.name
 
+    @property
+    def scope_namespace(self) -> str:
+        """The namespace that roles and FlowSchemas see. A Namespace counts as inside itself."""
+        return self.name if self.kind.group_resource == "namespaces" else self.namespace
+
 
 class RequestInfo(NamedTuple):
     """A parsed request URL. Without a `resource`, `verb` is the HTTP method in lower case."""

@@ -63,9 +63,11 @@ from decube.parts.orchestrator.registry.strategies.custom_resource_definitions i
 )
 from decube.parts.orchestrator.registry.strategies.custom_resources import CustomResourceStrategy
 from decube.parts.orchestrator.registry.strategies.discovery import EndpointSliceStrategy
-from decube.parts.orchestrator.registry.strategies.inactive import (
+from decube.parts.orchestrator.registry.strategies.flow_control import (
     FlowSchemaStrategy,
     PriorityLevelConfigurationStrategy,
+)
+from decube.parts.orchestrator.registry.strategies.inactive import (
     ResourceClaimStrategy,
     ResourceClaimTemplateStrategy,
 )

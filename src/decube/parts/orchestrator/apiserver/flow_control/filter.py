@@ -1,0 +1,170 @@
+"""Classifies each request by FlowSchema and gives it a seat, like `WithPriorityAndFairness`.
+
+Every server applies the limits on its own. Until the leader has created the default objects, no
+request has a class or a limit.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.parts.orchestrator.apiserver.flow_control.matching import (
+    RequestDigest,
+    matches_flow_schema,
+)
+from decube.parts.orchestrator.apiserver.flow_control.priority_levels import (
+    PriorityLevel,
+    SeatAllocator,
+)
+from decube.parts.orchestrator.apiserver.http.request_info import parse_request_info
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.flow_control import EXEMPT
+from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, PRIORITY_LEVEL_CONFIGURATIONS
+from decube.parts.orchestrator.model.metadata import name_of, uid_of
+from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+
+if TYPE_CHECKING:
+    from decube.access.users import User
+    from decube.kit.clock import Clock
+    from decube.kit.prometheus_text import MetricsPage
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.model.api import FlowSchemaSpec
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
+
+_CACHED_MAX: Final = 4096
+_NAMESPACE_LENGTH_MAX: Final = 63
+_METRIC: Final = "apiserver_flowcontrol_"
+
+
+class RequestClass(NamedTuple):
+    """A FlowSchema with its priority level, and the response headers that name both."""
+
+    schema_name: str
+    spec: FlowSchemaSpec
+    level_name: str
+    level: PriorityLevel
+    headers: tuple[tuple[bytes, bytes], ...]
+
+
+class FlowControlFilter:
+    """Admits requests according to the cached FlowSchemas and PriorityLevelConfigurations."""
+
+    def __init__(self, caches: WatchCacheManager, clock: Clock) -> None:
+        self._schemas = caches.for_kind(FLOW_SCHEMAS).cache
+        self._levels = caches.for_kind(PRIORITY_LEVEL_CONFIGURATIONS).cache
+        self._changes = 0
+        self._seats = SeatAllocator(clock)
+        self._classes: list[RequestClass] = []
+        self._cached: dict[tuple[object, ...], RequestClass] = {}
+        self._rejections: Counter[tuple[str, str, str]] = Counter()
+
+    async def admit(self, request: ApiRequest, user: User) -> None:
+        """Wait until a request may run. Raises `StatusError`. `release` returns its seat."""
+        request_class = self._classify(request, user)
+        if request_class is None:
+            return
+        request.flow_control_headers = request_class.headers
+        if not self._seats.acquire_nowait(request_class.level):
+            await self._wait_for_seat(request_class, _digest_of(request, user))
+        request.priority_level = request_class.level
+
+    def release(self, request: ApiRequest) -> None:
+        """Return the seat of a request, if it has one."""
+        if (level := request.priority_level) is not None:
+            request.priority_level = None
+            self._seats.release(level)
+
+    def add_metrics(self, page: MetricsPage) -> None:
+        """Add the limits, load and rejections of the priority levels."""
+        self._sync_with_caches()
+        levels = [({"priority_level": name}, level) for name, level in self._seats.levels.items()]
+        for name, help_text, attribute in (
+            ("nominal_limit_seats", "Seats that a priority level owns", "nominal_seats"),
+            ("current_executing_requests", "Requests that have a seat", "executing"),
+            ("current_inqueue_requests", "Requests that wait for a seat", "waiting"),
+        ):
+            samples = [(labels, getattr(level, attribute)) for labels, level in levels]
+            page.add(_METRIC + name, help_text, samples)
+        rejections = [
+            ({"flow_schema": schema, "priority_level": level, "reason": reason}, count)
+            for (schema, level, reason), count in self._rejections.items()
+        ]
+        page.add(f"{_METRIC}rejected_requests_total", "Requests that got no seat", rejections)
+
+    def _classify(self, request: ApiRequest, user: User) -> RequestClass | None:
+        self._sync_with_caches()
+        target = request.target
+        # Only keys of a bounded size are cached, and these are nearly all requests.
+        if target is None or len(target.scope_namespace) > _NAMESPACE_LENGTH_MAX:
+            return self._match(_digest_of(request, user))
+        key = (
+            user.name,
+            user.groups,
+            target.verb,
+            target.kind.group_resource,
+            target.subresource,
+            target.scope_namespace,
+        )
+        found = self._cached.get(key)
+        if found is None and (found := self._match(_digest_of(request, user))):
+            if len(self._cached) >= _CACHED_MAX:
+                self._cached.clear()
+            self._cached[key] = found
+        return found
+
+    def _match(self, digest: RequestDigest) -> RequestClass | None:
+        return next(
+            (each for each in self._classes if matches_flow_schema(digest, each.spec)), None
+        )
+
+    async def _wait_for_seat(self, request_class: RequestClass, digest: RequestDigest) -> None:
+        schema, level = request_class.schema_name, request_class.level_name
+        method = request_class.spec.get("distinguisherMethod", {}).get("type", "")
+        flow = schema, {"ByUser": digest.user, "ByNamespace": digest.namespace}.get(method, "")
+        if reason := await self._seats.acquire(request_class.level, flow):
+            self._rejections[schema, level, reason] += 1
+            message = (
+                f'too many requests: the priority level "{level}" of the FlowSchema "{schema}" '
+                f"has no free seat ({reason}); try again later"
+            )
+            raise StatusError("TooManyRequests", message, retryAfterSeconds=1)
+
+    def _sync_with_caches(self) -> None:
+        if self._changes == (changes := self._schemas.changes + self._levels.changes):
+            return
+        self._changes = changes
+        stored = (
+            decode_stored_object(PRIORITY_LEVEL_CONFIGURATIONS, entry.row.value, 0)
+            for entry in self._levels.entries()
+        )
+        levels = {name_of(level): level for level in stored}
+        self._seats.configure({name: level.get("spec", {}) for name, level in levels.items()})
+        self._classes, self._cached = [], {}
+        for entry in self._schemas.entries():
+            schema = decode_stored_object(FLOW_SCHEMAS, entry.row.value, 0)
+            spec = schema.get("spec", {})
+            if (name := spec.get("priorityLevelConfiguration", {}).get("name", "")) in levels:
+                headers = (
+                    (b"x-kubernetes-pf-flowschema-uid", uid_of(schema).encode()),
+                    (b"x-kubernetes-pf-prioritylevel-uid", uid_of(levels[name]).encode()),
+                )
+                level = self._seats.levels[name]
+                self._classes.append(RequestClass(name_of(schema), spec, name, level, headers))
+        self._classes.sort(key=_matching_order)
+
+
+def _matching_order(request_class: RequestClass) -> tuple[bool, int, str]:
+    # Earlier releases accepted any precedence, but none may come before the schema `exempt`.
+    name, precedence = request_class.schema_name, request_class.spec.get("matchingPrecedence")
+    return name != EXEMPT, precedence or 1000, name
+
+
+def _digest_of(request: ApiRequest, user: User) -> RequestDigest:
+    if (target := request.target) is not None:
+        kind = target.kind
+        named = (kind.group, kind.resource, target.subresource, target.scope_namespace)
+        return RequestDigest(user.name, user.groups, target.verb, *named)
+    info = parse_request_info(request.method, request.path, request.query)
+    named = (info.group, info.resource, info.subresource, info.namespace)
+    return RequestDigest(user.name, user.groups, info.verb, *named, request.path)

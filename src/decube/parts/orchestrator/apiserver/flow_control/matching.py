@@ -1,0 +1,81 @@
+"""Matches requests against the rules of a FlowSchema, like upstream's `matchesFlowSchema`.
+
+Earlier releases stored FlowSchemas without validation, so any field can be missing.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.parts.orchestrator.model.api import (
+        FlowcontrolV1Subject,
+        FlowSchemaSpec,
+        NonResourcePolicyRule,
+        ResourcePolicyRule,
+    )
+
+
+class RequestDigest(NamedTuple):
+    """All that a FlowSchema can see of a request. `resource` is "" for a non-resource URL."""
+
+    user: str
+    groups: tuple[str, ...]
+    verb: str
+    api_group: str = ""
+    resource: str = ""
+    subresource: str = ""
+    namespace: str = ""
+    path: str = ""
+
+
+def matches_flow_schema(request: RequestDigest, spec: FlowSchemaSpec) -> bool:
+    """Return whether one of a FlowSchema's rules names both the user and the request."""
+    for rule in spec.get("rules") or ():
+        if not any(_matches_subject(request, subject) for subject in rule.get("subjects") or ()):
+            continue
+        if request.resource:
+            if any(_matches_resource(request, each) for each in rule.get("resourceRules") or ()):
+                return True
+        elif any(_matches_url(request, each) for each in rule.get("nonResourceRules") or ()):
+            return True
+    return False
+
+
+def _matches_subject(request: RequestDigest, subject: FlowcontrolV1Subject) -> bool:
+    match subject:
+        case {"kind": "User", "user": {"name": name}}:
+            return name in ("*", request.user)
+        case {"kind": "Group", "group": {"name": name}}:
+            return name == "*" or name in request.groups
+        case {"kind": "ServiceAccount", "serviceAccount": {"namespace": namespace, "name": name}}:
+            prefix = f"system:serviceaccount:{namespace}:"
+            return request.user.startswith(prefix) and name in ("*", request.user[len(prefix) :])
+    return False
+
+
+def _matches_resource(request: RequestDigest, rule: ResourcePolicyRule) -> bool:
+    resource = "/".join(filter(None, (request.resource, request.subresource)))
+    return (
+        _includes(rule.get("verbs"), request.verb)
+        and _includes(rule.get("apiGroups"), request.api_group)
+        and _includes(rule.get("resources"), resource)
+        and (
+            _includes(rule.get("namespaces"), request.namespace)
+            if request.namespace
+            else rule.get("clusterScope", False)
+        )
+    )
+
+
+def _matches_url(request: RequestDigest, rule: NonResourcePolicyRule) -> bool:
+    return _includes(rule.get("verbs"), request.verb) and any(
+        url in ("*", request.path) or request.path.startswith(f"{url.rstrip('*').rstrip('/')}/")
+        for url in rule.get("nonResourceURLs") or ()
+    )
+
+
+def _includes(listed: Sequence[str] | None, value: str) -> bool:
+    return listed is not None and ("*" in listed or value in listed)

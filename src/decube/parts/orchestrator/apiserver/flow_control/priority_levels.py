@@ -1,0 +1,175 @@
+"""Divides the server's concurrency among priority levels, and queues or rejects the excess.
+
+A running request occupies one *seat*. A level owns seats in proportion to its shares, and borrows
+idle ones that others may lend. A lender never waits for its own seats, so the total can exceed
+`SEATS` until borrowed ones are returned.
+
+Each *flow*, such as a user, has its own queue, and the flows of a level take turns. Upstream
+approximates this with a fixed number of queues and shuffle sharding.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import math
+from collections import deque
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.model.flow_control import CATCH_ALL, default_priority_levels
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import PriorityLevelConfigurationSpec
+
+SEATS: Final = 600
+"""The sum of kube-apiserver's two limits on requests in flight."""
+WAIT_S_MAX: Final = 15.0
+LENIENT_WAIT_S_MAX: Final = 1.0
+Flow = tuple[str, str]
+"""The name of a FlowSchema, and the user or namespace that it distinguishes."""
+
+
+class PriorityLevel:
+    """The limits of one priority level, and its running and waiting requests."""
+
+    def __init__(self) -> None:
+        self.nominal_seats = 0
+        self.lendable_seats = 0
+        self.borrowed_seats_max = math.inf
+        self.waiting_max = 0
+        self.waiting_per_flow_max = 0
+        self.is_exempt = False
+        self.is_lenient = False
+        """Whether it runs a request that has waited too long, instead of rejecting it."""
+        self.executing = 0
+        self.waiting = 0
+        self.queues: dict[Flow, deque[asyncio.Future[None]]] = {}
+        """The flow whose turn is next comes first."""
+
+    def configure(self, spec: PriorityLevelConfigurationSpec, shares_total: int) -> None:
+        """Set the limits from a spec, given the sum of all levels' shares."""
+        limited = spec.get("limited", {})
+        self.is_exempt = spec.get("type") == "Exempt"
+        self.nominal_seats = seats = math.ceil(SEATS * _shares_of(spec) / shares_total)
+        lendable = (spec.get("exempt") or limited).get("lendablePercent", 0)
+        self.lendable_seats = round(seats * lendable / 100)
+        borrowing = limited.get("borrowingLimitPercent")
+        self.borrowed_seats_max = math.inf if borrowing is None else round(seats * borrowing / 100)
+        queuing = limited.get("limitResponse", {}).get("queuing", {})
+        self.waiting_max = queuing.get("queues", 0) * queuing.get("queueLengthLimit", 0)
+        self.waiting_per_flow_max = queuing.get("handSize", 0) * queuing.get("queueLengthLimit", 0)
+
+    def remove_from_queue(self, flow: Flow, waiter: asyncio.Future[None]) -> None:
+        """Remove a waiting request."""
+        self.waiting -= 1
+        self.queues[flow].remove(waiter)
+        if not self.queues[flow]:
+            del self.queues[flow]
+
+    def dispatch_next(self) -> None:
+        """Give a seat to the oldest request of the flow whose turn it is."""
+        flow = next(iter(self.queues))
+        queue = self.queues[flow] = self.queues.pop(flow)
+        waiter = queue[0]
+        self.remove_from_queue(flow, waiter)
+        self.executing += 1
+        waiter.set_result(None)
+
+
+class SeatAllocator:
+    """Gives requests the seats of their priority levels, like upstream's `QueueSet`s."""
+
+    def __init__(self, clock: Clock) -> None:
+        self.levels: dict[str, PriorityLevel] = {}
+        self._clock = clock
+        self._waiting = 0
+
+    def configure(self, specs: Mapping[str, PriorityLevelConfigurationSpec]) -> None:
+        """Replace the priority levels. Waiting requests of a removed one run at once."""
+        shares_total, defaults = sum(map(_shares_of, specs.values())), default_priority_levels()
+        previous, self.levels = self.levels, {}
+        for name, spec in specs.items():
+            level = self.levels[name] = previous.pop(name, None) or PriorityLevel()
+            level.configure(spec, shares_total or 1)
+            # Only limits that an administrator chose may fail requests.
+            level.is_lenient = name != CATCH_ALL and spec == defaults.get(name)
+        for removed in previous.values():
+            while removed.waiting:
+                removed.dispatch_next()
+        self._dispatch_waiting_requests()
+
+    def acquire_nowait(self, level: PriorityLevel) -> bool:
+        """Take a seat if one is free. Return whether it was."""
+        if level.waiting or not self._has_free_seat(level):
+            return False
+        level.executing += 1
+        return True
+
+    async def acquire(self, level: PriorityLevel, flow: Flow) -> str:
+        """Wait for a seat after `acquire_nowait` has failed. Return why there is none, or ""."""
+        if not level.waiting_max:
+            return "concurrency-limit"
+        is_full = (
+            level.waiting >= level.waiting_max
+            or len(level.queues.get(flow, ())) >= level.waiting_per_flow_max
+        )
+        if not is_full and await self._wait_in_queue(level, flow):
+            return ""
+        if level.is_lenient:
+            level.executing += 1
+            return ""
+        return "queue-full" if is_full else "time-out"
+
+    def release(self, level: PriorityLevel) -> None:
+        """Return a seat."""
+        level.executing -= 1
+        if self._waiting:
+            self._dispatch_waiting_requests()
+
+    async def _wait_in_queue(self, level: PriorityLevel, flow: Flow) -> bool:
+        """Wait for a seat, and return whether the request got one in time."""
+        waiter: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        timeout = asyncio.ensure_future(
+            self._clock.sleep(LENIENT_WAIT_S_MAX if level.is_lenient else WAIT_S_MAX)
+        )
+        level.queues.setdefault(flow, deque()).append(waiter)
+        level.waiting += 1
+        self._waiting += 1
+        try:
+            await asyncio.wait((waiter, timeout), return_when=asyncio.FIRST_COMPLETED)
+        except asyncio.CancelledError:
+            if waiter.done():
+                self.release(level)
+            raise
+        finally:
+            timeout.cancel()
+            self._waiting -= 1
+            if not waiter.done():
+                level.remove_from_queue(flow, waiter)
+        return waiter.done()
+
+    def _dispatch_waiting_requests(self) -> None:
+        for level in self.levels.values():
+            while level.waiting and self._has_free_seat(level):
+                level.dispatch_next()
+
+    def _has_free_seat(self, level: PriorityLevel) -> bool:
+        borrowed = level.executing - level.nominal_seats
+        # As upstream, a level without seats still runs one request at a time.
+        if borrowed < 0 or level.is_exempt or not level.executing:
+            return True
+        return borrowed < level.borrowed_seats_max and self._count_seats_to_borrow() > 0
+
+    def _count_seats_to_borrow(self) -> int:
+        """Return the idle lendable seats of all levels, less those that are borrowed."""
+        return sum(
+            min(level.lendable_seats, level.nominal_seats - level.executing)
+            for level in self.levels.values()
+        )
+
+
+def _shares_of(spec: PriorityLevelConfigurationSpec) -> int:
+    limits = spec.get("exempt") or spec.get("limited", {})
+    return max(0, limits.get("nominalConcurrencyShares", 0))

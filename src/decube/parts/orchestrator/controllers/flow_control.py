@@ -1,0 +1,138 @@
+"""The controllers of API Priority and Fairness: the default objects, and FlowSchemas' status."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from typing_extensions import override
+
+from decube.kit.tasks import run_all
+from decube.parts.orchestrator.controllers.runtime.controller import (
+    Controller,
+    ControllerContext,
+    CustomQueueController,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    Plan,
+    Step,
+    plan_update,
+    send_api_writes,
+)
+from decube.parts.orchestrator.controllers.runtime.watches import Watch, map_to_all_objects
+from decube.parts.orchestrator.model.api import FlowSchema, FlowSchemaCondition
+from decube.parts.orchestrator.model.conditions import with_condition
+from decube.parts.orchestrator.model.flow_control import (
+    AUTO_UPDATE,
+    EXEMPT,
+    MANDATORY_NAMES,
+    default_flow_schemas,
+    default_priority_levels,
+)
+from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, PRIORITY_LEVEL_CONFIGURATIONS
+from decube.reconcile.informer import list_and_watch
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.reconcile.queue import WorkQueue
+
+
+class FlowSchemaController(Controller[FlowSchema]):
+    """Sets the condition `Dangling`, which says whether a FlowSchema's priority level exists."""
+
+    name = "flowschema-controller"
+    field_manager = "api-priority-and-fairness-config-consumer-v1"
+    workers = 1
+    kind = FLOW_SCHEMAS
+    watches = (Watch(PRIORITY_LEVEL_CONFIGURATIONS, map_to_all_objects(FLOW_SCHEMAS)),)
+
+    @override
+    def plan(self, schema: FlowSchema, snapshot: Snapshot) -> Plan:
+        level = schema.get("spec", {}).get("priorityLevelConfiguration", {}).get("name", "")
+        exists = bool(snapshot.resource_version_or_zero(PRIORITY_LEVEL_CONFIGURATIONS, "", level))
+        condition = _dangling_condition(level, snapshot.timestamp, exists=exists)
+
+        def mutate(current: FlowSchema) -> FlowSchema:
+            conditions = with_condition(current.get("status", {}).get("conditions"), condition)
+            return {**current, "status": {"conditions": conditions}}
+
+        return Plan([] if mutate(schema) == schema else [plan_update(schema, mutate, "status")])
+
+
+def _dangling_condition(level: str, now: str, *, exists: bool) -> FlowSchemaCondition:
+    return {
+        "type": "Dangling",
+        "status": str(not exists),
+        "lastTransitionTime": now,
+        "reason": "Found" if exists else "NotFound",
+        "message": (
+            f'This FlowSchema references the PriorityLevelConfiguration object named "{level}" '
+            f"{'and it exists' if exists else 'but there is no such object'}"
+        ),
+    }
+
+
+class FlowControlDefaultsController(CustomQueueController[str]):
+    """Creates the default priority levels and FlowSchemas, and restores their specs."""
+
+    name = "flowcontrol-defaults-controller"
+    workers = 1
+
+    @override
+    async def watch(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
+        queue.add("all")
+        caches = map(context.watch_cache_of_kind, (PRIORITY_LEVEL_CONFIGURATIONS, FLOW_SCHEMAS))
+        await run_all(*(list_and_watch(cache, lambda _: queue.add("all")) for cache in caches))
+
+    @override
+    async def reconcile(self, key: str, context: ControllerContext) -> None:
+        await _ensure_objects(PRIORITY_LEVEL_CONFIGURATIONS, default_priority_levels(), context)
+        await _ensure_objects(FLOW_SCHEMAS, default_flow_schemas(), context)
+
+
+async def _ensure_objects(
+    kind: ResourceKind, specs: Mapping[str, Mapping[str, object]], context: ControllerContext
+) -> None:
+    cache = context.watch_cache_of_kind(kind)
+    await cache.wait_until_loaded()
+    snapshot, missing = context.new_cache_snapshot(), []
+    steps: list[Step] = []
+    for name, spec in specs.items():
+        if snapshot.is_object_unreadable(kind, "", name):
+            continue
+        if (stored := snapshot.get(kind, "", name)) is None:
+            missing.append(_new_default_object(kind, name, dict(spec), snapshot.timestamp))
+        elif stored.get("spec") != spec and _should_restore_spec(stored):
+            steps.append(_plan_spec_restoration(stored, dict(spec)))
+    if missing:
+        await context.registry.create_many(kind, missing)
+    result = await send_api_writes(context.registry, steps, "kube-apiserver")
+    result.raise_for_failure()
+
+
+def _new_default_object(kind: ResourceKind, name: str, spec: Object, now: str) -> Object:
+    status = {}
+    if reference := spec.get("priorityLevelConfiguration"):
+        # With its condition, a new cluster needs no further write for each FlowSchema.
+        status["conditions"] = [_dangling_condition(reference["name"], now, exists=True)]
+    metadata = {"name": name, "generation": 1, "annotations": {AUTO_UPDATE: "true"}}
+    names = {"kind": kind.kind, "apiVersion": kind.api_version}
+    return {**names, "metadata": metadata, "spec": spec, "status": status}
+
+
+def _should_restore_spec(stored: Object) -> bool:
+    metadata = stored["metadata"]
+    if metadata["name"] == EXEMPT and stored.get("spec", {}).get("type") == "Exempt":
+        return False  # Its shares may be changed.
+    annotations = metadata.get("annotations", {})
+    return metadata["name"] in MANDATORY_NAMES or annotations.get(AUTO_UPDATE) == "true"
+
+
+def _plan_spec_restoration(stored: Object, spec: Object) -> Step:
+    return plan_update(
+        stored,
+        lambda current: {**current, "spec": spec} if _should_restore_spec(current) else current,
+    )
