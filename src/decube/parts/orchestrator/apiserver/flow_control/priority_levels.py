@@ -91,7 +91,7 @@ class SeatAllocator:
         shares_total, defaults = sum(map(_shares_of, specs.values())), default_priority_levels()
         previous, self.levels = self.levels, {}
         for name, spec in specs.items():
-            level = self.levels[name] = previous.pop(name, None) or PriorityLevel()
+            level = self.levels[name] = previous.pop(name, PriorityLevel())
             level.configure(spec, shares_total or 1)
             # Only limits that an administrator chose may fail requests.
             level.is_lenient = name != CATCH_ALL and spec == defaults.get(name)
