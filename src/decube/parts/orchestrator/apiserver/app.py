@@ -89,7 +89,7 @@ class KubernetesApi:
             if warnings := request.warnings:
                 response = with_warnings(response, warnings)
             if isinstance(response, Response):
-                self._router.flow_control.release(request)
+                request.release_seat()
                 headers = audit.record_response_and_build_headers(response)
                 await _send_response(
                     response, [*headers, *request.flow_control_headers], scope, send
@@ -98,7 +98,7 @@ class KubernetesApi:
                     self._metrics.record_request(request.target, response.status, started_s)
                 return
             if isinstance(response, HijackedResponse) or response.is_endless:
-                self._router.flow_control.release(request)  # Only a list works while it is sent.
+                request.release_seat()  # Only a list works while it is sent.
             if request.target is not None:
                 running = self._metrics.track_streamed_request(request.target, _OK, started_s)
                 request.cleanup_callbacks.enter_context(running)
@@ -123,7 +123,7 @@ class KubernetesApi:
             if is_disconnected(cast("RestScope", scope)):
                 await wait_for_disconnect(receive)
         finally:
-            self._router.flow_control.release(request)
+            request.release_seat()
             request.run_cleanup_callbacks()
             audit.log_response_complete()
 

@@ -129,8 +129,8 @@ class Router:
         registrar: MachineRegistrar | None = None,
     ) -> None:
         self._readiness = readiness
-        self.flow_control = FlowControlFilter(watch_caches, clock)
-        self.prometheus = MetricsHandler(readiness, self.flow_control)
+        self._flow_control = FlowControlFilter(watch_caches, clock)
+        self.prometheus = MetricsHandler(readiness, self._flow_control)
         self._aggregator = aggregator
         self._watch_caches = watch_caches
         self._catalogue = watch_caches.catalogue
@@ -171,7 +171,7 @@ class Router:
         if not self._aggregator.is_loaded and request.path.startswith("/apis"):
             await self._watch_caches.wait_until_synced(API_SERVICES)
         if server := self._aggregator.server_for_path(request.path):
-            await self.flow_control.admit(request, user)
+            await self._flow_control.admit(request, user)
             return await self._aggregated_apis.handle(server, user, request)
         return await self._route_local_request(user, request)
 
@@ -190,7 +190,7 @@ class Router:
             )
         request.target = target
         if target is None or target.subresource not in STREAMING_SUBRESOURCES:
-            await self.flow_control.admit(request, user)
+            await self._flow_control.admit(request, user)
         if target is None:
             self.access.authorize_unresolved_request(user, request)
             return await self._serve_non_resource_url(request)
@@ -321,7 +321,7 @@ class Router:
         """Serve `/version` to everybody. Credentials only select the FlowSchema."""
         with suppress(StatusError, DecubeError):
             await self.access.authenticate_request(request)
-        await self.flow_control.admit(request, request.user or ANONYMOUS)
+        await self._flow_control.admit(request, request.user or ANONYMOUS)
         return json_response(VERSION)
 
 

@@ -7,6 +7,7 @@ request has a class or a limit.
 from __future__ import annotations
 
 from collections import Counter
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.apiserver.flow_control.matching import (
@@ -60,20 +61,14 @@ class FlowControlFilter:
         self._rejections: Counter[tuple[str, str, str]] = Counter()
 
     async def admit(self, request: ApiRequest, user: User) -> None:
-        """Wait until a request may run. Raises `StatusError`. `release` returns its seat."""
+        """Wait until a request has a seat, which it must release. Raises `StatusError`."""
         request_class = self._classify(request, user)
         if request_class is None:
             return
         request.flow_control_headers = request_class.headers
         if not self._seats.acquire_nowait(request_class.level):
             await self._wait_for_seat(request_class, _digest_of(request, user))
-        request.priority_level = request_class.level
-
-    def release(self, request: ApiRequest) -> None:
-        """Return the seat of a request, if it has one."""
-        if (level := request.priority_level) is not None:
-            request.priority_level = None
-            self._seats.release(level)
+        request.seat_releaser = partial(self._seats.release, request_class.level)
 
     def add_metrics(self, page: MetricsPage) -> None:
         """Add the limits, load and rejections of the priority levels."""

@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from decube.access.users import User
-    from decube.parts.orchestrator.apiserver.flow_control.priority_levels import PriorityLevel
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.serving.rest.asgi import Scope
 
@@ -46,8 +45,8 @@ class ApiRequest:
         """The resource and verb, set after authentication. None for a non-resource URL."""
         self.flow_control_headers: tuple[tuple[bytes, bytes], ...] = ()
         """The response headers that name its FlowSchema and priority level."""
-        self.priority_level: PriorityLevel | None = None
-        """The priority level of which it occupies a seat."""
+        self.seat_releaser: Callable[[], None] | None = None
+        """Set while the request occupies a seat of its priority level."""
         self.write_options: WriteOptions | None = None
         self.content = b""
         """The body of a write, once it was read."""
@@ -62,6 +61,12 @@ class ApiRequest:
         if self._cleanup is None:
             self._cleanup = ExitStack()
         return self._cleanup
+
+    def release_seat(self) -> None:
+        """Return the request's seat to its priority level, if it has one."""
+        if (release := self.seat_releaser) is not None:
+            self.seat_releaser = None
+            release()
 
     def run_cleanup_callbacks(self) -> None:
         """Run the request's cleanup callbacks, after its response has been sent."""
