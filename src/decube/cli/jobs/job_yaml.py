@@ -11,6 +11,8 @@ _STRING_FIELDS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}
     | {"authorized_groups", "author", "contributors", "organization"}
     | {"choices", "default", "pattern"}
+    | {"job", "needs", "arguments", "groups", "message", "machines_of"}
+    | {"step", "value", "file", "parameter", "equals", "not_equals"}
 )
 """The fields that hold only strings, where YAML would read 3, true or a date as another type."""
 _NUMBERS_BY_LABEL: Final = "max_running_by_label"

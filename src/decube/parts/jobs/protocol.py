@@ -30,6 +30,10 @@ ReportedState = Literal[
 ]
 Verdict = Literal["accepted", "stale"]
 
+OUTPUTS_FEATURE: Final = "outputs"
+FILES_FEATURE: Final = "files"
+"""The features of executors that report the values of runs, and that transfer their files."""
+
 SESSION_OVER: Final = "session_over"
 """The `reason` of the 409 response to a request in an expired session."""
 
@@ -44,6 +48,8 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     `results` and `jobs` restore what a rollback of the store has lost: the latest results that a
     server accepted, and the job of each resumed run without such a result ("" if unknown).
+
+    `features` are the optional parts of this protocol that the executor implements.
     """
 
     instance: str
@@ -54,6 +60,7 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     resumed: tuple[AttemptId, ...] = ()
     results: tuple[Report, ...] = ()
     jobs: dict[str, str] = {}
+    features: tuple[str, ...] = ()
 
 
 class AttemptId(msgspec.Struct, frozen=True):

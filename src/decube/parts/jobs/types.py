@@ -140,10 +140,10 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
 class StepInput(msgspec.Struct, frozen=True, omit_defaults=True):
     """Something that a step takes: a `value` or `file` of an earlier `step`, or a `parameter`.
 
-    A value or parameter becomes a variable, and a file or directory appears in the directory of
-    inputs; `name` renames it. From a step with `fan_out`, a value is a JSON object by machine, and
-    each machine's files are in a directory with its name. The step fails if an input is missing,
-    unless that is `optional`.
+    A value or parameter becomes a variable, which `name` renames. `file` is a file, directory or
+    pattern, and appears below `$DECUBE_INPUTS`; with `name`, that variable holds its path. From a
+    step with `fan_out`, a value is a JSON object by machine, and each machine's files are in a
+    directory with its name. The step fails if an input is missing, unless that is `optional`.
     """
 
     step: str = ""
@@ -208,8 +208,8 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     steps that run on `success`.
 
     Its variables are the workflow's parameters, its own `arguments` and its `inputs`; a `job` gets
-    those that it declares as parameters. The last fields override those of the workflow, or of the
-    `job`; `requires` adds to its labels.
+    those that it declares as parameters. `outputs` and `results` are as in `Task`. The last fields
+    override those of the workflow, or of the `job`; `requires` adds to its labels.
     """
 
     name: str
@@ -225,6 +225,8 @@ class Step(msgspec.Struct, frozen=True, omit_defaults=True):
     fan_out: FanOut | None = None
     arguments: dict[str, str] = {}
     inputs: tuple[StepInput, ...] = ()
+    outputs: tuple[str, ...] = ()
+    results: tuple[str, ...] = ()
     requires: dict[str, str] = {}
     timeout_seconds: int | None = None
     on_lost: OnLost | None = None

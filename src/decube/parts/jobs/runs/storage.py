@@ -77,11 +77,13 @@ class RunUpdate(NamedTuple):
     """A state transition to apply to one run.
 
     `apply` is pure, and returns its argument to change nothing. A `DecubeError` that it raises
-    becomes the result for this run.
+    becomes the result for this run. `children` are new runs, which are created if and only if the
+    change is stored.
     """
 
     run_id: str
     apply: Callable[[Run], Run]
+    children: tuple[Run, ...] = ()
 
 
 class RunStorage:
@@ -152,7 +154,8 @@ class RunStorage:
                 elif new is old:
                     rows[index] = None
                 else:
-                    writes.append((index, new, self._build_update_transaction(row, old, new)))
+                    txn = self._build_update_transaction(row, old, new)
+                    writes.append((index, new, self._with_children(txn, update.children)))
             await self._commit(writes, rows, results, () if condition is None else (condition,))
             if not rows:
                 break
@@ -252,6 +255,20 @@ class RunStorage:
         except DecubeError as error:
             return error
         return run if changed is run else Conflict(f"run {update.run_id} has finished")
+
+    def _with_children(self, txn: Txn, children: Sequence[Run]) -> Txn:
+        """Add the creation of runs to the transaction that updates their parent."""
+        if not children:
+            return txn
+        puts = [
+            Put(RUNS.key(run.metadata.namespace, run.metadata.name), self.codec.encode(run))
+            for run in children
+        ]
+        return Txn(
+            compares=(*txn.compares, *(is_absent(put.key) for put in puts)),
+            success=(*txn.success, *puts),
+            failure=txn.failure,
+        )
 
     def _build_update_transaction(self, row: KeyValue, old: Run, new: Run) -> Txn:
         """Return the transaction that stores an updated run, under a new key if it has finished."""

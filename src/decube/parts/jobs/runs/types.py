@@ -7,13 +7,33 @@ from typing import Final, Literal
 import msgspec
 
 from decube.model.metadata import Resource
-from decube.parts.jobs.types import PRIORITY_DEFAULT, InputFile, Notification, StoredFile, Task
+from decube.parts.jobs.types import (
+    PRIORITY_DEFAULT,
+    InputFile,
+    Notification,
+    Step,
+    StepJob,
+    StoredFile,
+    Task,
+)
 
 State = Literal[
     "PENDING", "ASSIGNED", "RUNNING", "SUCCEEDED", "FAILED", "CANCELLED", "TIMED_OUT", "LOST"
 ]
 """ASSIGNED: dispatched to an executor that has not started it yet. LOST: its executor was lost; the
 run is finished, or with `on_lost: keep` its job may still be running there."""
+StepState = Literal[
+    "WAITING",
+    "AWAITING_APPROVAL",
+    "RUNNING",
+    "SUCCEEDED",
+    "FAILED",
+    "CANCELLED",
+    "TIMED_OUT",
+    "LOST",
+    "SKIPPED",
+]
+"""WAITING: for the steps that it needs, or for its turn in a fan-out."""
 
 ATTEMPTS_KEPT_MAX: Final = 20
 
@@ -30,12 +50,60 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
     reason: str = ""
 
 
+class StepRun(msgspec.Struct, frozen=True, omit_defaults=True):
+    """One execution of a step, as the workflow records it. `id` is its child run, once created.
+
+    `executor` is the machine of a fan-out, or the executor on which the run ended. `outputs` and
+    `files` hold only what later steps use. `absent_since` is when the machine was first missed.
+    """
+
+    id: str = ""
+    state: StepState = "WAITING"
+    executor: str = ""
+    attempt: int = 0
+    started_at: str = ""
+    finished_at: str = ""
+    exit_code: int | None = None
+    reason: str = ""
+    outputs: dict[str, str] = {}
+    files: tuple[StoredFile, ...] = ()
+    absent_since: str = ""
+
+
+class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The state of a step, with one entry in `runs` for each machine.
+
+    `is_bypassed`: its conditions skipped it, which does not hold up later steps. `is_clean_up`: it
+    started after the workflow was cancelled. `reused_from` is the earlier run of the workflow that
+    executed it. `decided_by` and `comment` record the decision on an approval.
+    """
+
+    name: str
+    state: StepState = "WAITING"
+    started_at: str = ""
+    finished_at: str = ""
+    reason: str = ""
+    runs: tuple[StepRun, ...] = ()
+    is_bypassed: bool = False
+    is_clean_up: bool = False
+    reused_from: str = ""
+    decided_by: str = ""
+    comment: str = ""
+
+
 class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     """The immutable request of a run: the job's task, its arguments, and who queued it.
 
     `secret_arguments` is encrypted; see `definitions.secrets`. `limits` maps each concurrency limit
     that applies to its maximum number of active runs. `is_recreated` marks a run that a rollback of
     the store had lost, and that was rebuilt from what its executor knew.
+
+    Only an executor with all `features` gets the run, and only `executor` if that is set.
+
+    A run that `is_workflow` is never dispatched: `workflows/` executes its `steps`, with the
+    definitions in `step_jobs`. The run of a `step` has the id of that run as its `parent`; it
+    `is_inline` unless the step names another job. `held_limits` are the concurrency limits that its
+    ancestors hold. `earlier_users` requested the runs that a workflow's run continues.
     """
 
     job: str = ""
@@ -54,6 +122,16 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     notify: tuple[Notification, ...] = ()
     is_recreated: bool = False
     inputs: tuple[InputFile, ...] = ()
+    features: tuple[str, ...] = ()
+    executor: str = ""
+    is_workflow: bool = False
+    steps: tuple[Step, ...] = ()
+    step_jobs: dict[str, StepJob] = {}
+    parent: str = ""
+    step: str = ""
+    is_inline: bool = False
+    held_limits: tuple[str, ...] = ()
+    earlier_users: tuple[str, ...] = ()
 
 
 class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -69,6 +147,9 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     After a rollback of the store, a run `is_restored` until its executor has registered again. A
     run that `is_in_doubt` may have progressed further than this status says, and is never
     dispatched. `is_notified` says that its notifications were sent before the rollback.
+
+    A workflow has `steps`, in the order of `RunSpec.steps`. It `is_aborted` once it was cancelled
+    twice.
     """
 
     state: State = "PENDING"
@@ -93,6 +174,8 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     is_notified: bool = False
     outputs: dict[str, str] = {}
     files: tuple[StoredFile, ...] = ()
+    steps: tuple[StepStatus, ...] = ()
+    is_aborted: bool = False
 
 
 class Run(Resource, frozen=True, rename="camel", omit_defaults=True):

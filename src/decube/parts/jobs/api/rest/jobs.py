@@ -18,13 +18,18 @@ from decube.model.names import quoted
 from decube.model.selector import parse_selector
 from decube.parts.jobs.definitions.validation import VARIABLE_LENGTH_MAX
 from decube.parts.jobs.types import (
+    Approval,
     EnvVars,
+    FanOut,
     Job,
     JobSpec,
     Notification,
     Parameter,
     Retries,
     SecretName,
+    Step,
+    StepCondition,
+    StepInput,
 )
 from decube.serving.rest.access import set_object
 from decube.serving.rest.asgi import ASGIApp, Scope
@@ -87,6 +92,32 @@ class JobVariables(EnvVars, frozen=True, omit_defaults=True, forbid_unknown_fiel
     args: tuple[JobParameter, ...] = ()
 
 
+class JobStepInput(StepInput, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A value or file of an earlier step, or a parameter, that a step takes."""
+
+
+class JobStepCondition(StepCondition, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A test that must hold for a step to run."""
+
+
+class JobFanOut(FanOut, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """Runs a step once on each executor that has its labels."""
+
+
+class JobApproval(Approval, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """Makes a step wait for the decision of a member of a group."""
+
+
+class JobStep(Step, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
+    """A step of a workflow: a command, another job, or an approval."""
+
+    approval: JobApproval | None = None
+    conditions: tuple[JobStepCondition, ...] = ()
+    fan_out: JobFanOut | None = None
+    inputs: tuple[JobStepInput, ...] = ()
+    retries: JobRetries | None = None
+
+
 class JobBody(JobSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """The request body that creates or replaces a job. Absent fields get their defaults.
 
@@ -99,6 +130,7 @@ class JobBody(JobSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     env_vars: JobVariables = JobVariables()
     retries: JobRetries = JobRetries()
     notify: tuple[JobNotification, ...] = ()
+    steps: tuple[JobStep, ...] = ()
     resource_version: str = ""
     created_at: str | UnsetType = UNSET
     updated_at: str | UnsetType = UNSET

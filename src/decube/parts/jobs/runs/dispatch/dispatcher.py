@@ -20,6 +20,7 @@ from decube.objects.cache import Cache
 from decube.parts.jobs.protocol import Session, Verdicts, Work
 from decube.parts.jobs.runs.dispatch.assigner import RunAssigner
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
+from decube.parts.jobs.runs.dispatch.matching import offered_labels
 from decube.parts.jobs.runs.dispatch.pending_reasons import with_pending_reason
 from decube.parts.jobs.runs.dispatch.queue import (
     RunQueue,
@@ -133,7 +134,7 @@ class Dispatcher:
         """Return a run with `status.reason` saying why it is still pending, if it is."""
         if not self.sessions.cache.revision:  # the server has just started
             return run
-        executors = (entry.view.metadata.labels for entry in self.sessions.cache.entries())
+        executors = (offered_labels(entry.view) for entry in self.sessions.cache.entries())
         return with_pending_reason(run, executors, self.queue.is_full, self._clock.now())
 
     async def unfinished(self, schedule: str, seen: ResourceVersion) -> list[Name]:
@@ -215,7 +216,7 @@ class Dispatcher:
         executor = await self.sessions.renew(name, request.session)
         verdicts = await self._apply_reports(name, request.session, request.reports)
         free = min(request.free, executor.spec.capacity)
-        poll = LongPoll(executor.metadata.labels, request.session, free)
+        poll = LongPoll(offered_labels(executor), request.session, free)
         wait_s_max = executor.status.lease_seconds * _LONG_POLL_LEASE_FRACTION
         if "stale" in verdicts:
             wait_s_max = 0.0

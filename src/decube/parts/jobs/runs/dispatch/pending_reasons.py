@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from decube.model.timestamps import rfc3339, rfc3339_micro
+from decube.parts.jobs.runs.dispatch.matching import no_executor_reason, required_labels
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
@@ -33,26 +34,21 @@ def with_pending_reason(
         retry_at = rfc3339(datetime.fromisoformat(status.not_before))
         reason = "; ".join(filter(None, (status.reason, f"it tries again at {retry_at}")))
         return replace(run, status=replace(status, reason=reason))
-    reason = _no_executor_reason(run.spec.task.requires, executors) or next(
-        (_full_limit_reason(*limit) for limit in run.spec.limits.items() if is_full(*limit)), ""
+    spec = run.spec
+    required = required_labels(spec.task.requires, spec.executor, spec.features)
+    reason = "" if spec.is_workflow else no_executor_reason(required, executors)
+    reason = reason or next(
+        (_full_limit_reason(*limit) for limit in spec.limits.items() if is_full(*limit)), ""
     )
     return replace(run, status=replace(status, reason=reason)) if reason else run
-
-
-def _no_executor_reason(required: Mapping[str, str], executors: Iterable[Mapping[str, str]]) -> str:
-    reason = "no executor is connected: start one with `decube executor start`"
-    for labels in executors:
-        if required.items() <= labels.items():
-            return ""
-        missing = ", ".join(f"{name}={value}" for name, value in sorted(required.items()))
-        reason = f"no connected executor has the labels {missing}"
-    return reason
 
 
 def _full_limit_reason(limit: str, size: int) -> str:
     kind, _, name = limit.partition("/")
     if kind == "schedule":
         return f"an earlier run of schedule {name} is unfinished"
+    if kind == "workflow":
+        return "another step of its workflow holds the same concurrency limit"
     if kind == "job":
         return f"job {name} has its max_running of {size} already"
     return f"jobs with the label {name} have their max_running_by_label of {size} already"

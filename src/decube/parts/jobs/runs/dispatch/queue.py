@@ -24,6 +24,7 @@ from decube.kit.tasks import wait_at_most
 from decube.kit.text import escape_bytes
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
+from decube.parts.jobs.runs.dispatch.matching import required_labels
 from decube.parts.jobs.runs.storage import RUNS
 from decube.parts.jobs.runs.types import State
 from decube.parts.jobs.types import PRIORITY_DEFAULT
@@ -193,13 +194,14 @@ class RunQueue:
     def _enqueue_if_pending(self, entry: Entry[RunSummary]) -> None:
         """Queue a pending run, or delay it until its `not_before`; dequeue any other."""
         run_id, spec, status = run_id_of(entry), entry.view.spec, entry.view.status
-        if status.state != "PENDING" or status.is_in_doubt:
+        if status.state != "PENDING" or status.is_in_doubt or spec.is_workflow:
             self._pending.remove(run_id)
             return
         if status.not_before and status.not_before > rfc3339_micro(self._clock.now()):
             self._delay_run(status.not_before, run_id)
             return
-        labels = tuple(sorted(spec.task.requires.items()))
+        required = required_labels(spec.task.requires, spec.executor, spec.features)
+        labels = tuple(sorted(required.items()))
         constraints = RunConstraints(labels, tuple(sorted(spec.limits.items())))
         position = QueuePosition(constraints, spec.priority, spec.user)
         self._pending.add(run_id, position, is_first=status.attempt > 0)
@@ -404,6 +406,10 @@ class _RunSpecSummary(msgspec.Struct, frozen=True):
     priority: int = PRIORITY_DEFAULT
     limits: dict[str, int] = {}
     task: _TaskSummary = _TaskSummary()
+    features: tuple[str, ...] = ()
+    executor: str = ""
+    is_workflow: bool = False
+    parent: str = ""
 
 
 class _RunStatusSummary(msgspec.Struct, frozen=True, gc=False):

@@ -46,6 +46,7 @@ class ExecutorSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     runtime: Runtime = "process"
     version: str = ""
     instance: str = ""
+    features: tuple[str, ...] = ()
 
 
 class ExecutorStatus(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -123,6 +124,7 @@ class ExecutorSessions:
             runtime=registration.runtime,
             version=registration.version,
             instance=registration.instance,
+            features=registration.features,
         )
         session = self._ids.request_id()
         status = ExecutorStatus(session, self.lease_s, is_resuming=bool(registration.resumed))

@@ -1,0 +1,65 @@
+"""Decides which executors can take a run, by comparing one set of labels.
+
+An executor's name and features become labels too, under keys that no real label can have. So the
+queue needs no other rule for runs that are bound to a machine or need a newer executor.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping, Sequence
+
+    from decube.parts.jobs.runs.dispatch.sessions import Executor
+    from decube.parts.jobs.types import InputFile, Task
+
+_NAME_KEY: Final = " name"
+_FEATURE_PREFIX: Final = " feature "
+
+
+def required_features(task: Task, inputs: Sequence[InputFile]) -> tuple[str, ...]:
+    """Return the features that an executor needs to run a task with these files."""
+    is_needed = {OUTPUTS_FEATURE: task.outputs, FILES_FEATURE: task.results or inputs}
+    return tuple(feature for feature, need in is_needed.items() if need)
+
+
+def offered_labels(executor: Executor) -> dict[str, str]:
+    """Return the labels by which runs select an executor."""
+    metadata = executor.metadata
+    return required_labels(metadata.labels, metadata.name, executor.spec.features)
+
+
+def required_labels(
+    labels: Mapping[str, str], executor: str, features: Iterable[str]
+) -> dict[str, str]:
+    """Return the labels that an executor must offer to a run. `executor` "" means any."""
+    required = {**labels, **{_FEATURE_PREFIX + feature: "" for feature in features}}
+    if executor:
+        required[_NAME_KEY] = executor
+    return required
+
+
+def no_executor_reason(required: Mapping[str, str], executors: Iterable[Mapping[str, str]]) -> str:
+    """Return why none of the executors offers the required labels, or "" if one does."""
+    candidates = list(executors)
+    if any(required.items() <= offered.items() for offered in candidates):
+        return ""
+    if name := required.get(_NAME_KEY):
+        candidates = [offered for offered in candidates if offered.get(_NAME_KEY) == name]
+        if not candidates:
+            return f"executor {name} is not connected"
+    if not candidates:
+        return "no executor is connected: start one with `decube executor start`"
+    labels = {key: value for key, value in required.items() if not key.startswith(" ")}
+    if not any(labels.items() <= offered.items() for offered in candidates):
+        missing = ", ".join(f"{key}={value}" for key, value in sorted(labels.items()))
+        subject = f"executor {name} lacks" if name else "no connected executor has"
+        return f"{subject} the labels {missing}"
+    features = ", ".join(
+        key.removeprefix(_FEATURE_PREFIX) for key in required if key.startswith(_FEATURE_PREFIX)
+    )
+    subject = f"executor {name} does not support" if name else "no matching executor supports"
+    return f"{subject} {features}: upgrade it, or use another runtime"
