@@ -1,14 +1,16 @@
 """Lists the encodings in which a job may print a secret, so that logs can mask all of them.
 
-These are the raw value, its single lines, and its base64, URL and JSON encodings. Base64 depends on
-the length of the preceding data, such as the user name in `Authorization: Basic`. So there are
-three variants, each without the characters that depend on the surrounding bytes.
+These are the raw value, its single lines, its base64, hexadecimal, URL and JSON encodings, and the
+quoting of shells. Base64 depends on the length of the preceding data, such as the user name in
+`Authorization: Basic`. So there are three variants, each without the characters that depend on the
+surrounding bytes. Wrapped lines are left to the masker.
 """
 
 from __future__ import annotations
 
 import base64
 import json
+import re
 from typing import TYPE_CHECKING, Final
 from urllib.parse import quote, quote_plus
 
@@ -18,6 +20,15 @@ if TYPE_CHECKING:
 _DERIVED_LENGTH_MIN: Final = 6
 """Shorter encodings would also mask unrelated output."""
 _BASE64_BITS: Final = 6
+_URL_SAFE: Final = bytes.maketrans(b"+/", b"-_")
+_QUOTES: Final = re.compile(rb"'+")
+_SPECIAL: Final = re.compile(rb"[ !\"$&'()*;<>?\[\\\]^`{|}]|^[#~]")
+"""The characters for which bash quotes a word."""
+_SPECIAL_OR_COMMA: Final = re.compile(_SPECIAL.pattern + rb"|,")
+_SPECIAL_IN_DOUBLE_QUOTES: Final = re.compile(rb"[\"$\\`]")
+_CONTROL: Final = re.compile(rb"[\0-\x1f\x7f\\']")
+_CONTROL_OR_NOT_ASCII: Final = re.compile(rb"[\0-\x1f\x7f-\xff\\']")
+_ESCAPE_LETTERS: Final = dict(zip(b"\a\b\x1b\f\n\r\t\v\\'", b"abEfnrtv\\'", strict=True))
 
 
 def secret_encodings(secrets: Iterable[str]) -> list[bytes]:
@@ -26,30 +37,59 @@ def secret_encodings(secrets: Iterable[str]) -> list[bytes]:
     for secret in filter(None, secrets):
         value = secret.encode(errors="surrogateescape")
         encodings[value] = None
-        encodings |= dict.fromkeys(
-            encoding
-            for encoding in _encodings_of_secret(secret, value)
-            if len(encoding) >= _DERIVED_LENGTH_MIN
-        )
+        # `$(cat file)` and `echo $VALUE` drop the last newline of a secret.
+        for variant in dict.fromkeys((value, value.strip())):
+            encodings |= dict.fromkeys(
+                encoding
+                for encoding in (*_data_encodings(variant), *_shell_quotings(variant))
+                if len(encoding) >= _DERIVED_LENGTH_MIN
+            )
     return list(encodings)
 
 
-def _encodings_of_secret(secret: str, value: bytes) -> Iterator[bytes]:
-    yield value.strip()
-    if b"\n" in value:
-        yield from (line.strip() for line in value.splitlines())
+def _data_encodings(value: bytes) -> Iterator[bytes]:
+    yield value
+    yield from (line.strip() for line in value.splitlines())
     for text in (quote(value, safe=""), quote(value), quote_plus(value)):
         yield text.encode()
         yield _with_lower_case_escapes(text).encode()
     for is_ascii in (True, False):
-        text = json.dumps(secret, ensure_ascii=is_ascii)[1:-1]
+        text = json.dumps(value.decode(errors="surrogateescape"), ensure_ascii=is_ascii)[1:-1]
         yield text.encode(errors="surrogateescape")
+    if len(value) >= _DERIVED_LENGTH_MIN:
+        yield value.hex().encode()
     for prefix_length in range(3):
         encoded = base64.b64encode(bytes(prefix_length) + value)
         first = -(-prefix_length * 8 // _BASE64_BITS)
         last = (prefix_length + len(value)) * 8 // _BASE64_BITS
         yield encoded[first:last]
-        yield encoded[first:last].translate(bytes.maketrans(b"+/", b"-_"))
+        yield encoded[first:last].translate(_URL_SAFE)
+
+
+def _shell_quotings(value: bytes) -> Iterator[bytes]:
+    """Yield a value as shells print it, without the outer quotes: it can be part of a word."""
+    # `set -x`, `set` and `export -p`: in bash and zsh, in dash and BusyBox; Python's `shlex`.
+    yield value.replace(b"'", rb"'\''").strip(b"'")
+    yield _QUOTES.sub(rb"""'"\g<0>"'""", value).strip(b"'")
+    yield value.replace(b"'", b"""'"'"'""").strip(b"'")
+    # `$'...'`, which bash uses for control characters, and in the C locale for all but ASCII.
+    yield _CONTROL.sub(_escape, value)
+    yield _CONTROL_OR_NOT_ASCII.sub(_escape, value)
+    # `printf %q`, and `declare -p`.
+    yield _SPECIAL_OR_COMMA.sub(rb"\\\g<0>", value)
+    yield _SPECIAL_IN_DOUBLE_QUOTES.sub(rb"\\\g<0>", value)
+    # A variable without quotes is split into words, which `echo` and `set -x` print one by one.
+    yield b" ".join(value.split())
+    yield b" ".join(map(_quote_word, value.split())).strip(b"'")
+
+
+def _quote_word(word: bytes) -> bytes:
+    return b"'%b'" % word.replace(b"'", rb"'\''") if _SPECIAL.search(word) else word
+
+
+def _escape(found: re.Match[bytes]) -> bytes:
+    byte = found[0][0]
+    return b"\\%c" % _ESCAPE_LETTERS[byte] if byte in _ESCAPE_LETTERS else b"\\%03o" % byte
 
 
 def _with_lower_case_escapes(text: str) -> str:

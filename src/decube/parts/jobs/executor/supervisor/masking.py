@@ -6,10 +6,15 @@ r"""Masks secrets in a byte stream, wherever the boundaries of its chunks fall.
 
 Secrets that overlap or touch each other become one `***`. Only bytes that can be the start of a
 secret are held back.
+
+Programs such as `base64` and `xxd -p` wrap their lines. So a secret also matches across a *soft
+break*: a line break and its indentation, after a long run of the characters of these encodings.
 """
 
 from __future__ import annotations
 
+import re
+from bisect import bisect_right
 from typing import TYPE_CHECKING, Final
 
 if TYPE_CHECKING:
@@ -17,6 +22,13 @@ if TYPE_CHECKING:
 
 MASK: Final = b"***"
 _NOT_MASKED: Final = -1
+_WRAPPED_BYTES_MIN: Final = 6
+"""Shorter secrets would match across unrelated lines."""
+_RUN_BYTES: Final = 16
+_SOFT_BREAK: Final = re.compile(
+    rb"[\r\n](?<=[\w+/-]{%d}.)(?:(?<=\r)\n)?[ \t]{0,64}" % _RUN_BYTES, re.DOTALL
+)
+Span = tuple[int, int]
 
 
 class SecretMasker:
@@ -24,7 +36,9 @@ class SecretMasker:
 
     def __init__(self, secrets: Iterable[bytes]) -> None:
         self._secrets = tuple({secret for secret in secrets if secret})
+        self._wrappable = [secret for secret in self._secrets if len(secret) >= _WRAPPED_BYTES_MIN]
         self._held = b""
+        self._before_held = b""
         # The end of the last mask, counted from the start of `_held`. From 0 on, a secret that
         # starts there or before continues this mask.
         self._masked_to = _NOT_MASKED
@@ -33,20 +47,28 @@ class SecretMasker:
         """Add a chunk of output, and return the bytes safe to log, with secrets replaced."""
         if not self._secrets:
             return data
-        buffer = self._held + data
-        return self._mask_secrets_until(
-            buffer, min(self._partial_match_start(buffer, secret) for secret in self._secrets)
-        )
+        return self._mask_secrets(self._held + data, is_end=False)
 
     def finish(self) -> bytes:
         """Return the output that was held back as a possible secret, at the stream's end."""
-        return self._mask_secrets_until(self._held, len(self._held))
+        return self._mask_secrets(self._held, is_end=True)
 
-    def _mask_secrets_until(self, buffer: bytes, end: int) -> bytes:
-        """Return the buffer up to `end` with secrets replaced by `***`, and keep the rest."""
+    def _mask_secrets(self, buffer: bytes, *, is_end: bool) -> bytes:
+        spans = [span for secret in self._secrets for span in _secret_ranges(buffer, secret)]
+        end = _partial_match_start(buffer, self._secrets)
+        if self._wrappable and (unwrapped := _UnwrappedText(self._before_held, buffer)).has_breaks:
+            spans += [
+                (unwrapped.offset(first), unwrapped.offset(last - 1) + 1)
+                for secret in self._wrappable
+                for first, last in _secret_ranges(unwrapped.text, secret)
+            ]
+            end = min(end, unwrapped.offset(_partial_match_start(unwrapped.text, self._wrappable)))
+        return self._mask_spans_until(buffer, sorted(spans), len(buffer) if is_end else end)
+
+    def _mask_spans_until(self, buffer: bytes, spans: list[Span], end: int) -> bytes:
+        """Return the buffer up to `end` with the spans replaced by `***`, and keep the rest."""
         output: list[bytes] = []
         masked_to, done = self._masked_to, max(0, self._masked_to)
-        spans = sorted(span for secret in self._secrets for span in _secret_ranges(buffer, secret))
         for first, last in spans:
             if first >= end:
                 break
@@ -57,21 +79,47 @@ class SecretMasker:
             output.append(buffer[done:end])
             masked_to = _NOT_MASKED
         self._masked_to = masked_to - end if masked_to != _NOT_MASKED else _NOT_MASKED
+        self._before_held = (self._before_held + buffer[:end])[-_RUN_BYTES:]
         self._held = buffer[end:]
         return b"".join(output)
 
-    @staticmethod
-    def _partial_match_start(buffer: bytes, secret: bytes) -> int:
-        """Return where a partial secret may begin at the buffer's end, else the buffer's size."""
-        start = buffer.find(secret[:1], max(0, len(buffer) - len(secret) + 1))
-        while start >= 0:
-            if secret.startswith(buffer[start:]):
-                return start
-            start = buffer.find(secret[:1], start + 1)
-        return len(buffer)
+
+class _UnwrappedText:
+    """A buffer without its soft breaks. `before` are the bytes that precede the buffer."""
+
+    def __init__(self, before: bytes, buffer: bytes) -> None:
+        whole, done, size = before + buffer, len(before), 0
+        lines = []
+        # Where each line starts in the text, and in the buffer.
+        self._starts, self._offsets = [0], [0]
+        for found in _SOFT_BREAK.finditer(whole, done):
+            lines.append(whole[done : found.start()])
+            size += found.start() - done
+            done = found.end()
+            self._starts.append(size)
+            self._offsets.append(done - len(before))
+        self.has_breaks = bool(lines)
+        self.text = b"".join([*lines, whole[done:]])
+
+    def offset(self, position: int) -> int:
+        """Return the offset in the buffer of a position in the text."""
+        line = bisect_right(self._starts, position) - 1
+        return self._offsets[line] + position - self._starts[line]
 
 
-def _secret_ranges(buffer: bytes, secret: bytes) -> Iterator[tuple[int, int]]:
+def _partial_match_start(buffer: bytes, secrets: Iterable[bytes]) -> int:
+    """Return where a partial secret may begin at the buffer's end, else the buffer's size."""
+    earliest = len(buffer)
+    for secret in secrets:
+        start = buffer.find(secret[:1], max(0, len(buffer) - len(secret) + 1), earliest)
+        while start >= 0 and not secret.startswith(buffer[start:]):
+            start = buffer.find(secret[:1], start + 1, earliest)
+        if start >= 0:
+            earliest = start
+    return earliest
+
+
+def _secret_ranges(buffer: bytes, secret: bytes) -> Iterator[Span]:
     """Yield byte ranges that together cover every occurrence of a secret."""
     size = len(secret)
     start = buffer.find(secret)
