@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.boot_clock import timestamp
@@ -28,7 +29,8 @@ class LocalAttempt:
     """The executor's state of one attempt: its result, and the progress of its log upload.
 
     The local log has `log_bytes`, of which the server has `sent_bytes`; that is an estimate until
-    `is_sent_certain`. A dropped attempt is stale: it is stopped, and its result is not reported.
+    `is_sent_certain`. It is the file `log`, followed by `log_tail`. `log_problem` says why its
+    upload was given up. A dropped attempt is stale: it is stopped, and its result is not reported.
     `is_settled` is set once the server has accepted the final report.
     """
 
@@ -43,6 +45,8 @@ class LocalAttempt:
         "keep",
         "log",
         "log_bytes",
+        "log_problem",
+        "log_tail",
         "result",
         "sent_bytes",
         "started_at",
@@ -57,6 +61,8 @@ class LocalAttempt:
         self.result: AttemptResult | None = None
         self.log = ""
         self.log_bytes = 0
+        self.log_tail = b""
+        self.log_problem = ""
         self.sent_bytes = 0
         self.is_sent_certain = True
         self.upload_at_s = 0.0
@@ -83,6 +89,24 @@ class LocalAttempt:
         if result is None:
             return False
         return result["cause"] == "lease" or (result["cause"] == "vanished" and not result["keep"])
+
+    def ended(self, result: AttemptResult, log: str) -> None:
+        """Record the attempt's result, and the final size of its log."""
+        self.result, self.log = result, log or self.log
+        self.log_tail = result.get("log_tail", "").encode("latin-1")
+        self.log_bytes = result["log_bytes"] + len(self.log_tail)
+
+    def read_unsent(self, size: int) -> bytes:
+        """Read the next bytes of the log to upload. Raises `OSError`."""
+        start, file_bytes = self.sent_bytes, self.log_bytes - len(self.log_tail)
+        content = b""
+        if size and start < file_bytes:
+            file = os.open(self.log, os.O_RDONLY | os.O_CLOEXEC)
+            try:
+                content = os.pread(file, min(size, file_bytes - start), start)
+            finally:
+                os.close(file)
+        return content + self.log_tail[max(0, start - file_bytes) :][: size - len(content)]
 
     def running_report(self) -> Report:
         """Return the RUNNING report for this attempt."""

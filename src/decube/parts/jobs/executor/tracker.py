@@ -163,11 +163,7 @@ class AttemptTracker:
         """Handle the end of a job: upload the rest of its log, then report the result."""
         key = result["id"]
         attempt = self._attempts.setdefault(key, LocalAttempt(key))
-        attempt.result, attempt.log, attempt.log_bytes = (
-            result,
-            log or attempt.log,
-            result["log_bytes"],
-        )
+        attempt.ended(result, log)
         self.running.discard(key)
         self._freed()
         if attempt.is_lost and not attempt.is_dropped:
@@ -190,7 +186,11 @@ class AttemptTracker:
     def _report_end(self, attempt: LocalAttempt) -> None:
         if attempt.result is not None and not attempt.is_reported and not attempt.is_dropped:
             attempt.is_reported = True
-            self.reporter.add(final_report(attempt.id, attempt.result))
+            report = final_report(attempt.id, attempt.result)
+            if attempt.log_problem:
+                reasons = (report.reason, f"its log is incomplete: {attempt.log_problem}")
+                report = replace(report, reason="; ".join(filter(None, reasons)))
+            self.reporter.add(report)
 
     def _on_log_uploaded(self, attempt: LocalAttempt) -> None:
         self._report_end(attempt)

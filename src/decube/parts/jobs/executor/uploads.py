@@ -10,7 +10,6 @@ from __future__ import annotations
 
 import asyncio
 import math
-import os
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -132,13 +131,13 @@ class LogUploader:
             del self._waiting[attempt]
             size = min(attempt.unsent_bytes, _CHUNK_BYTES, room)
             is_end = attempt.result is not None and size == attempt.unsent_bytes
-            if is_end:
-                self._ending(attempt)
             try:
-                content = _read_file_range(attempt.log, attempt.sent_bytes, size)
+                content = attempt.read_unsent(size)
             except OSError as error:
                 self._abandon_log(attempt, system_reason(error))
                 continue
+            if is_end:
+                self._ending(attempt)
             appends[attempt] = LogAppend(
                 run=attempt.id.run,
                 attempt=attempt.id.attempt,
@@ -194,16 +193,5 @@ class LogUploader:
 
     def _abandon_log(self, attempt: LocalAttempt, reason: str) -> None:
         _log.warning("a log is incomplete", run=attempt.id.run, error=reason)
-        attempt.is_log_done = True
+        attempt.is_log_done, attempt.log_problem = True, reason
         self._done(attempt)
-
-
-def _read_file_range(path: str, offset: int, size: int) -> bytes:
-    """Read a byte range of a file. Raises `OSError`."""
-    if not size:
-        return b""
-    file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        return os.pread(file, size, offset)
-    finally:
-        os.close(file)

@@ -8,7 +8,6 @@ it is killed itself, its successor first removes all of its pods. A `PodBackend`
 from __future__ import annotations
 
 import asyncio
-import itertools
 import json
 import math
 import signal
@@ -22,9 +21,8 @@ from decube.kit.backoff import Backoff
 from decube.kit.boot_clock import seconds_since_boot, timestamp
 from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.parts.jobs.executor.supervisor.attempts import AttemptTable
-from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines, SupervisedJob
+from decube.parts.jobs.executor.supervisor.job import JobFiles, LeaseDeadlines, SupervisedJob
 from decube.parts.jobs.executor.supervisor.protocol import ExecutorConnection
-from decube.parts.jobs.executor.supervisor.slots import AttemptSlot, AttemptSlots, LogSpool
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -57,10 +55,9 @@ async def _run(
     except DecubeError as error:
         _report_startup_error(listener, error)
         return
-    slots = AttemptSlots(Path(directory), None)
-    _finish_orphaned_attempts(slots)
-    await PodSupervisor(listener, slots, backend).run()
-    slots.close()
+    attempts = AttemptTable(Path(directory), PodJob)
+    await PodSupervisor(listener, attempts, backend).run()
+    attempts.close()
     await backend.close()
 
 
@@ -94,26 +91,15 @@ def _report_startup_error(listener: socket.socket, error: DecubeError) -> None:
     connection.close()
 
 
-def _finish_orphaned_attempts(slots: AttemptSlots) -> None:
-    """Record as ended the jobs whose pods a killed supervisor process left behind."""
-    for slot in slots.all:
-        for file in slot.work.iterdir():
-            file.unlink()
-        slot.check_work()
-        result = slot.read()
-        if result is not None and result["cause"] == "vanished":
-            result["finished_at"] = timestamp()
-            slot.write(result)
-
-
 class PodSupervisor:
     """Supervises the pods of one executor, and exits once no executor or job is left."""
 
-    def __init__(self, listener: socket.socket, slots: AttemptSlots, backend: PodBackend) -> None:
+    def __init__(
+        self, listener: socket.socket, attempts: AttemptTable[PodJob], backend: PodBackend
+    ) -> None:
         self._listener = listener
         self._backend = backend
-        self._attempts = AttemptTable(slots, PodJob)
-        self._numbers = itertools.count(1)
+        self._attempts = attempts
         self._connection: ExecutorConnection | None = None
         self._changed = asyncio.Event()
         self._tasks = asyncio.TaskGroup()
@@ -127,14 +113,24 @@ class PodSupervisor:
         async with self._tasks:
             while self._connection is not None or self._attempts.running:
                 await self._wait_for_event()
-                self._attempts.enforce_deadlines(seconds_since_boot())
+                now_s = seconds_since_boot()
+                self._attempts.enforce_deadlines(now_s)
+                self._attempts.flush_logs(now_s)
                 self._send_events()
+                if now_s >= self._attempts.cleaner.due_s:
+                    batch = self._attempts.cleaner.begin_batch(now_s)
+                    self._tasks.create_task(self._delete_directories(batch), name="delete")
         loop.remove_reader(self._listener)
+
+    async def _delete_directories(self, batch: list[Path]) -> None:
+        await asyncio.to_thread(self._attempts.cleaner.delete, batch)
+        self._attempts.cleaner.end_batch()
+        self._changed.set()
 
     async def _wait_for_event(self) -> None:
         """Wait for an event, or for the next deadline of a job."""
         wait_s = None
-        if self._attempts.running:
+        if self._attempts.running or math.isfinite(self._attempts.due_s):
             wait_s = min(max(0.0, self._attempts.due_s - seconds_since_boot()), _WAIT_S_MAX)
         try:
             async with asyncio.timeout(wait_s):
@@ -186,19 +182,17 @@ class PodSupervisor:
     def _start_job(self, request: StartRequest) -> None:
         job = self._attempts.begin(request, seconds_since_boot())
         if job is not None:
-            number = next(self._numbers)
-            self._attempts.began(number, job)
-            self._tasks.create_task(self._run(number, job, request), name="job")
+            self._attempts.began(job)
+            self._tasks.create_task(self._run(job, request), name="job")
 
-    async def _run(self, number: int, job: PodJob, request: StartRequest) -> None:
+    async def _run(self, job: PodJob, request: StartRequest) -> None:
         def changed() -> None:
             self._attempts.schedule(job)
             self._attempts.changed.add(request["id"])
             self._changed.set()
 
-        pod = self._backend.create(request, job.slot.work)
+        pod = self._backend.create(request, job.directory.work)
         await job.run(pod, request["timeout_s"], changed)
-        del self._attempts.running[number]
         self._attempts.finished(job)
         self._changed.set()
 
@@ -217,10 +211,8 @@ class PodSupervisor:
 class PodJob(SupervisedJob):
     """A supervised job that runs in a pod. Signals are translated into stop requests."""
 
-    def __init__(
-        self, result: AttemptResult, slot: AttemptSlot, spool: LogSpool, secrets: list[str]
-    ) -> None:
-        super().__init__(result, slot, spool, secrets)
+    def __init__(self, result: AttemptResult, files: JobFiles, secrets: list[str]) -> None:
+        super().__init__(result, files, secrets)
         self._pod: JobPod | None = None
         self._preparing: asyncio.Future[None] | None = None
         self._is_started = False
@@ -248,16 +240,14 @@ class PodJob(SupervisedJob):
                     self.send_signal(signal.SIGTERM)
                 changed()
                 async for data in pod.output():
-                    if not self._spool.is_full:
-                        self._spool.write(self._mask.feed(data))
+                    self.log(data)
                     changed()
                 exit_code, reason = await pod.result()
         except (DecubeError, OSError) as error:
             reason = _error_message(error)
             note(reason)
         await self._remove_pod(pod)
-        self.finish(None)
-        self.result["exit_code"], self.result["reason"] = exit_code, reason
+        self.finish(exit_code, reason)
 
     async def _prepare_pod(self, pod: JobPod, note: Callable[[str], None]) -> bool:
         """Prepare the pod, and return False if the job was stopped meanwhile."""
@@ -274,7 +264,7 @@ class PodJob(SupervisedJob):
         if not self._is_started:
             if self._preparing is not None:
                 self._preparing.cancel()
-        elif number in (signal.SIGTERM, signal.SIGKILL) and number not in self._stops:
+        elif number not in self._stops:
             grace_s = _SIGTERM_GRACE_S if number == signal.SIGTERM else 0.0
             stopping = asyncio.create_task(self._stop_pod(grace_s), name="stop-pod")
             self._stops[number] = stopping
@@ -301,7 +291,6 @@ class PodJob(SupervisedJob):
                 await backoff.pause()
             else:
                 break
-        self.slot.check_work()
 
 
 def _log_line(text: str) -> None:

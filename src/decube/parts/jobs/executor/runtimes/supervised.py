@@ -235,13 +235,20 @@ def _missing_command_error(task: Task) -> str:
 
 
 def base_environment(user: JobUser | None) -> dict[str, str]:
-    """Return the only variables of the executor's environment that jobs inherit."""
-    home = os.environ.get("HOME", "/")
-    if user is not None:
-        home = pwd.getpwuid(user.uid).pw_dir
+    """Return the variables of a login, the only ones that jobs get from the executor."""
+    uid = os.geteuid() if user is None else user.uid
+    try:
+        entry = pwd.getpwuid(uid)
+        name, home, shell = entry.pw_name, entry.pw_dir, entry.pw_shell
+    except KeyError:  # an executor in a container can have any uid
+        name, home, shell = str(uid), "", ""
     return {
         "PATH": user_environment().get("PATH") or PATH_DEFAULT,
-        "HOME": home,
+        "HOME": os.environ.get("HOME", home) if user is None else home,
+        "USER": name,
+        "LOGNAME": name,
+        # Programs such as `flock -c` run commands with it.
+        "SHELL": "/bin/sh" if Path(shell).name in ("", "nologin", "false") else shell,
         "LANG": os.environ.get("LANG") or "C.UTF-8",
     }
 

@@ -8,11 +8,14 @@ import os
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from decube.kit.boot_clock import timestamp
-from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines, SupervisedJob
-from decube.parts.jobs.executor.supervisor.slots import DiskBudget, LogSpool
+from decube.parts.jobs.executor.supervisor.directories import DirectoryCleaner, RunDirectory
+from decube.parts.jobs.executor.supervisor.job import JobFiles, LeaseDeadlines, SupervisedJob
+from decube.parts.jobs.executor.supervisor.slots import AttemptSlots
+from decube.parts.jobs.executor.supervisor.spool import DiskBudget, LogSpool
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from pathlib import Path
 
     from decube.parts.jobs.executor.supervisor.protocol import (
         AttemptResult,
@@ -20,37 +23,47 @@ if TYPE_CHECKING:
         Message,
         StartRequest,
     )
-    from decube.parts.jobs.executor.supervisor.slots import AttemptSlot, AttemptSlots
 
 SPOOL_BYTES_MAX: Final = 2 << 30
+_FLUSH_INTERVAL_S: Final = 1.0
 JobT = TypeVar("JobT", bound=SupervisedJob)
 
 
 class AttemptTable(Generic[JobT]):
     """Tracks the supervisor's jobs, enforces their deadlines, and collects events for the executor.
 
-    `running` is keyed by a number that the runtime chooses, such as the pid. `events` and `changed`
-    (the attempts whose logs grew) are not yet sent to the executor.
+    `events` and `changed` (the attempts whose logs grew) are not yet sent to the executor. `owner`
+    is the uid and gid of the jobs' working directories, if they are not the supervisor's.
     """
 
     def __init__(
         self,
-        slots: AttemptSlots,
-        job_factory: Callable[[AttemptResult, AttemptSlot, LogSpool, list[str]], JobT],
+        directory: Path,
+        job_factory: Callable[[AttemptResult, JobFiles, list[str]], JobT],
+        owner: tuple[int, int] | None = None,
     ) -> None:
-        """Load the results that an earlier supervisor left on disk."""
-        self.running: dict[int, JobT] = {}
+        """Load the results that an earlier supervisor left on disk. Raises `OSError`."""
+        self.running: dict[str, JobT] = {}
         self.events: list[Message] = []
         self.changed: set[str] = set()
+        self._directory = directory
         self._job_factory = job_factory
-        self._slots = slots
-        self._budget = DiskBudget(SPOOL_BYTES_MAX)
+        self._owner = owner
+        self._slots = AttemptSlots(directory)
         self._lease = LeaseDeadlines()
         self._due_s = math.inf
-        stored = [(slot.read(), slot) for slot in slots.all]
+        self._flush_at_s = 0.0
+        stored = [(slot.load(), slot) for slot in self._slots.all]
         self._ended = {
             result["id"]: (result, slot) for result, slot in stored if result is not None
         }
+        used_bytes = sum(result["log_bytes"] for result, _ in self._ended.values())
+        self._budget = DiskBudget(SPOOL_BYTES_MAX - used_bytes)
+        self.cleaner = DirectoryCleaner(directory, self._ended)
+
+    def vanished(self) -> set[str]:
+        """Return the attempts that an earlier supervisor did not see end."""
+        return {key for key, (result, _) in self._ended.items() if result["cause"] == "vanished"}
 
     def replay_events(self) -> list[Message]:
         """Return one event per running or ended job, to inform a newly connected executor."""
@@ -68,9 +81,9 @@ class AttemptTable(Generic[JobT]):
     def take_events(self) -> list[Message]:
         """Return and clear the pending events, oldest first."""
         logs: list[Message] = [
-            {"event": "log", "id": job.result["id"], "bytes": job.log_bytes}
-            for job in (self.running.values() if self.changed else ())
-            if job.result["id"] in self.changed
+            {"event": "log", "id": attempt, "bytes": self.running[attempt].log_bytes}
+            for attempt in self.changed
+            if attempt in self.running
         ]
         events, self.events = self.events + logs, []
         self.changed.clear()
@@ -107,33 +120,33 @@ class AttemptTable(Generic[JobT]):
             return None
 
     def _prepare_job_files(self, request: StartRequest, result: AttemptResult) -> JobT:
-        """Write a job's result file and open its log file. Raises `OSError`."""
-        slot = self._slots.take()
-        slot.write(result)
+        """Write a job's result file, create its directory and open its log. Raises `OSError`."""
+        slot, directory = self._slots.take(), RunDirectory(self._directory, request["id"])
         try:
+            slot.write(result)
+            directory.create_work(self._owner)
             spool = LogSpool(slot.log, request["log_bytes_max"], self._budget)
         except OSError:
             slot.release()
             raise
-        return self._job_factory(result, slot, spool, request["secrets"])
+        return self._job_factory(result, JobFiles(slot, spool, directory), request["secrets"])
 
-    def began(self, number: int, job: JobT) -> None:
+    def began(self, job: JobT) -> None:
         """Start tracking a job that is now running."""
-        self.running[number] = job
+        self.running[job.result["id"]] = job
         self.schedule(job)
         log = str(job.slot.log)
         self.events.append({"event": "started", "log": log, "end": job.result.copy()})
 
     def stop(self, attempt: str, cause: EndCause, now_s: float, grace_s: float) -> None:
         """Stop a job if it is still running."""
-        for job in self.running.values():
-            if job.result["id"] == attempt:
-                job.stop(cause, now_s, grace_s)
-                self.schedule(job)
+        if (job := self.running.get(attempt)) is not None:
+            job.stop(cause, now_s, grace_s)
+            self.schedule(job)
 
     def schedule(self, job: JobT) -> None:
         """Make sure that `enforce_deadlines` runs by a job's next deadline."""
-        self._due_s = min(self._due_s, job.due_s(self._lease.stop_at_s))
+        self._due_s = min(self._due_s, job.due_s(self._lease))
 
     def enforce_deadlines(self, now_s: float) -> None:
         """Stop jobs whose timeout or lease has expired, and kill them after the grace period."""
@@ -141,25 +154,41 @@ class AttemptTable(Generic[JobT]):
             return
         for job in self.running.values():
             job.enforce_deadlines(now_s, self._lease)
-        stop_at_s = self._lease.stop_at_s
-        self._due_s = min((job.due_s(stop_at_s) for job in self.running.values()), default=math.inf)
+        self._due_s = min(
+            (job.due_s(self._lease) for job in self.running.values()), default=math.inf
+        )
+
+    def flush_logs(self, now_s: float) -> None:
+        """Once a second, write the output that waits for disk space."""
+        if now_s >= self._flush_at_s:
+            self._flush_at_s = now_s + _FLUSH_INTERVAL_S
+            self.changed.update(key for key, job in self.running.items() if job.flush_log())
 
     @property
     def due_s(self) -> float:
-        """The earliest time at which a job may have to be stopped or killed."""
-        return self._due_s
+        """The earliest time at which a job may have to be signalled, or a directory deleted."""
+        return min(self._due_s if self.running else math.inf, self.cleaner.due_s)
 
     def finished(self, job: JobT) -> None:
         """Save a job's result, and queue an event that tells the executor about it."""
         result = job.result
+        self.running.pop(result["id"], None)
+        self.cleaner.add(job.directory.work)
         self._ended[result["id"]] = (result, job.slot)
         with contextlib.suppress(OSError):  # the event below still delivers the result
             job.slot.write(result)
         self.events.append({"event": "ended", "log": str(job.slot.log), "end": result})
 
     def forget(self, attempt: str) -> None:
-        """Free the result file, log file and disk quota of an ended job for reuse."""
+        """Delete the directory of an ended job, and free its result file, log file and quota."""
+        if attempt not in self.running:
+            self.cleaner.add(RunDirectory(self._directory, attempt).path)
         result, slot = self._ended.pop(attempt, (None, None))
         if result is not None and slot is not None:
             self._budget.left += result["log_bytes"]
             slot.release()
+
+    def close(self) -> None:
+        """Delete everything but the files of results that the executor has not collected."""
+        self._slots.close()
+        self.cleaner.close(self._ended)

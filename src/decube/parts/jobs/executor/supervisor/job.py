@@ -1,24 +1,23 @@
-"""One supervised job: its process group, its masked output, and its deadlines."""
+"""What all supervised jobs have, processes and pods: a masked log, deadlines and a result."""
 
 from __future__ import annotations
 
 import math
-import os
 import signal
+from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.boot_clock import timestamp
 from decube.parts.jobs.executor.supervisor.masking import SecretMasker
-from decube.parts.jobs.executor.supervisor.protocol import READ_BYTES, AttemptResult, EndCause
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.supervisor.cgroups import JobCgroup
-    from decube.parts.jobs.executor.supervisor.slots import AttemptSlot, LogSpool
+    from decube.parts.jobs.executor.supervisor.directories import RunDirectory
+    from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, EndCause
+    from decube.parts.jobs.executor.supervisor.slots import AttemptSlot
+    from decube.parts.jobs.executor.supervisor.spool import LogSpool
 
 GRACE_S: Final = 10.0
-"""The time between SIGTERM and SIGKILL after a timeout."""
-_PIPE_BYTES_MAX: Final = 1 << 20
-_SIGNALLED: Final = 128
+"""The time between SIGTERM and SIGKILL, unless the executor or its lease sets another one."""
 _KILL_AGAIN_S: Final = 1.0
 
 
@@ -29,56 +28,58 @@ class LeaseDeadlines(NamedTuple):
     kill_at_s: float = 0.0
 
 
-class SupervisedJob:
-    """A job that the supervisor has started: its process, log, deadlines and result."""
+class JobFiles(NamedTuple):
+    """Where a job's result, log and own files are."""
 
-    def __init__(
-        self, result: AttemptResult, slot: AttemptSlot, spool: LogSpool, secrets: list[str]
-    ) -> None:
+    slot: AttemptSlot
+    spool: LogSpool
+    directory: RunDirectory
+
+
+class SupervisedJob(ABC):
+    """A job that the supervisor has started: its log, deadlines and result."""
+
+    def __init__(self, result: AttemptResult, files: JobFiles, secrets: list[str]) -> None:
         self.result = result
-        self.slot = slot
-        self.cgroup: JobCgroup | None = None
-        self.pid = 0
-        self.output = -1
+        self.slot, self._spool, self.directory = files
         self._kill_at_s = math.inf
         self._timeout_at_s = math.inf
-        self._spool = spool
+        self._needs_lease = not result["keep"]
+        self._is_stopping = False
+        self._flushed_bytes = 0
         self._mask = SecretMasker(secret.encode("latin-1") for secret in secrets)
         self._cause: EndCause = "exit"
 
-    def began(self, pid: int, output: int, timeout_at_s: float) -> None:
-        """Record that the job has started, with its process, output pipe and timeout."""
-        self.pid, self.output, self._timeout_at_s = pid, output, timeout_at_s
-        os.set_blocking(output, False)
+    def log(self, output: bytes) -> None:
+        """Write the job's output into its log, with secrets masked."""
+        if not self._spool.is_full:
+            self._spool.write(self._mask.feed(output))
 
     def note(self, message: str) -> None:
         """Write a message from DeCube into the job's log."""
-        self._spool.write(f"[decube: {message}]\n".encode())
+        self._spool.note(message)
 
-    def read(self) -> int | None:
-        """Copy the job's output to its log; return the size, 0 at EOF, None if it would block."""
-        try:
-            data = os.read(self.output, READ_BYTES)
-        except BlockingIOError:
-            return None
-        if not self._spool.is_full:
-            self._spool.write(self._mask.feed(data))
-        return len(data)
+    def flush_log(self) -> bool:
+        """Write output that waits for disk space; return whether the log grew since last time."""
+        self._spool.flush()
+        before, self._flushed_bytes = self._flushed_bytes, self._spool.size
+        return self._flushed_bytes > before
 
     @property
     def log_bytes(self) -> int:
         """The size of the log."""
         return self._spool.size
 
-    def due_s(self, lease_stop_s: float) -> float:
+    def due_s(self, lease: LeaseDeadlines) -> float:
         """Return the job's next deadline: its timeout, the lease's end, or SIGKILL."""
-        if self._cause != "exit":
-            return self._kill_at_s
-        return self._timeout_at_s if self.result["keep"] else min(self._timeout_at_s, lease_stop_s)
+        lease_end_s = lease.stop_at_s if self._needs_lease else math.inf
+        return min(self._timeout_at_s, self._kill_at_s, lease_end_s)
 
     def enforce_deadlines(self, now_s: float, lease: LeaseDeadlines) -> None:
         """Stop the job if its timeout or lease has expired, and kill it after the grace period."""
-        if now_s >= lease.stop_at_s and not self.result["keep"]:
+        if self._needs_lease and now_s >= lease.stop_at_s:
+            # This also shortens a grace period that has begun for another cause.
+            self._needs_lease = False
             self.stop("lease", now_s, max(0.0, lease.kill_at_s - now_s))
         if now_s >= self._timeout_at_s:
             self.stop("timeout", now_s, GRACE_S)
@@ -93,48 +94,25 @@ class SupervisedJob:
 
     def stop(self, cause: EndCause, now_s: float, grace_s: float) -> None:
         """Send SIGTERM, and schedule SIGKILL after `grace_s`. The first cause is reported."""
-        if self._cause == "exit":
-            self._cause = cause
+        if not self._is_stopping:
+            self._is_stopping, self._cause = True, cause
             self._timeout_at_s = math.inf
             self.send_signal(signal.SIGTERM)
-            self.send_signal(signal.SIGCONT)  # a stopped process handles no other signal
         self._kill_at_s = min(self._kill_at_s, now_s + grace_s)
 
-    def send_signal(self, signal_number: int) -> None:
-        """Send a signal to the whole process group. The process must not be reaped yet."""
-        try:
-            os.killpg(self.pid, signal_number)
-        except ProcessLookupError:
-            return
+    @abstractmethod
+    def send_signal(self, number: int) -> None:
+        """Send SIGTERM or SIGKILL to the job."""
 
-    def close_output(self) -> None:
-        """Close the output. A process that still writes gets SIGPIPE."""
-        if self.output >= 0:
-            os.close(self.output)
-            self.output = -1
-
-    def finish(self, status: os.waitid_result | None) -> None:
-        """Read the job's last output and fill in its result. `status` is None if it never ran."""
-        pieces_left = _PIPE_BYTES_MAX // READ_BYTES
-        while self.output >= 0 and pieces_left and self.read():
-            pieces_left -= 1
-        self.close_output()
+    def finish(self, exit_code: int | None, reason: str) -> None:
+        """Close the log, and fill in the result."""
         self._spool.write(self._mask.finish())
-        self._spool.close()
-        result = self.result
-        result["cause"] = self._cause
-        result["finished_at"] = timestamp()
-        result["log_bytes"] = self._spool.size
-        if status is not None:
-            result["exit_code"], result["reason"] = _exit_status(status)
-
-
-def _exit_status(status: os.waitid_result) -> tuple[int, str]:
-    """Return the exit code as a shell reports it, and a description of any fatal signal."""
-    if status.si_code == os.CLD_EXITED:
-        return status.si_status, ""
-    description = signal.strsignal(status.si_status) or "unknown"
-    return (
-        _SIGNALLED + status.si_status,
-        f"ended by signal {status.si_status}: {description.lower()}",
-    )
+        if tail := self._spool.close():
+            self.result["log_tail"] = tail.decode("latin-1")
+        self.result |= {
+            "cause": self._cause,
+            "exit_code": exit_code,
+            "reason": reason,
+            "finished_at": timestamp(),
+            "log_bytes": self._spool.size,
+        }

@@ -14,23 +14,18 @@ import signal
 import socket
 import sys
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
-from decube.kit.boot_clock import seconds_since_boot, timestamp
-from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines, SupervisedJob
-from decube.parts.jobs.executor.supervisor.processes import (
-    ProcessTable,
-    become_subreaper,
-    find_attempt_processes,
-    find_orphans,
-)
+from decube.kit.boot_clock import seconds_since_boot
+from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines
+from decube.parts.jobs.executor.supervisor.processes import ProcessTable
 from decube.parts.jobs.executor.supervisor.protocol import ExecutorConnection, Message
-from decube.parts.jobs.executor.supervisor.slots import AttemptSlots
 from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
+if TYPE_CHECKING:
+    from decube.parts.jobs.executor.supervisor.process_job import ProcessJob
+
 _WAIT_S_MAX: Final = 1.0
-_SWEEP_FACTOR: Final = 20
-"""Scanning for orphaned processes takes at most a twentieth of the time."""
 
 
 def main() -> None:
@@ -43,39 +38,22 @@ def main() -> None:
     if ids:
         uid, gid, *groups = map(int, ids)
         user = JobUser(uid, gid, tuple(groups))
-    slots = AttemptSlots(Path(directory), None if user is None else user[:2])
-    _kill_orphaned_jobs(slots)
     listener = socket.socket(fileno=int(descriptor))
     listener.set_inheritable(False)
-    ProcessSupervisor(listener, ProcessTable(slots, user)).run()
-    slots.close()
-
-
-def _kill_orphaned_jobs(slots: AttemptSlots) -> None:
-    """Kill the jobs that a killed supervisor left behind, and record their end."""
-    stored = [(slot, slot.read()) for slot in slots.all]
-    vanished = [
-        (slot, result) for slot, result in stored if result and result["cause"] == "vanished"
-    ]
-    if vanished:
-        for pid in find_attempt_processes({result["id"] for _, result in vanished}):
-            os.kill(pid, signal.SIGKILL)
-        for slot, result in vanished:
-            result["finished_at"] = timestamp()
-            slot.write(result)
+    jobs = ProcessTable(Path(directory), user)
+    ProcessSupervisor(listener, jobs).run()
+    jobs.close()
 
 
 class ProcessSupervisor:
     """Supervises the job processes of one executor, and exits once no executor or job is left."""
 
     def __init__(self, listener: socket.socket, jobs: ProcessTable) -> None:
-        become_subreaper()
         self._listener = listener
         self._jobs = jobs
         self._connection: ExecutorConnection | None = None
-        self._outputs: dict[int, SupervisedJob] = {}
-        self._sweep_at_s = math.inf
-        self._next_sweep_s = 0.0
+        self._outputs: dict[int, ProcessJob] = {}
+        self._may_have_orphans = False
         self._has_children = False
         self._is_sent = True
         self._wakeup, wakeup = os.pipe()
@@ -95,15 +73,15 @@ class ProcessSupervisor:
                 self._handle_ready_descriptor(descriptor)
             now_s = seconds_since_boot()
             self._jobs.enforce_deadlines(now_s)
-            if now_s >= self._sweep_at_s:
-                self._kill_orphaned_processes(now_s)
+            self._jobs.flush_logs(now_s)
+            self._finish_ended_jobs(now_s)
             self._send_events()
+            self._has_children |= self._jobs.delete_directories(now_s)
 
     def _poll_timeout_seconds(self) -> float:
-        if not self._jobs.running and not self._has_children:
-            return -1 if self._connection is not None else 0
-        next_s = min(self._sweep_at_s, self._jobs.due_s)
-        return min(max(0.0, next_s - seconds_since_boot()), _WAIT_S_MAX)
+        if math.isinf(due_s := self._jobs.due_s) and not self._jobs.running:
+            return -1
+        return min(max(0.0, due_s - seconds_since_boot()), _WAIT_S_MAX)
 
     def _handle_ready_descriptor(self, descriptor: int) -> None:
         if (job := self._outputs.get(descriptor)) is not None:
@@ -157,35 +135,31 @@ class ProcessSupervisor:
             self._jobs.forget(message["id"])
 
     def _reap_children(self) -> None:
-        """Reap all exited children, and kill the rest of each job's process group."""
         while True:
             try:
-                # A process that is not reaped keeps its pid, so its group can still be killed.
-                status = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+                status = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG)
             except ChildProcessError:
                 self._has_children = False
-                self._sweep_at_s = math.inf
                 return
             if status is None:
                 return
-            job = self._jobs.running.get(status.si_pid)
-            if job is not None:
-                job.send_signal(signal.SIGKILL)
-                self._stop_polling_output(job)
-            os.waitpid(status.si_pid, 0)
-            self._jobs.reaped(status.si_pid, status)
-            self._sweep_at_s = self._next_sweep_s
+            self._jobs.reaped(status, seconds_since_boot())
+            self._may_have_orphans = True
 
-    def _stop_polling_output(self, job: SupervisedJob) -> None:
+    def _finish_ended_jobs(self, now_s: float) -> None:
+        """Record the results of jobs that are over, and kill processes that belong to no job."""
+        for job in self._jobs.take_ended(now_s):
+            self._stop_polling_output(job)
+            job.finish_with_exit_status()
+            self._jobs.finished(job)
+            self._may_have_orphans = True
+        if self._may_have_orphans and self._has_children:
+            self._jobs.kill_orphans()
+        self._may_have_orphans = False
+
+    def _stop_polling_output(self, job: ProcessJob) -> None:
         if self._outputs.pop(job.output, None) is not None:
             self._poll.unregister(job.output)
-
-    def _kill_orphaned_processes(self, now_s: float) -> None:
-        """Kill the processes that ended jobs left behind. Repeated whenever one of them exits."""
-        self._sweep_at_s = math.inf
-        for pid in find_orphans(self._jobs.own_processes()):
-            _kill_process(pid)
-        self._next_sweep_s = now_s + (seconds_since_boot() - now_s) * _SWEEP_FACTOR
 
     def _send_events(self) -> None:
         """Send pending events to the executor, unless it has not read the previous ones."""
@@ -208,10 +182,3 @@ def _drain_pipe(descriptor: int) -> bool:
         if error.errno != errno.EAGAIN:
             raise
         return False
-
-
-def _kill_process(pid: int) -> None:
-    try:
-        os.kill(pid, signal.SIGKILL)
-    except OSError:  # it has ended, or has the rights of another user
-        return

@@ -20,7 +20,7 @@ The two sides can be of different releases, so no name in a message may change.
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict
+from typing import TYPE_CHECKING, Any, Final, Literal, NotRequired, TypedDict
 
 if TYPE_CHECKING:
     import socket
@@ -54,7 +54,10 @@ class StartRequest(TypedDict):
 
 
 class AttemptResult(TypedDict):
-    """The result of an attempt. `exit_code` is None if it never started or its end is unknown."""
+    """The result of an attempt. `exit_code` is None if it never started or its end is unknown.
+
+    The log is the `log_bytes` of its file, and then `log_tail`, in Latin-1, if the file lacks that.
+    """
 
     id: str
     cause: EndCause
@@ -64,6 +67,7 @@ class AttemptResult(TypedDict):
     finished_at: str
     log_bytes: int
     keep: bool
+    log_tail: NotRequired[str]
 
 
 def encode_messages(messages: Iterable[Message]) -> bytes:

@@ -2,9 +2,8 @@
 
     attempts/N.result    the attempt's result; its cause is `vanished` until it ends
     attempts/N.log       its masked log, spooled until the server has it
-    work/N/              the job's working directory, emptied when it ends
 
-A *slot* is the set of files with one number N. Slots are reused, because some file systems take
+A *slot* is the pair of files with one number N. Slots are reused, because some file systems take
 milliseconds to delete a file, but microseconds to rewrite one. Nothing is fsynced: after a power
 loss, an attempt has vanished along with its process.
 """
@@ -14,37 +13,38 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING, Final, cast
+
+from decube.kit.boot_clock import timestamp
+from decube.parts.jobs.executor.supervisor.spool import format_note
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.parts.jobs.executor.supervisor.protocol import AttemptResult
 
+_VANISHED: Final = "the log ends here, because the executor's machine or supervisor restarted"
+_END_MISSING: Final = "the end of the log is missing, because the executor's disk was full"
+
 
 class AttemptSlot:
-    """A reusable result file, log file and working directory, for one attempt at a time."""
+    """A reusable result file and log file, for one attempt at a time."""
 
-    def __init__(self, directory: Path, number: int, owner: tuple[int, int] | None) -> None:
-        """Open a slot, creating its working directory if necessary. Raises `OSError`."""
-        self.log = directory / "attempts" / f"{number}.log"
-        self.work = directory / "work" / str(number)
-        self.is_clean = False
+    def __init__(self, directory: Path, number: int) -> None:
+        self.log = directory / f"{number}.log"
         self.attempt = ""
-        self._result = directory / "attempts" / f"{number}.result"
-        self._owner = owner
-        self._ensure_working_directory()
-
-    def _ensure_working_directory(self) -> None:
-        with contextlib.suppress(FileExistsError):
-            self.work.mkdir(mode=0o700)
-        if self._owner is not None:
-            os.chown(self.work, *self._owner, follow_symlinks=False)
+        self._result = directory / f"{number}.result"
 
     def write(self, result: AttemptResult) -> None:
         """Write the attempt's result file. Raises `OSError`."""
+        try:
+            self._write_result_file(json.dumps(result))
+        except OSError:
+            if "log_tail" not in result:
+                raise
+            # Without the end of the log, it fits into the space that the file has already.
+            self._write_result_file(json.dumps({**result, "log_tail": _as_tail(_END_MISSING)}))
         self.attempt = result["id"]
-        self._write_result_file(json.dumps(result))
 
     def read(self) -> AttemptResult | None:
         """Read the attempt's result file, or return None if the slot is free."""
@@ -57,28 +57,33 @@ class AttemptSlot:
         self.attempt = result["id"] if result else ""
         return result
 
+    def load(self) -> AttemptResult | None:
+        """Read what an earlier supervisor left, and record the end of a job that it still ran."""
+        result = self.read()
+        if result is None:
+            self.release()
+        elif not result["finished_at"]:
+            result |= {"finished_at": timestamp(), "log_tail": _as_tail(_VANISHED)}
+            with contextlib.suppress(OSError):
+                result["log_bytes"] = self.log.stat().st_size
+            with contextlib.suppress(OSError):
+                self.write(result)
+        return result
+
     def release(self) -> None:
         """Empty the result file and the log file, so that another job can reuse them."""
         self.attempt = ""
         with contextlib.suppress(OSError):
-            self._write_result_file("")
             os.truncate(self.log, 0)
-
-    def check_work(self) -> bool:
-        """Check whether the working directory is empty, and record that in `is_clean`."""
-        try:
-            self.is_clean = not os.listdir(self.work)  # noqa: PTH208 - hot path
-        except FileNotFoundError:
-            self._ensure_working_directory()
-            self.is_clean = True
-        except OSError:
-            self.is_clean = False
-        return self.is_clean
+        with contextlib.suppress(OSError):
+            self._write_result_file("")
 
     def _write_result_file(self, line: str) -> None:
         file = os.open(self._result, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
-            os.write(file, f"{line}\n".encode())
+            data = f"{line}\n".encode()
+            while data:
+                data = data[os.write(file, data) :]
         finally:
             os.close(file)
 
@@ -86,90 +91,34 @@ class AttemptSlot:
         """Delete the slot's files, when the supervisor exits."""
         for file in (self.log, self._result):
             file.unlink(missing_ok=True)
-        with contextlib.suppress(OSError):
-            self.work.rmdir()
 
 
 class AttemptSlots:
-    """The pool of reusable result files, log files and working directories for jobs."""
+    """The pool of reusable result files and log files for jobs."""
 
-    def __init__(self, directory: Path, owner: tuple[int, int] | None) -> None:
-        """Create the directories, and find existing slots. Raises `OSError`."""
-        (directory / "attempts").mkdir(mode=0o700, exist_ok=True)
-        # Jobs of another user must reach their own directories.
-        (directory / "work").mkdir(mode=0o711, exist_ok=True)
-        self._directory = directory
-        self._owner = owner
-        names = [*(directory / "attempts").iterdir(), *(directory / "work").iterdir()]
-        numbers = {int(path.stem) for path in names if path.stem.isdigit()}
+    def __init__(self, data_directory: Path) -> None:
+        """Create the directory, and find existing slots. Raises `OSError`."""
+        self._directory = data_directory / "attempts"
+        self._directory.mkdir(mode=0o700, exist_ok=True)
+        numbers = {int(path.stem) for path in self._directory.iterdir() if path.stem.isdigit()}
         self.all = [
-            AttemptSlot(directory, number, owner) for number in range(max(numbers, default=-1) + 1)
+            AttemptSlot(self._directory, number) for number in range(max(numbers, default=-1) + 1)
         ]
 
     def take(self) -> AttemptSlot:
-        """Return an unused set of job files, creating one if necessary. Raises `OSError`."""
+        """Return an unused slot, adding one if necessary."""
         for slot in self.all:
-            if not slot.attempt and slot.is_clean:
+            if not slot.attempt:
                 return slot
-        slot = AttemptSlot(self._directory, len(self.all), self._owner)
-        slot.check_work()
-        self.all.append(slot)
-        return slot
+        self.all.append(AttemptSlot(self._directory, len(self.all)))
+        return self.all[-1]
 
     def close(self) -> None:
-        """Delete the result files, log files and working directories that no job uses."""
+        """Delete the files that no attempt uses."""
         for slot in self.all:
             if not slot.attempt:
                 slot.delete()
 
 
-class DiskBudget:
-    """The disk space that remains for the log files of all jobs of an executor."""
-
-    def __init__(self, size_bytes: int) -> None:
-        self.left = size_bytes
-
-
-class LogSpool:
-    """A job's size-limited log file. When it is full, its last line reports the truncation."""
-
-    def __init__(self, path: Path, bytes_max: int, budget: DiskBudget) -> None:
-        """Open the empty log file. Raises `OSError`."""
-        flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC
-        self._file = os.open(path, flags, 0o600)
-        self._note = f"\n[decube: the log ends at its limit of {bytes_max} bytes]\n".encode()
-        self._bytes_max = max(bytes_max, len(self._note))
-        self._budget = budget
-        self.size = 0
-        self.is_full = False
-
-    def write(self, data: bytes) -> None:
-        """Append as much of the data as the size limit and the disk budget allow."""
-        if self.is_full or not data:
-            return
-        room = self._bytes_max - len(self._note) - self.size
-        if self._budget.left < len(data):
-            self._write_truncated_end(
-                data, 0, b"\n[decube: the log ends here: the executor's disk space is used]\n"
-            )
-        elif len(data) > room:
-            self._write_truncated_end(data, room, self._note)
-        else:
-            self._append_to_file(data)
-
-    def _write_truncated_end(self, data: bytes, room: int, note: bytes) -> None:
-        self._append_to_file(data[:room] + note)
-        self.is_full = True
-
-    def _append_to_file(self, data: bytes) -> None:
-        try:
-            written = os.write(self._file, data)
-        except OSError:  # the disk is full: the job continues without a log
-            written = 0
-        self.is_full = written < len(data)
-        self.size += written
-        self._budget.left -= written
-
-    def close(self) -> None:
-        """Close the file."""
-        os.close(self._file)
+def _as_tail(message: str) -> str:
+    return "\n" + format_note(message).decode("latin-1")

@@ -6,17 +6,17 @@ a fork can change the user or the cgroup.
 
 from __future__ import annotations
 
-import contextlib
 import errno
 import os
 import signal
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-    from pathlib import Path
+    from collections.abc import Mapping
 
 PATH_DEFAULT: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_SHELL: Final = "/bin/sh"
+_HEAD_BYTES: Final = 80
 # Python and shells ignore some of them, and children inherit that.
 _RESET_SIGNALS: Final = (
     signal.SIGPIPE,
@@ -53,9 +53,9 @@ class SpawnOptions(NamedTuple):
 
 def spawn(command: list[str], environment: Mapping[str, str], options: SpawnOptions) -> int:
     """Start a command and return its pid. Raises `OSError` and `ValueError` if it cannot run."""
-    program = _find_program(command[0], environment.get("PATH", PATH_DEFAULT), options.directory)
     if options.user is not None or options.cgroup:
-        return _fork_and_exec(program, command, environment, options)
+        return _fork_and_exec(command, environment, options)
+    program = _find_program(command[0], environment, options.directory)
     os.chdir(options.directory)
     try:
         return os.posix_spawn(
@@ -72,16 +72,20 @@ def spawn(command: list[str], environment: Mapping[str, str], options: SpawnOpti
             setsigdef=_RESET_SIGNALS,
         )
     except NotImplementedError:  # builds of Python for an old glibc lack `setsid`
-        return _fork_and_exec(program, command, environment, options)
+        return _fork_and_exec(command, environment, options)
+    except OSError as error:
+        if error.errno != errno.ENOEXEC:
+            raise
+        return _fork_and_exec(command, environment, options)  # it may be a shell script
     finally:
         os.chdir("/")
 
 
-def _find_program(name: str, path: str, directory: str) -> str:
+def _find_program(name: str, environment: Mapping[str, str], directory: str) -> str:
     """Look up a program in `PATH`, as a shell does."""
     if "/" in name:
         return name
-    for folder in path.split(":"):
+    for folder in environment.get("PATH", PATH_DEFAULT).split(":"):
         program = os.path.join(directory, folder, name)  # noqa: PTH118 - hot path
         if os.access(program, os.X_OK) and not os.path.isdir(program):  # noqa: PTH112
             return program
@@ -89,12 +93,17 @@ def _find_program(name: str, path: str, directory: str) -> str:
 
 
 def _fork_and_exec(
-    program: str, command: list[str], environment: Mapping[str, str], options: SpawnOptions
+    command: list[str], environment: Mapping[str, str], options: SpawnOptions
 ) -> int:
     error_reader, error_pipe = os.pipe()
-    pid = os.fork()
+    try:
+        pid = os.fork()
+    except OSError:
+        os.close(error_reader)
+        os.close(error_pipe)
+        raise
     if pid == 0:
-        _exec_in_child(program, command, environment, options, error_pipe)
+        _exec_in_child(command, environment, options, error_pipe)
     os.close(error_pipe)
     try:
         error_number = os.read(error_reader, 16)  # ends when the command runs
@@ -107,11 +116,7 @@ def _fork_and_exec(
 
 
 def _exec_in_child(
-    program: str,
-    command: list[str],
-    environment: Mapping[str, str],
-    options: SpawnOptions,
-    error_pipe: int,
+    command: list[str], environment: Mapping[str, str], options: SpawnOptions, error_pipe: int
 ) -> NoReturn:
     """Set up a forked child and exec the command. On failure, write the errno to `error_pipe`."""
     try:
@@ -122,54 +127,35 @@ def _exec_in_child(
         os.dup2(options.output, 1)
         os.dup2(options.output, 2)
         if options.user is not None:
+            # Opening /dev/stdout or /dev/stderr needs the permission to write to the pipe.
+            os.fchown(options.output, options.user.uid, options.user.gid)
             options.user.assume()
         os.chdir(options.directory)
         for number in _RESET_SIGNALS:
             signal.signal(number, signal.SIG_DFL)
-        os.execve(program, command, environment)  # noqa: S606 - the job's command
+        _exec_like_a_shell(command, environment, options.directory)
     except (OSError, ValueError) as error:
         os.write(error_pipe, str(getattr(error, "errno", errno.EINVAL)).encode())
     finally:
         os._exit(127)
 
 
+def _exec_like_a_shell(
+    command: list[str], environment: Mapping[str, str], directory: str
+) -> NoReturn:
+    """Look up a program with the user's permissions and exec it; without `#!`, text is a script."""
+    program = _find_program(command[0], environment, directory)
+    try:
+        os.execve(program, command, environment)  # noqa: S606 - the job's command
+    except OSError as error:
+        if error.errno != errno.ENOEXEC:
+            raise
+        if b"\0" in os.read(os.open(program, os.O_RDONLY), _HEAD_BYTES):
+            raise
+    os.execve(_SHELL, [_SHELL, program, *command[1:]], environment)  # noqa: S606 - as above
+
+
 def _write_file(path: str, data: bytes) -> None:
     file = os.open(path, os.O_WRONLY)
     os.write(file, data)
     os.close(file)
-
-
-def spawn_cleaner(directory: Path, user: JobUser | None) -> int:
-    """Fork a process that empties a job's working directory, and return its pid.
-
-    It is a separate process because that can take long, and it runs as the job's user because a
-    symbolic link there can point anywhere.
-    """
-    pid = os.fork()
-    if pid == 0:
-        try:
-            # The supervisor itself does not need it, and the user may not be able to read it.
-            import shutil  # noqa: PLC0415
-
-            if user is not None:
-                user.assume()
-            _empty_directory(directory, shutil.rmtree)
-        finally:
-            os._exit(0)
-    return pid
-
-
-def _empty_directory(directory: Path, remove: Callable[..., None]) -> None:
-    """Delete as much of a directory's content as possible. The next supervisor retries the rest."""
-    for folder, folders, _ in os.walk(directory):
-        for name in folders:
-            path = os.path.join(folder, name)  # noqa: PTH118 - there can be many
-            if not os.path.islink(path):  # noqa: PTH114 - as above
-                with contextlib.suppress(OSError):
-                    os.chmod(path, 0o700)  # noqa: PTH101 - as above
-    for entry in os.scandir(directory):
-        if entry.is_dir(follow_symlinks=False):
-            remove(entry.path, ignore_errors=True)
-        else:
-            with contextlib.suppress(OSError):
-                os.unlink(entry.path)  # noqa: PTH108 - as above
