@@ -52,6 +52,7 @@ _DECUBE_VIEW: Final = (
 )
 _DECUBE_EDIT: Final = (
     _rule(WRITE, DECUBE, "leases", "runs", "schedules"),
+    _rule(("create",), DECUBE, "runs/approve", "runs/reject"),
     _rule(("create",), DECUBE, "snapshots"),
     _rule(("get",), DECUBE, "snapshots/verify"),
 )

@@ -7,7 +7,10 @@ of them gets it from another machine.
 from __future__ import annotations
 
 from fnmatch import fnmatchcase
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
 
 NAME_BYTES_MAX: Final = 255
 
@@ -29,3 +32,8 @@ def selects(pattern: str, name: str) -> bool:
     return len(wanted) <= len(parts) and all(
         part == glob or fnmatchcase(part, glob) for part, glob in zip(parts, wanted, strict=False)
     )
+
+
+def is_declared(pattern: str, results: Sequence[str]) -> bool:
+    """Return whether a pattern can select a file of a task with these `results`."""
+    return any(selects(result, pattern) or selects(pattern, result) for result in results)

@@ -17,6 +17,7 @@ from decube.parts.jobs.api.rest.logs import LogRoutes
 from decube.parts.jobs.api.rest.runs import RunRoutes
 from decube.parts.jobs.api.rest.schedules import ScheduleRoutes
 from decube.parts.jobs.api.rest.secrets import SecretRoutes
+from decube.parts.jobs.api.rest.steps import StepRoutes
 from decube.parts.jobs.api.services import JobServices
 from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations
 from decube.parts.jobs.definitions.catalog import JobCatalog
@@ -36,6 +37,7 @@ from decube.parts.jobs.schedules.launcher import ScheduleLauncher, ScheduleTimer
 from decube.parts.jobs.schedules.runs import QueueSubmitter
 from decube.parts.jobs.schedules.service import ScheduleService
 from decube.parts.jobs.schedules.types import SCHEDULES
+from decube.parts.jobs.workflows.service import WorkflowService
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.routing import RestRoutes, RestStreams
@@ -113,6 +115,7 @@ class JobsPart(Part):
             history=RunHistory(store, unreadable),
             dispatcher=dispatcher,
             schedules=ScheduleService(stored_schedules, submitter, launcher, clock),
+            workflows=WorkflowService(storage, runs, dispatcher, clock, needs.is_leader),
             logs=open_logs(settings, needs.data_directory, StoredRunLookup(storage), needs.peers),
             environment=environment,
             unreadable=unreadable,
@@ -135,6 +138,7 @@ class JobsPart(Part):
             SecretRoutes(services),
             LogRoutes(services.logs, streams, self.cors),
             RunRoutes(services, streams.recheck),
+            StepRoutes(services),
             ExecutorRoutes(services.dispatcher, streams.recheck),
             ScheduleRoutes(services.schedules),
         )
@@ -148,7 +152,7 @@ class JobsPart(Part):
         return job_service_calls(self.services) | octavius_calls(self.services, self._registrations)
 
     def background_tasks(self) -> tuple[Task, ...]:
-        """Return the background tasks of jobs. The last four write only on the leader."""
+        """Return the background tasks of jobs. The last five write only on the leader."""
         logs = self.services.logs
         return (
             Task("job-logs", logs.writer.run),
@@ -156,6 +160,7 @@ class JobsPart(Part):
             Task("runs", self.services.dispatcher.run),
             Task("lost-executors", self._detect_lost_executors),
             Task("old-runs", self._collect_garbage),
+            Task("workflows", self.services.workflows.engine.run),
             Task("schedules", self._timer.run),
             Task("notifications", self._sender.run),
         )

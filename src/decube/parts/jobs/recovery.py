@@ -8,6 +8,8 @@ A rollback is a restore from a snapshot, or the promotion of a standby that lagg
 | is unfinished in the store that an in-place restore replaces | that run |
 | anything else | *in doubt*: it is never dispatched again; see `runs/dispatch/rollback.py` |
 
+A workflow in doubt starts no further step.
+
 All sessions are deleted, so that each executor registers again and lists its runs. Planning does no
 I/O and is idempotent: partly repaired rows yield the same result.
 """
@@ -80,7 +82,8 @@ def _plan_run_repairs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
         value = later.get(key) or rollback.restored.get(key, b"")
         if (run := _try_decode_json(value, Run)) is None:
             continue  # no server starts an unreadable run
-        if key not in keys and run.status.state not in DISPATCHED_STATES:
+        # A step stays with its workflow, which would otherwise take it for lost.
+        if key not in keys and run.status.state not in DISPATCHED_STATES and not run.spec.parent:
             _report(plan, run, "removed", "was queued after the snapshot and has not started")
             continue
         is_known = rollback.is_complete and key in later
@@ -97,7 +100,12 @@ def _plan_run_repairs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
 
 def _report_unfinished_run(plan: RecoveryPlan, run: Run) -> None:
     status = run.status
-    if not status.is_in_doubt:
+    if run.spec.is_workflow and status.state != "PENDING":
+        if status.is_in_doubt:
+            _report(plan, run, "in_doubt", "starts no further step; it waits for a decision")
+        else:
+            _report(plan, run, "continues", "continues with its steps")
+    elif not status.is_in_doubt:
         where = f"on executor {status.executor}" if status.state in DISPATCHED_STATES else "to wait"
         _report(plan, run, "continues", f"continues {where}")
     elif status.state == "PENDING":

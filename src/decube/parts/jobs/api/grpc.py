@@ -116,7 +116,8 @@ class RunRpcHandlers:
 
     async def retry_run(self, request: pb.RetryRunRequest, caller: Caller) -> pb.RunResponse:
         """Queue a finished run again."""
-        return self._to_response(await self._runs.retry(request.id, self._user_of(caller)))
+        user, workflows = self._user_of(caller), self._services.workflows
+        return self._to_response(await workflows.retry(request.id, user))
 
     async def read_log(
         self, request: pb.ReadLogRequest, caller: Caller

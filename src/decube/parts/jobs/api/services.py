@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.schedules.service import ScheduleService
+    from decube.parts.jobs.workflows.service import WorkflowService
 
     Environment = Callable[[Run], Awaitable[Mapping[str, str]]]
 
@@ -33,6 +34,7 @@ class JobServices:
     history: RunHistory
     dispatcher: Dispatcher
     schedules: ScheduleService
+    workflows: WorkflowService
     logs: LogService
     environment: Environment
     unreadable: UnreadableRows

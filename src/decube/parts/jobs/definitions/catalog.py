@@ -6,12 +6,16 @@ from typing import TYPE_CHECKING
 
 from decube.kit.errors import Denied
 from decube.kit.offload import offload
+from decube.model.metadata import ObjectMeta
+from decube.model.names import Name
 from decube.parts.jobs.definitions.arguments import (
     RunArguments,
     arguments_weight,
     resolve_arguments,
 )
+from decube.parts.jobs.definitions.step_jobs import read_step_jobs, validate_passed_arguments
 from decube.parts.jobs.definitions.validation import may_run
+from decube.parts.jobs.types import Job
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,7 +23,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.parts.jobs.definitions.secrets import SecretService
     from decube.parts.jobs.definitions.service import DefinitionService
-    from decube.parts.jobs.types import Job
+    from decube.parts.jobs.types import StepJob
 
 
 class JobCatalog:
@@ -33,14 +37,21 @@ class JobCatalog:
 
     async def admit(self, job: Job, user: User, given: Mapping[str, str]) -> RunArguments:
         """Authorize a user to run a job and validate the arguments. Raises `Denied`, `Invalid`."""
-        if not may_run(job, user):
-            groups = ", ".join(job.spec.authorized_groups)
-            raise Denied(
-                f"{user.name} may not run job {job.metadata.name}: only members of {groups} may",
-                hint="an administrator can create a token with a group: `decube access tokens "
-                f"create {user.name} --group {job.spec.authorized_groups[0]}`",
-            )
+        _authorize(job, user)
         return await offload(arguments_weight(job, given), resolve_arguments, job, given)
+
+    async def admit_steps(
+        self, job: Job, user: User, arguments: RunArguments
+    ) -> dict[str, StepJob]:
+        """Authorize a user to run the jobs that a workflow names, and return them.
+
+        Raises `Denied`, and `Invalid` if one of them does not fit its step or the arguments.
+        """
+        jobs = await read_step_jobs(job.metadata.name, job.spec, self.get)
+        for name, named in jobs.items():
+            _authorize(Job(ObjectMeta(name=Name(name)), named.spec), user)
+        validate_passed_arguments(job.spec, jobs, arguments.plain | arguments.secret)
+        return jobs
 
     async def secret(self, job: str, name: str) -> str:
         """Return the value of one secret of a job, "" if it is unset. Raises `KeyMissing`."""
@@ -49,3 +60,13 @@ class JobCatalog:
     async def secrets(self, job: str, sealed: str) -> Mapping[str, str]:
         """Return a job's secrets and a run's secret arguments, decrypted. Raises `KeyMissing`."""
         return {**await self._secrets.of_job(job), **self._secrets.open(sealed)}
+
+
+def _authorize(job: Job, user: User) -> None:
+    if not may_run(job, user):
+        groups = ", ".join(job.spec.authorized_groups)
+        raise Denied(
+            f"{user.name} may not run job {job.metadata.name}: only members of {groups} may",
+            hint="an administrator can create a token with a group: `decube access tokens "
+            f"create {user.name} --group {job.spec.authorized_groups[0]}`",
+        )

@@ -18,6 +18,8 @@ from decube.objects.kind import Kind
 from decube.objects.objects import Companions, Objects
 from decube.objects.pagination import ListQuery, Page
 from decube.parts.jobs.definitions.secrets import JOB_SECRETS
+from decube.parts.jobs.definitions.step_jobs import read_step_jobs
+from decube.parts.jobs.definitions.step_validation import steps_weight, validate_steps
 from decube.parts.jobs.definitions.validation import (
     parameters_weight,
     validate_definition,
@@ -51,7 +53,7 @@ class DefinitionService:
     async def create(self, name: str, spec: JobSpec, labels: dict[str, str]) -> Job:
         """Publish a job. Raises `Invalid` and `AlreadyExists`."""
         job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
-        await _validate_job_async(job)
+        await self._validate(job)
         # A job never gets the secrets of a deleted one with the same name.
         leftovers = Delete(KeyRange(self._secrets.key(_NO_NAMESPACE, name)))
         return await self._objects.create(job, companions=Companions(writes=(leftovers,)))
@@ -76,7 +78,7 @@ class DefinitionService:
         Queued runs keep the old definition. Raises `NotFound`, `Conflict`, `Invalid` and `Corrupt`.
         """
         expected = parse_resource_version(resource_version) if resource_version else None
-        await _validate_job_async(Job(ObjectMeta(name=Name(name), labels=labels), spec))
+        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec))
         return await self._objects.update(
             _NO_NAMESPACE, name, lambda job: _with_definition(job, spec, labels), expected=expected
         )
@@ -84,7 +86,7 @@ class DefinitionService:
     async def preview_create(self, name: str, spec: JobSpec, labels: dict[str, str]) -> Job:
         """Return the job that `create` would store, or raise its error."""
         job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
-        await _validate_job_async(job)
+        await self._validate(job)
         with suppress(NotFound):
             await self.get(name)
             raise AlreadyExists(f"job {name} already exists")
@@ -95,7 +97,7 @@ class DefinitionService:
     ) -> Job:
         """Return the job that `update` would store, at its old version, or raise its error."""
         expected = parse_resource_version(resource_version) if resource_version else None
-        await _validate_job_async(Job(ObjectMeta(name=Name(name), labels=labels), spec))
+        await self._validate(Job(ObjectMeta(name=Name(name), labels=labels), spec))
         job = await self.get(name)
         if expected is not None and expected != job.metadata.resource_version:
             raise Conflict(f"job {name} is not at resource version {resource_version}")
@@ -115,6 +117,14 @@ class DefinitionService:
                 await self._secrets.delete(_NO_NAMESPACE, name, expected=secrets_version)
         return is_deleted
 
+    async def _validate(self, job: Job) -> None:
+        """Validate a job, in a worker thread if that is expensive. Raises `Invalid`."""
+        spec = job.spec
+        await offload(len(job.metadata.labels) + parameters_weight(spec), validate_job, job)
+        if spec.steps:
+            await offload(steps_weight(spec), validate_steps, spec)
+            await read_step_jobs(job.metadata.name, spec, self.get)
+
     async def _secrets_resource_version(self, name: str) -> ResourceVersion | None:
         try:
             secrets = await self._secrets.get(_NO_NAMESPACE, name)
@@ -126,8 +136,3 @@ class DefinitionService:
 def _with_definition(job: Job, spec: JobSpec, labels: dict[str, str]) -> Job:
     metadata = msgspec.structs.replace(job.metadata, labels=labels)
     return msgspec.structs.replace(job, metadata=metadata, spec=spec)
-
-
-async def _validate_job_async(job: Job) -> None:
-    """Validate a job, in a worker thread if that is expensive. Raises `Invalid`."""
-    await offload(len(job.metadata.labels) + parameters_weight(job.spec), validate_job, job)

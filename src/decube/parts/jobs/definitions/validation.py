@@ -109,7 +109,7 @@ def _validate_descriptive_fields(spec: JobSpec) -> None:
 
 
 def _validate_image_and_command(spec: JobSpec) -> None:
-    if not spec.image_name and not spec.command:
+    if not spec.image_name and not spec.command and not spec.steps:
         raise Invalid(
             "a job needs an image_name, a command (a list of words), or both", field="image_name"
         )

@@ -13,6 +13,7 @@ from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.timestamps import rfc3339
 from decube.objects.codec import stamped
 from decube.objects.objects import NO_COMPANIONS, Companions
+from decube.parts.jobs.definitions.steps import in_execution_order
 from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.runs.ids import RunIdGenerator
@@ -30,7 +31,7 @@ from decube.parts.jobs.types import PRIORITY_MAX, Job, Task
 from decube.store.types import KeyRange, Put, RangeRequest, RangeResult, Txn, TxnResult
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from decube.access.users import User
     from decube.kit.clock import Clock
@@ -111,12 +112,20 @@ class RunService:
         transition = partial(cancel, user=user.name, now=self._clock.now())
         return await self._storage.update(RunUpdate(run_id, transition))
 
-    async def retry(self, run_id: str, user: User) -> Run:
+    async def retry(
+        self, run_id: str, user: User, *, adapt: Callable[[Run, Run], Run] | None = None
+    ) -> Run:
         """Queue a new run with the arguments of a finished one, and the job's current definition.
 
-        A run that awaits a decision after a rollback ends as LOST first. Raises like `queue`.
+        A run that awaits a decision after a rollback ends as LOST first. `adapt` gets the old run
+        and the new one, and returns what to queue. Raises like `queue`.
         """
         run = await self.get(run_id)
+        if parent := run.spec.parent:
+            raise Conflict(
+                f"run {run_id} is step {run.spec.step} of run {parent}: retry that one",
+                hint=f"`decube jobs retry {parent} --from-failed` keeps the steps that succeeded",
+            )
         if not is_finished(run) and not awaits_decision(run):
             raise Conflict(f"run {run_id} has not finished: cancel it first")
         spec = run.spec
@@ -133,6 +142,8 @@ class RunService:
             retry_of=run_id,
         )
         draft = await self._build_run(user, request)
+        if adapt is not None:
+            draft = adapt(run, draft)
         if not is_finished(run):
             transition = partial(supersede, user=user.name, now=self._clock.now())
             await self._storage.update(RunUpdate(run_id, transition))
@@ -142,7 +153,7 @@ class RunService:
     async def limits_of(self, job: str) -> dict[str, int]:
         """Return the concurrency limits of a job; none if the job does not exist."""
         try:
-            return _concurrency_limits(await self._catalog.get(job), RunRequest(job=job))
+            return concurrency_limits(await self._catalog.get(job), RunRequest(job=job))
         except (NotFound, Invalid, Corrupt):
             return {}
 
@@ -175,7 +186,7 @@ class RunService:
             secret_names=(*(declared.name for declared in job.spec.env_vars.secrets), *secret),
             user=user.name,
             priority=priority,
-            limits=_concurrency_limits(job, request),
+            limits=concurrency_limits(job, request),
             notify=(*job.spec.notify, *request.notify)[:RECEIVERS_MAX],
             idempotency_key=request.idempotency_key,
             callback_url=request.callback_url,
@@ -183,6 +194,14 @@ class RunService:
             scheduled_at=request.scheduled_at,
             retry_of=request.retry_of,
         )
+        if job.spec.steps:
+            spec = msgspec.structs.replace(
+                spec,
+                is_workflow=True,
+                step_jobs=await self._catalog.admit_steps(job, user, arguments),
+                steps=in_execution_order(job.spec.steps),
+                secret_parameters=tuple(secret),
+            )
         metadata = ObjectMeta(
             name=self.new_id(),
             creation_timestamp=rfc3339(self._clock.now()),
@@ -271,7 +290,7 @@ def _task_from_job(job: Job) -> Task:
     return Task(**{name: getattr(spec, name) for name in Task.__struct_fields__})
 
 
-def _concurrency_limits(job: Job, request: RunRequest) -> dict[str, int]:
+def concurrency_limits(job: Job, request: RunRequest) -> dict[str, int]:
     """Return the concurrency limits that apply to a run of a job, by name."""
     spec, limits = job.spec, {}
     if request.is_alone:

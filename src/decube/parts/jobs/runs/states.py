@@ -133,6 +133,13 @@ def fail_pending(run: Run, reason: str, now: datetime) -> Run:
     return _finish_run(run, _close_attempt(run, "FAILED", now, reason=reason))
 
 
+def give_up_pending(run: Run, reason: str, now: datetime) -> Run:
+    """End a pending run as LOST, because the only executor that may take it stays away."""
+    if run.status.state != "PENDING":
+        return run
+    return _finish_run(run, _close_attempt(run, "LOST", now, reason=reason))
+
+
 def apply_executor_lost(run: Run, session: str, now: datetime, reason: str) -> Run:
     """Apply the job's `on_lost` policy to a run whose executor's session has expired."""
     if not _is_active_in_session(run, session):
@@ -202,7 +209,8 @@ def resume(run: Run, session: str) -> Run:
 
 def mark_restored(run: Run) -> Run:
     """Mark a dispatched run as waiting for its executor to reconnect after a store rollback."""
-    return _with_status(run, replace(run.status, is_restored=run.status.state in DISPATCHED_STATES))
+    is_dispatched = run.status.state in DISPATCHED_STATES and not run.spec.is_workflow
+    return _with_status(run, replace(run.status, is_restored=is_dispatched))
 
 
 def mark_in_doubt(run: Run, cause: str) -> Run:
@@ -217,7 +225,8 @@ def mark_in_doubt(run: Run, cause: str) -> Run:
 def awaits_decision(run: Run) -> bool:
     """Return whether a run left uncertain by a store rollback awaits a user or its executor."""
     status = run.status
-    return status.is_in_doubt and status.state in ("PENDING", "LOST") and not is_finished(run)
+    is_idle = status.state in ("PENDING", "LOST") or run.spec.is_workflow
+    return status.is_in_doubt and is_idle and not is_finished(run)
 
 
 def can_be_adopted(run: Run, attempt: int) -> bool:
@@ -290,8 +299,13 @@ def supersede(run: Run, user: str, now: datetime) -> Run:
 
 
 def cancel(run: Run, user: str, now: datetime) -> Run:
-    """Cancel a run: at once if it is not active, otherwise once its executor has stopped it."""
+    """Cancel a run: at once if it is not active, otherwise once its executor has stopped it.
+
+    A workflow ends with its steps. Cancelling it again also stops the steps that clean up.
+    """
     status = run.status
+    if run.spec.is_workflow and status.cancelled_by and not is_finished(run):
+        return run if status.is_aborted else _with_status(run, replace(status, is_aborted=True))
     if is_finished(run) or (status.cancelled_by and status.state != "LOST"):
         return run
     run = _with_status(run, replace(status, cancelled_by=user))

@@ -104,6 +104,11 @@ class RunStorage:
                 return codec.decode(result.kvs[0])
         raise NotFound(f"run {run_id} not found")
 
+    async def get_all(self, run_ids: Sequence[str]) -> list[Run | DecubeError]:
+        """Read runs, finished or not, and return them or their errors in order."""
+        reads = [(RunUpdate(run_id, lambda run: run), None) for run_id in run_ids]
+        return await self.update_all(reads)
+
     async def create(self, run: Run) -> None:
         """Store a run, unless one with its id exists."""
         key, finished = (

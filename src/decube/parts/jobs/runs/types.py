@@ -101,9 +101,10 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     Only an executor with all `features` gets the run, and only `executor` if that is set.
 
     A run that `is_workflow` is never dispatched: `workflows/` executes its `steps`, with the
-    definitions in `step_jobs`. The run of a `step` has the id of that run as its `parent`; it
-    `is_inline` unless the step names another job. `held_limits` are the concurrency limits that its
-    ancestors hold. `earlier_users` requested the runs that a workflow's run continues.
+    definitions in `step_jobs`, and passes on the arguments named in `secret_parameters`. The run of
+    a `step` has the id of that run as its `parent`; it `is_inline` unless the step names another
+    job. `held_limits` are the concurrency limits that its ancestors hold. `earlier_users` requested
+    the runs that a workflow's run continues.
     """
 
     job: str = ""
@@ -127,6 +128,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     is_workflow: bool = False
     steps: tuple[Step, ...] = ()
     step_jobs: dict[str, StepJob] = {}
+    secret_parameters: tuple[str, ...] = ()
     parent: str = ""
     step: str = ""
     is_inline: bool = False

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Literal
 
 import msgspec
@@ -10,6 +9,7 @@ import msgspec
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.runs.states import is_finished
 from decube.parts.jobs.runs.types import State, StepState, StepStatus
+from decube.parts.jobs.workflows.approvals import deadline_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -108,15 +108,12 @@ def _kind_of(run: Run, step: Step) -> StepKind:
 
 
 def _approval_view(approval: Approval, status: StepStatus) -> ApprovalView:
-    expires_at = ""
-    if status.started_at and approval.timeout_seconds:
-        timeout = timedelta(seconds=approval.timeout_seconds)
-        expires_at = rfc3339_micro(datetime.fromisoformat(status.started_at) + timeout)
+    deadline = deadline_of(approval, status)
     return ApprovalView(
         groups=approval.groups,
         message=approval.message,
         allow_requester=approval.allow_requester,
-        expires_at=expires_at,
+        expires_at="" if deadline is None else rfc3339_micro(deadline),
         decided_by=status.decided_by,
         comment=status.comment,
     )

@@ -29,6 +29,7 @@ StateFilter = Annotated[
     str,
     Query("Only runs in this state, such as `RUNNING`. `IN_DOUBT`: runs that wait for a decision."),
 ]
+FromFailed = Annotated[bool, Query("Reuse the results of the steps that have succeeded.")]
 WaitSeconds = Annotated[
     int,
     Query(
@@ -147,6 +148,7 @@ class RunRoutes:
 
     def __init__(self, services: JobServices, recheck: Callable[[Scope], Awaitable[None]]) -> None:
         self._runs = services.runs
+        self._workflows = services.workflows
         self._history = services.history
         self._dispatcher = services.dispatcher
         self._recheck = recheck
@@ -228,7 +230,8 @@ class RunRoutes:
     async def cancel_run(self, scope: Scope, run_id: RunId) -> RunFound:
         """Cancel a run.
 
-        An active run ends once its executor has stopped it.
+        An active run ends once its executor has stopped it. A workflow stops all its steps and then
+        runs those with `when: always`; cancelling it again stops these too.
         """
         return RunFound(self._to_run_view(await self._runs.cancel(run_id, user_of(scope))))
 
@@ -238,12 +241,14 @@ class RunRoutes:
         status=201,
         errors=(404, 409, *STORE_ERRORS),
     )
-    async def retry_run(self, scope: Scope, run_id: RunId) -> RunFound:
+    async def retry_run(
+        self, scope: Scope, run_id: RunId, *, from_failed: FromFailed = False
+    ) -> RunFound:
         """Retry a finished run, as a new run.
 
         A run in doubt that waits for a decision ends as `LOST` first.
         """
-        run = await self._runs.retry(run_id, user_of(scope))
+        run = await self._workflows.retry(run_id, user_of(scope), is_from_failed=from_failed)
         set_object(scope, run.metadata.name)
         return RunFound(self._to_run_view(run))
 

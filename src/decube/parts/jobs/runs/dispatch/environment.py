@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import NotFound, Unavailable
+from decube.parts.jobs.definitions.steps import EXECUTOR_VARIABLE, STEP_VARIABLE, WORKFLOW_VARIABLE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -38,6 +39,12 @@ class EnvironmentBuilder:
             variables |= {name: values[name] for name in spec.secret_names if name in values}
         if run.status.state == "PENDING":
             await self._require_secrets(run, variables)
+        if spec.parent:
+            context = {WORKFLOW_VARIABLE: spec.parent, STEP_VARIABLE: spec.step}
+            if spec.executor:
+                context[EXECUTOR_VARIABLE] = spec.executor
+            # A job that is not a workflow may have parameters with these names.
+            variables = context | variables
         return variables | {
             "EXECUTION_ID": run.metadata.name,
             "JOB_NAME": spec.job,

@@ -412,6 +412,10 @@ class _RunSpecSummary(msgspec.Struct, frozen=True):
     parent: str = ""
 
 
+class _StepSummary(msgspec.Struct, frozen=True, gc=False):
+    state: str = "WAITING"
+
+
 class _RunStatusSummary(msgspec.Struct, frozen=True, gc=False):
     state: State = "PENDING"
     attempt: int = 0
@@ -424,6 +428,7 @@ class _RunStatusSummary(msgspec.Struct, frozen=True, gc=False):
     slots: tuple[str, ...] = ()
     is_restored: bool = False
     is_in_doubt: bool = False
+    steps: tuple[_StepSummary, ...] = ()
 
 
 class RunSummary(msgspec.Struct, frozen=True):

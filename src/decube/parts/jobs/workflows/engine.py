@@ -1,0 +1,224 @@
+"""Drives the runs of workflows: reads each one when it has news, plans, and writes the plan.
+
+The dispatcher's cache of unfinished runs only says when to look, and which children are still
+active. The run itself is read from the store, and the write compares its revision, so a stale
+cache or a former leader can delay a step but never start it twice.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from contextlib import suppress
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from decube.kit.backoff import BackoffPolicy
+from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unavailable
+from decube.kit.tasks import run_all
+from decube.parts.jobs.runs.dispatch.matching import (
+    no_executor_reason,
+    offered_labels,
+    required_labels,
+)
+from decube.parts.jobs.runs.dispatch.queue import RunClaim, cached_row, run_id_of, run_key
+from decube.parts.jobs.runs.states import cancel, give_up_pending, is_finished
+from decube.parts.jobs.runs.storage import RunUpdate
+from decube.parts.jobs.runs.types import Run
+from decube.parts.jobs.workflows.plan import Plan, Snapshot, active_children, plan
+from decube.reconcile.informer import list_and_watch
+from decube.reconcile.loop import ReconcileLoop
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Mapping
+    from datetime import datetime
+
+    from decube.kit.clock import Clock
+    from decube.model.names import Name
+    from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
+    from decube.parts.jobs.runs.dispatch.queue import RunSummary
+    from decube.parts.jobs.runs.storage import RunStorage
+    from decube.reconcile.informer import EntryChange
+
+_WORKERS: Final = 8
+_RETRIES: Final = BackoffPolicy(initial_s=0.1, max_s=5.0)
+_POLL_INTERVAL_S: Final = 1.0
+"""How often a workflow checks, in memory, for the leadership or for room under its limits."""
+_CONFLICT_DELAY_S: Final = 0.05
+_RESYNC_INTERVAL_S: Final = 60.0
+"""Covers what the cache does not report: children that ended while it was listed again."""
+
+
+class WorkflowEngine:
+    """Starts the steps of workflows and records their results, while this server is the leader."""
+
+    def __init__(
+        self,
+        storage: RunStorage,
+        dispatcher: Dispatcher,
+        clock: Clock,
+        is_leader: Callable[[], bool],
+        new_id: Callable[[], Name],
+    ) -> None:
+        self._storage = storage
+        self._runs = dispatcher.runs
+        self._queue = dispatcher.queue
+        self._executors = dispatcher.sessions.cache
+        self._clock = clock
+        self._is_leader = is_leader
+        self._new_id = new_id
+        self._loop: ReconcileLoop[str] = ReconcileLoop(
+            "workflows", self._reconcile, workers=_WORKERS, retries=_RETRIES, clock=clock
+        )
+        # The priorities of the workflows that wait for room under a concurrency limit, by id.
+        self._limited: dict[str, int] = {}
+
+    async def run(self) -> None:
+        """Drive workflows until cancelled."""
+        await self._executors.wait_until_loaded()
+        await run_all(list_and_watch(self._runs, self._enqueue), self._loop.run())
+
+    def awaiting_approval(self) -> dict[str, int]:
+        """Return the number of steps that await approval, by job."""
+        return Counter(
+            entry.view.spec.job
+            for entry in self._runs.entries()
+            for step in entry.view.status.steps
+            if step.state == "AWAITING_APPROVAL"
+        )
+
+    def _enqueue(self, changes: Iterable[EntryChange[RunSummary]]) -> None:
+        has_freed_slots = False
+        for old, new in changes:
+            if new is not None and new.view.spec.is_workflow:
+                self._loop.add(run_id_of(new))
+            if old is not None and new is None and old.view.spec.parent:
+                self._loop.add(old.view.spec.parent)
+            if old is not None and old.view.status.slots:
+                has_freed_slots |= new is None or not new.view.status.slots
+        if has_freed_slots:
+            for run_id in sorted(self._limited, key=lambda name: (-self._limited[name], name)):
+                self._loop.add(run_id)
+
+    async def _reconcile(self, run_id: str) -> float | None:
+        self._limited.pop(run_id, None)
+        entry = self._runs.get(run_key(run_id))
+        if entry is None:
+            return None
+        if not self._is_leader():
+            return _POLL_INTERVAL_S
+        spec, status = entry.view.spec, entry.view.status
+        if status.state != "PENDING":
+            return await self._advance(run_id, ())
+        if status.is_in_doubt:
+            return None
+        # Reserving before the first await keeps the order in which workflows were woken.
+        claim = RunClaim(run_id, self._queue.reserve(run_id, spec.limits))
+        try:
+            if len(claim.slots) < len(spec.limits):
+                self._limited[run_id] = spec.priority
+                return _POLL_INTERVAL_S
+            return await self._advance(run_id, claim.slots)
+        finally:
+            self._queue.release(claim)
+
+    async def _advance(self, run_id: str, slots: tuple[str, ...]) -> float | None:
+        """Plan and write once, and return when to look again. A pending run takes `slots`."""
+        try:
+            run = await self._storage.get(run_id)
+        except NotFound:
+            return None
+        is_pending = run.status.state == "PENDING"
+        if is_finished(run) or (is_pending and run.status.is_in_doubt):
+            return None
+        if is_pending and len(slots) < len(run.spec.limits):
+            return _POLL_INTERVAL_S  # the store went back in time, and the cache has not yet
+        snapshot = await self._take_snapshot(run)
+        current = replace(run, status=replace(run.status, slots=slots)) if is_pending else run
+        try:
+            planned = plan(current, snapshot, self._new_id)
+            await self._write(run, planned)
+        except Conflict:
+            return _CONFLICT_DELAY_S
+        except (Invalid, LookupError, ValueError) as error:
+            await self._report_failure(run_id, error)
+            raise
+        await self._stop_children(planned, snapshot.now)
+        if is_finished(planned.run):
+            return None
+        return min(planned.requeue_after_s or _RESYNC_INTERVAL_S, _RESYNC_INTERVAL_S)
+
+    async def _take_snapshot(self, run: Run) -> Snapshot:
+        active = active_children(run)
+        uncached = [child for child in active if self._runs.get(run_key(child)) is None]
+        ended: dict[str, Run | None] = {}
+        for child_id, child in zip(uncached, await self._storage.get_all(uncached), strict=True):
+            if isinstance(child, NotFound):
+                ended[child_id] = None
+            elif isinstance(child, Run) and is_finished(child):
+                ended[child_id] = child
+        executors: dict[str, dict[str, str]] = {}
+        if any(step.fan_out is not None for step in run.spec.steps):
+            connected = (entry.view for entry in self._executors.entries())
+            executors = {executor.metadata.name: offered_labels(executor) for executor in connected}
+        unservable = {child: self._unservable_reason(child, executors) for child in active}
+        return Snapshot(ended, executors, unservable, self._clock.now())
+
+    def _unservable_reason(self, run_id: str, executors: Mapping[str, Mapping[str, str]]) -> str:
+        """Return why the machine to which a pending run is bound cannot take it, or ""."""
+        entry = self._runs.get(run_key(run_id))
+        if entry is None or not entry.view.spec.executor:
+            return ""
+        spec, status = entry.view.spec, entry.view.status
+        if status.state != "PENDING" or status.is_in_doubt:
+            return ""
+        required = required_labels(spec.task.requires, spec.executor, spec.features)
+        offered = executors.get(spec.executor)
+        return no_executor_reason(required, [] if offered is None else [offered])
+
+    async def _write(self, run: Run, planned: Plan) -> None:
+        """Store a plan. Raises `Conflict` if the run has changed since it was read."""
+        if planned.run is run:
+            return
+        run_id = run.metadata.name
+
+        def apply(stored: Run) -> Run:
+            if stored.metadata.resource_version != run.metadata.resource_version:
+                raise Conflict(f"run {run_id} has changed")
+            return planned.run
+
+        update = RunUpdate(run_id, apply, planned.children)
+        await self._storage.update(update, cached_row(self._runs, run_id))
+
+    async def _stop_children(self, planned: Plan, now: datetime) -> None:
+        cancellation = partial(_cancel_child, parent=planned.run, now=now)
+        updates = {child: RunUpdate(child, cancellation) for child in planned.cancellations}
+        for child, reason in planned.expirations.items():
+            expiration = partial(give_up_pending, reason=reason, now=now)
+            updates.setdefault(child, RunUpdate(child, expiration))
+        results = await self._storage.update_all([(update, None) for update in updates.values()])
+        for result in results:
+            if isinstance(result, Unavailable):
+                raise result
+
+    async def _report_failure(self, run_id: str, error: Exception) -> None:
+        """Show in a run's reason that it cannot be advanced; it is tried again."""
+        cause = error.message if isinstance(error, DecubeError) else type(error).__name__
+        reason = f"the server cannot advance it: {cause}"
+
+        def apply(run: Run) -> Run:
+            is_known = run.status.reason == reason
+            return run if is_known else replace(run, status=replace(run.status, reason=reason))
+
+        with suppress(DecubeError):
+            await self._storage.update(RunUpdate(run_id, apply))
+
+
+def _cancel_child(child: Run, parent: Run, now: datetime) -> Run:
+    """Cancel a child once, or twice if its parent was, which also stops the child's clean-up."""
+    user = parent.status.cancelled_by
+    if child.spec.is_workflow and child.status.cancelled_by and not parent.status.is_aborted:
+        return child
+    child = cancel(child, user, now)
+    return cancel(child, user, now) if parent.status.is_aborted else child

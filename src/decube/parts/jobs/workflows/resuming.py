@@ -1,0 +1,72 @@
+"""Decides what a retry from the failed step reuses of the earlier run. No I/O.
+
+The new run has the current definition, so a user can correct the step that failed. A result is
+reused only if the step would do the same again: its definition is unchanged, and so are the results
+of all steps that it needs.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from msgspec.structs import replace
+
+from decube.parts.jobs.definitions.steps import ancestors_of, jobs_named_by, task_of_step
+from decube.parts.jobs.runs.types import StepStatus
+from decube.parts.jobs.workflows.conditions import is_satisfied
+from decube.parts.jobs.workflows.inputs import used_products
+
+if TYPE_CHECKING:
+    from decube.parts.jobs.runs.types import Run, RunSpec
+    from decube.parts.jobs.types import Step
+
+_APPROVED_FIELDS: Final = ("steps", "step_jobs", "task", "arguments")
+
+
+def resume_from_failure(earlier: Run, run: Run) -> Run:
+    """Return the new run of a workflow with the results that it reuses of an earlier one."""
+    results = {status.name: status for status in earlier.status.steps}
+    statuses: dict[str, StepStatus] = {}
+    for step in run.spec.steps:
+        result = results.get(step.name)
+        statuses[step.name] = StepStatus(step.name)
+        if result is None or not _is_unchanged(step, earlier.spec, run.spec):
+            continue
+        if not all(statuses[need].finished_at for need in step.needs):
+            continue
+        if result.state == "SKIPPED" or (
+            is_satisfied(step, result) and result.state != "CANCELLED"
+        ):
+            origin = result.reused_from or earlier.metadata.name
+            statuses[step.name] = replace(result, reused_from=origin)
+        elif step.fan_out is not None and not _has_later_step_run(earlier, step.name):
+            done = tuple(entry for entry in result.runs if entry.state == "SUCCEEDED")
+            statuses[step.name] = StepStatus(step.name, runs=done)
+    users = tuple(dict.fromkeys((*earlier.spec.earlier_users, earlier.spec.user)))
+    return replace(
+        run,
+        spec=replace(run.spec, earlier_users=users),
+        status=replace(run.status, steps=tuple(statuses.values())),
+    )
+
+
+def _is_unchanged(step: Step, old: RunSpec, new: RunSpec) -> bool:
+    if step.approval is not None:
+        # The approver has agreed to what follows, too.
+        return all(getattr(old, field) == getattr(new, field) for field in _APPROVED_FIELDS)
+    return step in old.steps and _meaning_of(step, old) == _meaning_of(step, new)
+
+
+def _meaning_of(step: Step, spec: RunSpec) -> object:
+    """Return what the rest of a workflow's definition adds to a step."""
+    return (
+        task_of_step(step, spec.task, spec.step_jobs),
+        jobs_named_by((step,), spec.step_jobs),
+        used_products(step.name, spec.steps),
+    )
+
+
+def _has_later_step_run(run: Run, name: str) -> bool:
+    """Return whether a step ran after `name`. It may have undone the work of that one."""
+    ancestors = ancestors_of(run.spec.steps)
+    return any(status.runs and name in ancestors[status.name] for status in run.status.steps)

@@ -1,0 +1,90 @@
+"""The user-facing operations on the runs of workflows: read the steps, decide, and retry."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING
+
+import structlog
+
+from decube.kit.errors import Conflict, Invalid
+from decube.parts.jobs.runs.states import awaits_decision, is_finished
+from decube.parts.jobs.runs.storage import RunUpdate
+from decube.parts.jobs.runs.types import Run
+from decube.parts.jobs.workflows.approvals import decide
+from decube.parts.jobs.workflows.engine import WorkflowEngine
+from decube.parts.jobs.workflows.plan import active_children
+from decube.parts.jobs.workflows.resuming import resume_from_failure
+from decube.parts.jobs.workflows.views import step_views_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from decube.access.users import User
+    from decube.kit.clock import Clock
+    from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
+    from decube.parts.jobs.runs.service import RunService
+    from decube.parts.jobs.runs.storage import RunStorage
+    from decube.parts.jobs.workflows.approvals import Decision
+    from decube.parts.jobs.workflows.views import StepView
+
+_log = structlog.get_logger("decube.jobs")
+
+
+class WorkflowService:
+    """Reads the steps of runs, records approvals, and retries runs. `engine` executes the steps."""
+
+    def __init__(
+        self,
+        storage: RunStorage,
+        runs: RunService,
+        dispatcher: Dispatcher,
+        clock: Clock,
+        is_leader: Callable[[], bool],
+    ) -> None:
+        self._storage = storage
+        self._runs = runs
+        self._dispatcher = dispatcher
+        self._clock = clock
+        self.engine = WorkflowEngine(storage, dispatcher, clock, is_leader, runs.new_id)
+
+    async def steps_of(self, run: Run) -> list[StepView]:
+        """Return the steps of a run, with the current state of those that are active."""
+        children = map(self._dispatcher.with_pending_reason, await self._active_children(run))
+        return step_views_of(run, {child.metadata.name: child for child in children})
+
+    async def decide(self, run_id: str, decision: Decision) -> Run:
+        """Approve or reject a step. Raises `Invalid`, `NotFound`, `Denied` and `Conflict`."""
+        await self._runs.get(run_id)  # validates the id
+        transition = partial(decide, decision=decision, now=self._clock.now())
+        run = await self._storage.update(RunUpdate(run_id, transition))
+        event = "a step was approved" if decision.is_approved else "a step was rejected"
+        _log.info(event, run=run_id, job=run.spec.job, step=decision.step, user=decision.user.name)
+        return run
+
+    async def retry(self, run_id: str, user: User, *, is_from_failed: bool = False) -> Run:
+        """Queue a run again; a workflow optionally without the steps that have succeeded.
+
+        Raises like `RunService.retry`.
+        """
+        run = await self._runs.get(run_id)
+        if is_from_failed and not run.spec.is_workflow and not run.spec.parent:
+            raise Invalid(f"run {run_id} has no steps: retry all of it", field="from_failed")
+        if is_from_failed and run.status.state == "SUCCEEDED":
+            raise Conflict(f"run {run_id} has succeeded, so no step is left: retry all of it")
+        children = await self._active_children(run) if awaits_decision(run) else []
+        for child in children:
+            if not is_finished(child) and not awaits_decision(child):
+                raise Conflict(
+                    f"step {child.spec.step} of run {run_id} may still be running: wait for its "
+                    "end, or cancel the run"
+                )
+        adapt = resume_from_failure if is_from_failed else None
+        queued = await self._runs.retry(run_id, user, adapt=adapt)
+        for child in children:
+            await self._runs.cancel(child.metadata.name, user)
+        return queued
+
+    async def _active_children(self, run: Run) -> list[Run]:
+        children = await self._storage.get_all(active_children(run))
+        return [child for child in children if isinstance(child, Run)]
