@@ -68,7 +68,8 @@ def test_the_environment_has_nothing_of_the_executor(server: JobServer) -> None:
     run = server.submit("env", environment={"NAME": "Ann\nB=C"})
     names = {line.partition("=")[0] for line in server.wait(run).log.decode().splitlines()}
     details = {"EXECUTION_ID", "EXECUTION_NAME", "IMAGE_TAG", "JOB_NAME", "USER_EMAIL"}
-    assert names - details == {"PATH", "HOME", "LANG", "PWD", "DECUBE_ATTEMPT", "NAME", "B"}
+    login = {"PATH", "HOME", "USER", "LOGNAME", "SHELL", "LANG", "PWD"}
+    assert names - details == login | {"DECUBE_ATTEMPT", "NAME", "B"}
 
 
 def test_each_job_starts_in_an_empty_directory(
@@ -79,7 +80,7 @@ def test_each_job_starts_in_an_empty_directory(
     script = f"ls -A; mkdir -p a/b; touch a/b/c .d; ln -s {kept} link; chmod 500 a; pwd"
     first = server.wait(server.submit("sh", "-c", script))
     assert first.log.decode().startswith(str(executor.directory))
-    wait_until(lambda: not [*Path(first.log.decode().strip()).iterdir()], "it is empty")
+    wait_until(lambda: not Path(first.log.decode().strip()).exists(), "it is deleted")
     assert (kept / "inner").exists()
     second = server.wait(server.submit("sh", "-c", "ls -A; pwd; rmdir $PWD"))
     assert second.log.count(b"\n") == 1

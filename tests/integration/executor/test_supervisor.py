@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from tests.support.jobs.fake_server import FakeRun, JobServer
 
-LEASE_S = 6
+LEASE_S, TTL_S = 6, 2
 # It ignores SIGTERM, has a child that left its session, and writes the time since the boot.
 STUBBORN = (
     "trap '' TERM; (trap '' TERM; setsid sleep 300) & echo $$; "
@@ -34,7 +34,7 @@ def test_jobs_end_before_another_attempt_starts(
     server: JobServer, executor: ExecutorProcess, tmp_path: Path, how: str
 ) -> None:
     """The server gives the run to others after the lease."""
-    server.lease_s = LEASE_S
+    server.lease_s, server.ttl_s = LEASE_S, TTL_S
     executor.start()
     beat = tmp_path / "beat"
     run, pid = started(server, "sh", "-c", STUBBORN.format(beat))
@@ -51,6 +51,17 @@ def test_jobs_end_before_another_attempt_starts(
     jobs = [pid for pid in executor.processes() if pid != executor.supervisor()]
     wait_until(lambda: [*filter(is_alive, jobs)] == [kept_pid], "only the kept job runs")
     assert (run.attempt, kept.attempt) == (1, 1)
+
+
+def test_a_job_continues_while_a_long_poll_hangs(
+    server: JobServer, executor: ExecutorProcess
+) -> None:
+    """Only the responses to long polls moved the deadline, counted from their requests."""
+    server.lease_s, server.ttl_s = LEASE_S, TTL_S
+    executor.start()
+    run, _ = started(server, "sh", "-c", f"echo $$; sleep {LEASE_S}", on_lost="fail")
+    server.late_responses.append("/work")
+    assert server.wait(run).state == "SUCCEEDED"
 
 
 def test_a_job_that_was_stopped_with_the_lease_starts_again(
@@ -108,6 +119,7 @@ def test_a_killed_supervisor_is_replaced(server: JobServer, executor: ExecutorPr
     wait_until(lambda: not is_alive(pid) and not is_alive(kept_pid), "the jobs have ended")
     wait_until(lambda: run.attempt == 2 and run.log, "the next attempt")
     assert server.wait(kept).reason.startswith("its result is unknown")
+    assert kept.log.startswith(b"%d\n\n[decube: the log ends here, because" % kept_pid)
 
 
 def test_a_job_starts_although_the_supervisor_was_killed_before(

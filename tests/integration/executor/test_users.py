@@ -29,11 +29,15 @@ def test_a_job_has_only_the_rights_of_its_user(server: JobServer, open_directory
     executor = ExecutorProcess(open_directory / "executor", server.address)
     try:
         executor.start("--user", "nobody")
-        script = "id -un; id -G; touch mine; ls ../../attempts 2>/dev/null || echo no; pwd"
+        script = "id -un; id -G; touch mine; ls ../../../attempts 2>/dev/null || echo no; pwd"
         run = server.wait(server.submit("sh", "-c", script))
         lines = run.log.decode().splitlines()
         assert (lines[:2], lines[-2]) == (["nobody", "65534"], "no")
-        wait_until(lambda: not [*Path(lines[-1]).iterdir()], "its directory is empty")
+        wait_until(lambda: not Path(lines[-1]).exists(), "its directory is deleted")
+        # Opening the pipe was denied, and the variables were unset or unusable.
+        script = "echo $USER > /dev/stdout; echo $LOGNAME > /dev/stderr; $SHELL -c 'touch ~/f'"
+        run = server.wait(server.submit("sh", "-euc", script))
+        assert (run.exit_code, run.log) == (0, b"nobody\nnobody\n")
         assert server.wait(server.submit("no-such-command")).exit_code == 127
         assert server.wait(server.submit("sh", "-c", "exit 7")).exit_code == 7
     finally:

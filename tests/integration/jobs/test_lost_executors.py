@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import os
+import signal
+import time
 from typing import TYPE_CHECKING
 
+import pytest
 from tests.support.jobs.fleet import Fleet
 from tests.support.network.tcp_proxy import TcpProxy
-from tests.support.waiting import wait_until
+from tests.support.waiting import pause, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -55,8 +59,27 @@ class Writer:
         return run["state"], run["attempt"]
 
 
+@pytest.mark.slow
+def test_a_job_outlasts_outages_of_the_ttl_at_every_phase(tmp_path: Path) -> None:
+    """It was stopped after a third to a half of that time."""
+    ttl_s = 20
+    with Fleet(tmp_path, servers=1, ttl_s=ttl_s) as fleet:
+        executor = fleet.add_executor(fleet.servers[0].rest_address)
+        job = Writer(fleet, tmp_path, "fail")
+        job.wait("RUNNING", 1)
+        for phase_s in (3.0, 5.7, 7.9):
+            for pid in (fleet.servers[0].pid, executor.pid):
+                time.sleep(phase_s)  # noqa: TID251 - the times are the subject
+                pause(pid)
+                time.sleep(ttl_s)  # noqa: TID251 - as above
+                os.kill(pid, signal.SIGCONT)
+                assert job.writes()
+        job.end()
+        job.wait("SUCCEEDED", 1)
+
+
 async def test_a_job_without_its_server_follows_its_policy(tmp_path: Path) -> None:
-    """The executor is lost after `jobs.executor_ttl`, and has stopped its jobs by then."""
+    """The executor stops its jobs after `jobs.executor_ttl`, and only then counts as lost."""
     with Fleet(tmp_path, servers=2) as fleet:
         near, far = (server.rest_address for server in fleet.servers)
         async with TcpProxy(near) as network:

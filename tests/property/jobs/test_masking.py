@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import base64
+import random  # noqa: TID251 - with a seed
+
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -9,7 +12,7 @@ from decube.parts.jobs.executor.supervisor.masking import MASK, SecretMasker
 
 # Few letters, so that secrets repeat, overlap and contain each other.
 TEXTS = st.text("abc\n", max_size=60).map(str.encode)
-SECRETS = st.lists(st.text("abc", min_size=1, max_size=6).map(str.encode), max_size=4)
+SECRETS = st.lists(st.text("abc", min_size=1, max_size=5).map(str.encode), max_size=4)
 PIECES = st.lists(TEXTS, max_size=12)
 
 
@@ -53,9 +56,28 @@ def test_only_the_start_of_a_secret_is_held_back(pieces: list[bytes], secrets: l
         assert len(rest) < longest + len(MASK) * longest
 
 
+@given(
+    st.integers(0, 80),
+    st.integers(16, 80),
+    st.sampled_from([b"\n", b"\r\n", b"\n    "]),
+    st.integers(1, 200),
+)
+def test_a_secret_is_masked_across_wrapped_lines(
+    start: int, width: int, line_break: bytes, piece_bytes: int
+) -> None:
+    """The output of `base64` showed secrets that were longer than one of its lines."""
+    text = base64.b64encode(random.Random(1).randbytes(180))  # noqa: S311 - as above
+    lines = [text[offset : offset + width] for offset in range(0, len(text), width)]
+    wrapped, mask = line_break.join(lines), SecretMasker([text[start : start + 100]])
+    offsets = range(0, len(wrapped), piece_bytes)
+    masked = b"".join(mask.feed(wrapped[offset : offset + piece_bytes]) for offset in offsets)
+    assert b"".join((masked + mask.finish()).split()) == text[:start] + MASK + text[start + 100 :]
+
+
 def test_a_line_is_printed_at_once() -> None:
     mask = SecretMasker([b"hunter2"])
     assert mask.feed(b"first line\n") == b"first line\n"
+    assert mask.feed(b"ends with h\n") == b"ends with h\n"
     assert mask.feed(b"password: hun") == b"password: "
     assert mask.feed(b"ter2\n") == b"***\n"
     assert mask.feed(b"hunt") == b""

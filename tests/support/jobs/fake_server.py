@@ -81,6 +81,8 @@ class JobServer:
     def __init__(self) -> None:
         self.address = ""
         self.lease_s = 30
+        self.ttl_s = 0
+        """With 0, the fake is a server of release a9347073."""
         self.runs: dict[str, FakeRun] = {}
         self.sessions: dict[str, tuple[str, float]] = {}
         """The name of each session's executor, and when it ends."""
@@ -157,7 +159,9 @@ class JobServer:
             self._lose(name, kept)
             session = f"session-{len(self.registrations)}"
             self.sessions[session] = (name, seconds_since_boot() + self.lease_s)
-            return Session(session, self.lease_s, tuple(stop), takes_reports=True)
+            return Session(
+                session, self.lease_s, tuple(stop), takes_reports=True, ttl_seconds=self.ttl_s
+            )
 
     def _lose(self, name: str, kept: set[AttemptId] | frozenset[AttemptId] = frozenset()) -> None:
         for run in self.runs.values():

@@ -85,8 +85,9 @@ class JobsSettings(Section, frozen=True, kw_only=True):
     executor_ttl: Annotated[
         Duration,
         Meta(
-            description="Time without contact after which an executor counts as lost, in whole "
-            "seconds and at least 5s. It has stopped its jobs by then."
+            description="Time for which jobs continue without contact between their executor and a "
+            "server, in whole seconds and at least 5s. Then the executor stops them, and counts as "
+            "lost."
         ),
     ] = parse_duration("30s")
     history: Annotated[

@@ -96,8 +96,8 @@ class JobsPart(Part):
 
         storage = RunStorage(store, unreadable)
         runs = RunService(store, storage, catalog, clock)
-        lease_s = int(settings.jobs.executor_ttl.seconds)
-        sessions = ExecutorSessions(store, unreadable, clock=clock, ids=ids, lease_s=lease_s)
+        ttl_s = int(settings.jobs.executor_ttl.seconds)
+        sessions = ExecutorSessions(store, unreadable, clock=clock, ids=ids, ttl_s=ttl_s)
         environment = EnvironmentBuilder(catalog).build
         dispatcher = Dispatcher(storage, sessions, environment, clock, settings.node.id)
         dispatcher.reconciler.limits_of = runs.limits_of

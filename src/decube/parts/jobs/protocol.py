@@ -8,9 +8,10 @@
     DELETE /api/v1/executors/NAME/sessions/ID                              after all reports
 
 Every successful request is a heartbeat: it renews the session for `lease_seconds`, counted from
-when the executor sent it. Without heartbeats, the executor stops its jobs before the lease expires,
-except jobs with `on_lost: keep`. A request in an expired session gets a 409 with the reason
-`session_over` in its details; the executor then registers again and lists what it still runs.
+when the executor sent it. Jobs outlast an outage of `ttl_seconds`. In the rest of the lease, the
+executor stops them, except jobs with `on_lost: keep`. A request in an expired session gets a 409
+with the reason `session_over` in its details; the executor then registers again and lists what it
+still runs.
 
 The executor keeps each log until the append with its end has succeeded. After a server crash or a
 switch to another server, a `conflict` names a lower offset from which to resend.
@@ -73,13 +74,15 @@ class AttemptId(msgspec.Struct, frozen=True):
 class Session(msgspec.Struct, frozen=True):
     """The response to a registration. The executor must stop the stale attempts in `stop`.
 
-    If `takes_reports` is set, the server accepts reports inside a `WorkRequest`.
+    If `takes_reports` is set, the server accepts reports inside a `WorkRequest`. Servers of release
+    a9347073 send no `ttl_seconds`.
     """
 
     session: str
     lease_seconds: int
     stop: tuple[AttemptId, ...] = ()
     takes_reports: bool = False
+    ttl_seconds: int = 0
 
 
 class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -34,7 +34,7 @@ _FIRST_ERROR_STATUS: Final = 300
 _UNAUTHENTICATED: Final = 401
 _TIMEOUT_S: Final = 10.0
 _FAILOVER_S: Final = 3.0
-"""How late a long poll may be while there are other servers: the lease must outlast a hung one."""
+"""How late a long poll may be while there are other servers, and any heartbeat."""
 _LOG_TIMEOUT_S: Final = 20.0
 _TOKEN_REFRESH_S: Final = 5.0
 """The interval between token refreshes, which can block on the server and need a thread."""
@@ -114,6 +114,14 @@ class ExecutorClient:
         """Send the server status reports on this executor's runs."""
         request = Reports(session=session, reports=tuple(reports))
         return await self._post(f"{self._path}/reports", request, _VERDICTS_DECODER, _TIMEOUT_S)
+
+    async def heartbeat(self, session: str) -> float:
+        """Renew the session. It fails early, so that the next one finds a server that is back."""
+        request = Reports(session=session, reports=())
+        _, began_s = await self._post(
+            f"{self._path}/reports", request, _VERDICTS_DECODER, _FAILOVER_S
+        )
+        return began_s
 
     async def append_logs(self, appends: Sequence[LogAppend]) -> tuple[LogOutcome, ...]:
         """Upload chunks of several logs."""

@@ -18,14 +18,14 @@ from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
 from decube.kit.process.service_manager import notify_systemd
 from decube.kit.tasks import wait_at_most
-from decube.parts.jobs.executor.reports import AttemptReporter, is_session_over
-from decube.parts.jobs.executor.session import ExecutorInfo, SessionKeeper
+from decube.parts.jobs.executor.session import ExecutorInfo, SessionKeeper, is_session_over
 from decube.parts.jobs.executor.tracker import AttemptTracker
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.jobs.executor.client import ExecutorClient
+    from decube.parts.jobs.executor.reports import AttemptReporter
     from decube.parts.jobs.executor.runtimes.interface import JobRuntime
     from decube.parts.jobs.protocol import Verdict, Work
 
@@ -34,7 +34,7 @@ _EXIT_GRACE_S: Final = 5.0
 _FULL_POLL_DELAY_S: Final = 0.25
 """How long an executor at full capacity waits before it polls just for stop requests."""
 _RETRY_S_MAX: Final = 1.0
-"""The longest pause after a failed poll while jobs run, because their lease runs out."""
+"""The longest pause after a failed poll while jobs run, because they may have to be stopped."""
 _FLUSH_S_MAX: Final = 10.0
 _SUPERSEDED_POLLS_MAX: Final = 4
 _log = structlog.get_logger("decube.executor")
@@ -68,7 +68,11 @@ class Executor:
             await self._open_first_session()
             async with asyncio.TaskGroup() as tasks:
                 reporting = tasks.create_task(self._tracker.run(), name="report")
+                heartbeats = tasks.create_task(
+                    self._sessions.send_heartbeats(self._tracker.running), name="heartbeats"
+                )
                 await self._poll_until_drained()
+                heartbeats.cancel()
                 await self._flush_and_end_session()
                 reporting.cancel()
                 self._poller.close()
@@ -121,8 +125,7 @@ class Executor:
             if not free and not self._is_draining and not await self._stays_at_capacity():
                 continue
             try:
-                # After a failure the lease is short, and only a response renews it.
-                await self._poller.poll(free, waits=not backoff.failures)
+                await self._poller.poll(free)
             except DecubeError as error:
                 if not is_session_over(error):
                     _log.warning("cannot ask for work", error=error.message)
@@ -173,11 +176,10 @@ class WorkPoller:
         self._superseded: set[asyncio.Task[None]] = set()
         self._interrupted: asyncio.Future[None] | None = None
 
-    async def poll(self, free: int, *, waits: bool = True) -> None:
+    async def poll(self, free: int) -> None:
         """Send a long poll, and wait for its response or for `interrupt`. Raises `DecubeError`."""
         session = await self._sessions.id()
-        wait_s = self._sessions.wait_s if waits else 0.0
-        request = asyncio.create_task(self._send_long_poll(session, free, wait_s))
+        request = asyncio.create_task(self._send_long_poll(session, free, self._sessions.wait_s))
         self._free = free
         self._interrupted = asyncio.get_running_loop().create_future()
         await asyncio.wait({request, self._interrupted}, return_when=asyncio.FIRST_COMPLETED)

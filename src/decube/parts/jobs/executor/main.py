@@ -19,7 +19,6 @@ from decube.kit.tasks import cancel_and_wait
 from decube.parts.jobs.executor.client import ExecutorClient, TokenSource
 from decube.parts.jobs.executor.data_directory import lock_data_directory
 from decube.parts.jobs.executor.executor import Executor
-from decube.parts.jobs.executor.reports import is_session_over
 from decube.parts.jobs.executor.runtimes.simulated import SimulatedJobRuntime
 from decube.parts.jobs.executor.runtimes.supervised import (
     containerd_runtime,
@@ -27,7 +26,7 @@ from decube.parts.jobs.executor.runtimes.supervised import (
     process_runtime,
 )
 from decube.parts.jobs.executor.servers import ServerTracker
-from decube.parts.jobs.executor.session import ExecutorInfo
+from decube.parts.jobs.executor.session import ExecutorInfo, is_session_over
 
 if TYPE_CHECKING:
     from decube.parts.jobs.executor.options import ExecutorOptions

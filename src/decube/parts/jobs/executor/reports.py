@@ -8,14 +8,14 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.backoff import Backoff
-from decube.kit.errors import Conflict, DecubeError
-from decube.parts.jobs.protocol import SESSION_OVER, Report, Verdict
+from decube.kit.errors import DecubeError
+from decube.parts.jobs.executor.session import SessionKeeper, is_session_over
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from decube.parts.jobs.executor.client import ExecutorClient
-    from decube.parts.jobs.executor.session import SessionKeeper
+    from decube.parts.jobs.protocol import Report, Verdict
 
 _BATCH_MAX: Final = 500
 _BATCH_DELAY_S: Final = 0.002
@@ -115,8 +115,3 @@ class AttemptReporter:
 
 def _key(report: Report) -> tuple[str, int]:
     return report.run, report.attempt
-
-
-def is_session_over(error: DecubeError) -> bool:
-    """Return whether the server rejected a request because the session has expired."""
-    return isinstance(error, Conflict) and error.details.get("reason") == SESSION_OVER

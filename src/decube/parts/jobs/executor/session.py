@@ -1,34 +1,43 @@
 """Keeps the executor's session: opens it on demand, and renews it with every heartbeat.
 
-Each heartbeat moves the deadline at which the runtime stops the jobs. That deadline comes before
-the lease expires on the server; the margin covers slow machines and clock drift.
+Each heartbeat moves the deadlines at which the runtime stops the jobs. They lie in the *margin*
+between the session's TTL and the end of its lease. With the default settings:
+
+    0 s   the last heartbeat; while jobs run, the next one follows within 3 s
+    30 s  the TTL. An outage of this length has ended by 33 s, whenever it began
+    36 s  SIGTERM
+    42 s  SIGKILL
+    45 s  the lease ends, and the server may start the jobs elsewhere
+
+A heartbeat counts from when it was sent. So long polls alone would leave the deadlines up to two
+waits behind.
 """
 
 from __future__ import annotations
 
 import asyncio
+import math
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
 import structlog
 
+from decube.kit.boot_clock import seconds_since_boot
+from decube.kit.errors import Conflict, DecubeError
 from decube.kit.version import product_version
-from decube.parts.jobs.protocol import AttemptId, Registration, Report, Session
+from decube.parts.jobs.protocol import SESSION_OVER, AttemptId, Registration, Report, Session
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Collection, Sequence
 
     from decube.parts.jobs.executor.client import ExecutorClient
     from decube.parts.jobs.executor.runtimes.interface import JobRuntime
     from decube.parts.jobs.protocol import Runtime as RuntimeName
 
-_STOP_LEASE_FRACTION: Final = 0.7
-_KILL_LEASE_FRACTION: Final = 0.85
 _LONG_POLL_LEASE_FRACTION: Final = 0.2
 """A long poll waits at most this fraction of the lease, so that two in a row can fail."""
 _LONG_POLL_S_MAX: Final = 10.0
-_RENEWAL_LEASE_FRACTION: Final = 0.02
-"""A busy executor sends many heartbeats; the runtime hears of one per this fraction of the
-lease."""
+_STEPS_PER_MARGIN: Final = 5
+_RETRIES_PER_HEARTBEAT: Final = 6
 _log = structlog.get_logger("decube.executor")
 
 
@@ -39,6 +48,26 @@ class ExecutorInfo(NamedTuple):
     labels: dict[str, str]
     capacity: int
     runtime: RuntimeName
+
+
+class LeaseTiming(NamedTuple):
+    """The seconds from one heartbeat to the next, to SIGTERM, and to SIGKILL."""
+
+    heartbeat_s: float
+    stop_s: float
+    kill_s: float
+
+    @classmethod
+    def of(cls, session: Session) -> LeaseTiming:
+        """Divide a session's margin. Its last step covers slow machines and clock drift."""
+        ttl_s = session.ttl_seconds or session.lease_seconds * 2 / 3
+        step_s = (session.lease_seconds - ttl_s) / _STEPS_PER_MARGIN
+        return cls(step_s, ttl_s + 2 * step_s, session.lease_seconds - step_s)
+
+    @property
+    def retry_s(self) -> float:
+        """The pause after a failed heartbeat."""
+        return self.heartbeat_s / _RETRIES_PER_HEARTBEAT
 
 
 class AttemptSource(Protocol):
@@ -73,7 +102,8 @@ class SessionKeeper:
         self._session: Session | None = None
         self._is_abandoned = False
         self._opening = asyncio.Lock()
-        self._renewed_s = 0.0
+        self._renewed_s = -math.inf
+        self._timing = LeaseTiming(1.0, 0.0, 0.0)  # until the first session
 
     @property
     def wait_s(self) -> float:
@@ -117,7 +147,7 @@ class SessionKeeper:
         _log.info(
             "connected to the server", session=session.session, runs=len(self.attempts.held())
         )
-        self._session = session
+        self._session, self._timing, self._renewed_s = session, LeaseTiming.of(session), -math.inf
         self.renew(began_s)
         for attempt in session.stop:
             self.attempts.drop(attempt)
@@ -125,14 +155,35 @@ class SessionKeeper:
 
     def renew(self, began_s: float) -> None:
         """Postpone the deadline at which jobs are stopped, after a successful heartbeat."""
-        if self._session is None:
-            return
-        lease_s = self._session.lease_seconds
-        if began_s >= self._renewed_s + lease_s * _RENEWAL_LEASE_FRACTION:
+        timing = self._timing
+        # A busy executor sends many heartbeats, and the runtime need not hear of each.
+        if self._session is not None and began_s >= self._renewed_s + timing.retry_s:
             self._renewed_s = began_s
-            self._runtime.renew(
-                began_s + lease_s * _STOP_LEASE_FRACTION, began_s + lease_s * _KILL_LEASE_FRACTION
-            )
+            self._runtime.renew(began_s + timing.stop_s, began_s + timing.kill_s)
+
+    async def send_heartbeats(self, running: Collection[str]) -> None:
+        """Renew the session while there are jobs and no other request does so, until cancelled."""
+        while True:
+            pause_s = self._renewed_s + self._timing.heartbeat_s - seconds_since_boot()
+            if not running:
+                pause_s = self._timing.heartbeat_s  # the report of a job's start is a heartbeat
+            elif pause_s <= 0:
+                await self._send_heartbeat()
+                pause_s = self._timing.retry_s
+            await asyncio.sleep(pause_s)
+
+    async def _send_heartbeat(self) -> None:
+        session = ""
+        try:
+            session = await self.id()
+            began_s = await self._client.heartbeat(session)
+        except DecubeError as error:
+            _log.debug("a heartbeat failed", error=error.message)
+            if is_session_over(error):
+                self.discard(session)
+        else:
+            if self.is_current(session):
+                self.renew(began_s)
 
     def discard(self, session: str) -> None:
         """Discard a session that the server has declared expired."""
@@ -148,3 +199,8 @@ class SessionKeeper:
         session, self._session = self._session, None
         if session is not None:
             await self._client.end(session.session)
+
+
+def is_session_over(error: DecubeError) -> bool:
+    """Return whether the server rejected a request because the session has expired."""
+    return isinstance(error, Conflict) and error.details.get("reason") == SESSION_OVER

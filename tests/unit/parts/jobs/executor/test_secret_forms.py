@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import subprocess
 from urllib.parse import urlencode
 
 import pytest
@@ -38,6 +39,44 @@ def test_urls_and_json_are_masked() -> None:
 def test_each_line_of_a_key_is_masked() -> None:
     key = "-----BEGIN KEY-----\nMIIEvQIBADANBgkq\nhkiG9w0BAQEFAASC\n-----END KEY-----\n"
     assert masked(key, b"> MIIEvQIBADANBgkq\r\n> hkiG9w0BAQEFAASC\r\n") == b"> ***\r\n> ***\r\n"
+
+
+@pytest.mark.parametrize(
+    "secret",
+    [
+        "it's-a-Pa55word",
+        "'Pa55word''s'",
+        'a "Pa55word", $5 & `more` \\ [x]',
+        "Pa55word\twith\x1b 'controls' \u00e9",
+        "it's my  Pa55word\n",
+    ],
+)
+@pytest.mark.parametrize(
+    "script",
+    [
+        'set -x; : "$S" "--password=$S"; COPY=$S',
+        "set -f -x; echo $S",
+        'printf "%q\\n" "$S"; declare -p S; set | grep -A1 ^S=',
+    ],
+)
+def test_what_bash_prints_is_masked(secret: str, script: str) -> None:
+    """The trace of `set -x` showed secrets that have a quote."""
+    if "set -f" in script:
+        secret = secret.replace("\x1b", "")
+    for locale in ("C.UTF-8", "C") if "set -f" not in script else ("C.UTF-8",):
+        environment = {"S": secret, "LC_ALL": locale, "PATH": "/usr/bin:/bin"}
+        output = subprocess.check_output(
+            ["bash", "-c", script], env=environment, stderr=subprocess.STDOUT
+        )
+        assert b"Pa55word" in output
+        assert b"Pa55word" not in masked(secret, output)
+
+
+@pytest.mark.parametrize("encode", [base64.encodebytes, lambda data: data.hex().encode()])
+def test_a_file_is_masked_also_without_its_last_newline(encode) -> None:  # noqa: ANN001
+    secret = "".join(f"line {number} of a key\n" for number in range(20))
+    for text in (secret, secret.strip()):
+        assert len(masked(secret, encode(text.encode()))) <= len("***x==\n")
 
 
 def test_short_secrets_hide_only_themselves() -> None:

@@ -153,7 +153,8 @@ class OctaviusExecutors:
                     session = entry.view.status.session
             if session in ("", expired):
                 registration = replace(_REGISTRATION, resumed=await self._attempts_to_resume(name))
-                session = (await self._dispatcher.register(name, registration)).session
+                opened = await self._dispatcher.register(name, registration, stops_jobs=False)
+                session = opened.session
             self._sessions[name] = session
             return session
 

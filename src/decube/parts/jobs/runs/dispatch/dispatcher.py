@@ -167,16 +167,22 @@ class Dispatcher:
                     await self.runs.wait_until(Revision(run.metadata.resource_version))
                 await self.queue.wait_until_finished(run_id)
 
-    async def register(self, name: str, registration: Registration) -> Session:
-        """Open a session for an executor, and move its still valid attempts to that session."""
-        executor = await self.sessions.open(name, registration)
+    async def register(
+        self, name: str, registration: Registration, *, stops_jobs: bool = True
+    ) -> Session:
+        """Open a session for an executor, and move its still valid attempts to that session.
+
+        An executor that never stops its jobs, such as Octavius', needs no time for that.
+        """
+        ttl_s = self.sessions.ttl_s
+        lease_s = self.sessions.lease_s if stops_jobs else ttl_s
+        executor = await self.sessions.open(name, registration, lease_s)
         session = executor.status.session
         await self.reconciler.reconcile(executor, registration)
         stop = await self._resume_attempts(name, session, registration.resumed)
         if executor.status.is_resuming:
             await self.sessions.resumed(executor)
-        lease_s = executor.status.lease_seconds
-        return Session(session, lease_s, stop, takes_reports=True)
+        return Session(session, lease_s, stop, takes_reports=True, ttl_seconds=ttl_s)
 
     async def _resume_attempts(
         self, name: str, session: str, resumed: Sequence[AttemptId]

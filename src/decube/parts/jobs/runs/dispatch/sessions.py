@@ -1,8 +1,12 @@
 """Executor sessions: each is the key `/decube/executors/NAME`, attached to a store lease.
 
-Every request of an executor is a heartbeat, and any server can renew the lease. To keep busy
-executors cheap, a server renews it only every sixth of its TTL; the store lease is longer by that
-interval than the TTL that executors are told.
+Every request of an executor is a heartbeat, and any server can renew the lease. From the last one:
+
+    |---- TTL: jobs continue ----|-- margin: the executor stops them --|-- renewal interval --|
+    |------------------- the lease that the executor is told ----------|
+    |------------------- the store lease, after which the executor is lost -------------------|
+
+To keep busy executors cheap, a server renews the store lease only every sixth of the TTL.
 """
 
 from __future__ import annotations
@@ -34,8 +38,9 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 CAPACITY_MAX: Final = 10_000
-LEASE_S_DEFAULT: Final = 30
-_RENEWALS_PER_LEASE: Final = 6
+TTL_S_DEFAULT: Final = 30
+_MARGIN_S_MAX: Final = 20
+_RENEWALS_PER_TTL: Final = 6
 _log = structlog.get_logger("decube.jobs")
 
 
@@ -50,13 +55,13 @@ class ExecutorSpec(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ExecutorStatus(msgspec.Struct, frozen=True, omit_defaults=True):
-    """An executor's session id, and the TTL that each heartbeat renews.
+    """An executor's session id, and its TTL in `lease_seconds`.
 
     `is_resuming` is set until the runs of its earlier sessions have been moved to this one.
     """
 
     session: str = ""
-    lease_seconds: int = LEASE_S_DEFAULT
+    lease_seconds: int = TTL_S_DEFAULT
     is_resuming: bool = False
 
 
@@ -85,7 +90,7 @@ EXECUTORS: Final = Kind("executors", "executor", Executor, validate_executor, is
 class ExecutorSessions:
     """Opens, renews and ends the sessions of all executors in the cluster.
 
-    `lease_s` is the TTL of new sessions.
+    `ttl_s` is the TTL of new sessions, and `lease_s` includes the margin for stopping jobs.
     """
 
     def __init__(
@@ -95,10 +100,11 @@ class ExecutorSessions:
         *,
         clock: Clock,
         ids: Ids,
-        lease_s: int = LEASE_S_DEFAULT,
+        ttl_s: int = TTL_S_DEFAULT,
     ) -> None:
         self._store = store
-        self.lease_s = lease_s
+        self.ttl_s = ttl_s
+        self.lease_s = ttl_s + min(math.ceil(ttl_s / 2), _MARGIN_S_MAX)
         self._clock = clock
         self._ids = ids
         self._objects = Objects(store, EXECUTORS, unreadable, clock=clock, ids=ids)
@@ -108,15 +114,15 @@ class ExecutorSessions:
         )
         self._renewed_at: dict[str, float] = {}
 
-    async def open(self, name: str, registration: Registration) -> Executor:
-        """Open a session for an executor.
+    async def open(self, name: str, registration: Registration, lease_s: int) -> Executor:
+        """Open a session that lasts at least `lease_s` after each heartbeat.
 
         Raises `Invalid`, and `AlreadyExists` while another machine is connected under the same
         name.
         """
         granted_s = self._clock.monotonic_s()
         lease = await self._store.lease_grant(
-            self.lease_s + math.ceil(_lease_renewal_interval_s(self.lease_s))
+            lease_s + math.ceil(_lease_renewal_interval_s(self.ttl_s))
         )
         metadata = ObjectMeta(name=EXECUTORS.check_name(name), labels=registration.labels)
         spec = ExecutorSpec(
@@ -127,7 +133,7 @@ class ExecutorSessions:
             features=registration.features,
         )
         session = self._ids.request_id()
-        status = ExecutorStatus(session, self.lease_s, is_resuming=bool(registration.resumed))
+        status = ExecutorStatus(session, self.ttl_s, is_resuming=bool(registration.resumed))
         desired = Executor(metadata, spec, status)
         companions = Companions(lease=lease.id)
         try:
@@ -239,9 +245,9 @@ class ExecutorSessions:
         return executor
 
 
-def _lease_renewal_interval_s(lease_s: int) -> float:
+def _lease_renewal_interval_s(ttl_s: int) -> float:
     """Return the minimum interval between renewals of a session's store lease."""
-    return lease_s / _RENEWALS_PER_LEASE
+    return ttl_s / _RENEWALS_PER_TTL
 
 
 def _index_by_session(executor: Executor) -> Iterator[str]:

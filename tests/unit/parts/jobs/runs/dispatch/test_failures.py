@@ -77,7 +77,7 @@ async def test_runs_are_not_lost_while_their_executor_registers_again(
         (assignment,) = (await executor.work(wait_s=20)).assignments
         resumed = (AttemptId(run_id, assignment.attempt),)
         # What remains of a registration whose server was killed.
-        await dispatcher.sessions.open("e1", Registration(instance="e1", resumed=resumed))
+        await dispatcher.sessions.open("e1", Registration(instance="e1", resumed=resumed), 30)
         await dispatcher.sessions.cache.wait_until((await store.status()).revision)
         await dispatcher.handle_lost_executors()
         assert (await status_of(store, run_id)).state == "ASSIGNED"
