@@ -34,7 +34,7 @@ def test_a_failed_write_leaves_nothing(tmp_path: Path) -> None:
 def _call(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Run with a Python that has the call, and with one that lacks it."""
     if request.param == "missing":
-        monkeypatch.delattr(os, "memfd_create")
+        monkeypatch.delattr(os, "memfd_create", raising=False)
 
 
 @pytest.mark.usefixtures("_call")
