@@ -1,5 +1,6 @@
 """`decube jobs secrets`: sets and lists the secrets of jobs."""
 
+import codecs
 import sys
 from pathlib import Path
 from typing import Annotated, Final
@@ -9,6 +10,7 @@ from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.terminal.errors import report
 from decube.cli.terminal.inputs import prompt_hidden, read_input
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
@@ -32,7 +34,7 @@ def set_secret(
         Parameter(
             name=["--file", "-f"],
             allow_leading_hyphen=True,
-            help="File with the value; - is standard input.",
+            help="File with the value, which is stored byte for byte; - is standard input.",
         ),
     ] = None,
     server: Server = Server(),
@@ -40,13 +42,15 @@ def set_secret(
 ) -> None:
     """Set a secret that a job declares. Runs get it as an environment variable.
 
-    The value is asked for without showing it, or read from standard input or
-    --file, without a line break at its end. Nothing can show it again.
+    The value is asked for without showing it, or read from --file or standard
+    input. It is stored unchanged, except that a single line on standard input
+    loses its line break. Nothing can show it again.
 
     For example:
 
         decube jobs secrets set deploy API_KEY
         decube jobs secrets set deploy API_KEY < key.txt
+        decube jobs secrets set deploy SSH_KEY --file ~/.ssh/deploy
     """
     client = job_client(server)
     value = _read_secret_value(None if str(file) == "-" else file, name)
@@ -123,9 +127,28 @@ def _read_secret_value(file: Path | None, name: str) -> str:
         return prompt_hidden(f"Value of {name}: ")
     try:
         content = read_input() if file is None else file.expanduser().read_bytes()
-        text = decode(content)
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}", field="file") from error
+    return secret_value_of(content, is_file=file is not None)
+
+
+def secret_value_of(content: bytes, *, is_file: bool) -> str:
+    """Return the secret in the bytes of a file or of standard input. Raises `Invalid`."""
+    # No variable can hold the zero bytes of UTF-16, which PowerShell writes.
+    is_utf_16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    try:
+        text = decode(content) if is_utf_16 else content.decode()
     except ValueError:
-        raise Invalid("the value is not UTF-8 text", field="value") from None
-    return text.removesuffix("\n").removesuffix("\r")
+        hint = "encode a binary file with `base64`, and decode it in the job"
+        raise Invalid("the value is not UTF-8 text", field="value", hint=hint) from None
+    line = text.removeprefix("\ufeff").removesuffix("\n").removesuffix("\r")
+    if "\n" in line:
+        return text
+    if is_utf_16 or not is_file or not line:
+        return line
+    if line != text:
+        report(
+            "warning: the value includes the file's line break or byte-order mark",
+            "`< FILE` instead of `--file FILE` stores the line alone",
+        )
+    return text

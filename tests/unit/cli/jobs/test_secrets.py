@@ -1,0 +1,32 @@
+"""The value that `decube jobs secrets set` stores."""
+
+from __future__ import annotations
+
+import pytest
+
+from decube.cli.jobs.secrets import secret_value_of
+from decube.kit.errors import Invalid
+
+
+@pytest.mark.parametrize("is_file", [True, False])
+@pytest.mark.parametrize("text", ["-----BEGIN\nabc\n-----END\n", "a\r\nb\r\n", "a\n\n", " é "])
+def test_several_lines_are_stored_byte_for_byte(text: str, *, is_file: bool) -> None:
+    """An SSH key lost its last line break, without which ssh rejects it."""
+    assert secret_value_of(text.encode(), is_file=is_file) == text
+
+
+def test_a_single_line_keeps_its_line_break_only_in_a_file(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    assert secret_value_of(b"horse\n", is_file=False) == "horse"
+    assert not capsys.readouterr().err
+    assert secret_value_of(b"horse\n", is_file=True) == "horse\n"
+    warning = capsys.readouterr().err
+    assert "includes the file's line break" in warning
+    assert "horse" not in warning
+
+
+def test_a_binary_file_is_rejected_with_a_hint() -> None:
+    with pytest.raises(Invalid, match="not UTF-8") as rejected:
+        secret_value_of(b"\x30\x82\xff", is_file=True)
+    assert "base64" in str(rejected.value.details["hint"])
