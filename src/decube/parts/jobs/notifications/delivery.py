@@ -18,9 +18,6 @@ from decube.parts.jobs.notifications.messages import (
 from decube.parts.jobs.notifications.webhooks import WebhookClient
 
 if TYPE_CHECKING:
-    from decube.config.sections.jobs import NotificationSettings
-
-if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from datetime import datetime
 
@@ -53,7 +50,8 @@ class NotificationDelivery:
         if receiver.type == "mail":
             if self.mail_server is None:
                 raise Invalid("no mail is sent: set jobs.notifications.mail_server")
-            await self.mail_server.send(mail_message(run, self.mail_sender, receiver.to))
+            mail = mail_message(run, self.mail_sender, receiver.to, message_id)
+            await self.mail_server.send(mail)
             return
         url = receiver.to
         if receiver.secret:

@@ -9,19 +9,25 @@ from __future__ import annotations
 import base64
 import binascii
 import hmac
+import re
+from datetime import datetime
 from email.message import EmailMessage
+from email.policy import default
+from email.utils import format_datetime, parseaddr
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
-    from datetime import datetime
 
     from decube.parts.jobs.runs.types import Run
 
 _SECRET_PREFIX: Final = "whsec_"  # noqa: S105 - only the form
 _REASON_LENGTH_MAX: Final = 1000
+_DOMAIN: Final = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*")
+_MAIL_POLICY: Final = default.clone(cte_type="7bit")
+"""Encodes text that is not ASCII, which a mail server need not accept."""
 _SLACK_ESCAPES: Final = str.maketrans(
     # Slack's own characters, and a mark that keeps compatible servers from mentioning somebody.
     {"&": "&amp;", "<": "&lt;", ">": "&gt;", "@": "@\N{ZERO WIDTH SPACE}"}
@@ -105,9 +111,15 @@ def slack_body(run: Run) -> bytes:
     return msgspec.json.encode({"text": text, "mrkdwn": False})
 
 
-def mail_message(run: Run, sender: str, receiver: str) -> EmailMessage:
-    """Return the mail that announces a finished run."""
-    mail = EmailMessage()
+def mail_message(run: Run, sender: str, receiver: str, message_id: str) -> EmailMessage:
+    """Return the mail that announces a finished run, as RFC 5322 specifies it.
+
+    Retries have the same `Message-ID` and `Date`, so that mail programs drop a duplicate.
+    """
+    domain = parseaddr(sender)[1].rpartition("@")[2]
+    mail = EmailMessage(_MAIL_POLICY)
+    mail["Date"] = format_datetime(datetime.fromisoformat(run.status.finished_at))
+    mail["Message-ID"] = f"<{message_id}@{domain if _DOMAIN.fullmatch(domain) else 'localhost'}>"
     mail["Subject"] = _in_one_line(_format_title(run))
     mail["From"] = sender
     mail["To"] = receiver

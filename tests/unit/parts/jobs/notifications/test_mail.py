@@ -13,7 +13,7 @@ from decube.parts.jobs.notifications.messages import mail_message
 
 
 async def test_a_mail_is_sent_and_a_rejected_receiver_is_final() -> None:
-    mail = mail_message(ended_run(), "decube@example.com", "ops@example.com")
+    mail = mail_message(ended_run(), "decube@example.com", "ops@example.com", "1.0")
     async with mail_server() as (url, mails):
         await MailServer(url=url).send(mail)
     assert b"Subject: backup: failed with exit code 3\r\n" in mails[0]
@@ -28,7 +28,7 @@ async def test_a_mail_is_sent_and_a_rejected_receiver_is_final() -> None:
 
 async def test_a_receiver_can_be_rejected_for_a_moment() -> None:
     """Many mail servers do that with the first mail of a sender, which was given up then."""
-    mail = mail_message(ended_run(), "decube@example.com", "ops@example.com")
+    mail = mail_message(ended_run(), "decube@example.com", "ops@example.com", "1.0")
     async with mail_server(rejected="ops@example.com", rejection="451 try later") as (url, _):
         with pytest.raises(ReceiverUnavailable, match="at the moment"):
             await MailServer(url=url).send(mail)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from datetime import UTC, datetime
 
+from msgspec.structs import replace
 from tests.unit.parts.jobs.notifications.runs import REASON, ended_run
 
 from decube.parts.jobs.notifications.messages import (
@@ -48,7 +49,19 @@ def test_a_text_cannot_mention_a_channel_or_become_markup_in_slack() -> None:
 
 
 def test_a_text_cannot_add_a_header_to_a_mail() -> None:
-    mail = mail_message(ended_run(), "decube@example.com", "ops@example.com")
+    mail = mail_message(ended_run(), "decube@example.com", "ops@example.com", "1.0")
     assert mail["Subject"] == "backup: failed with exit code 3"
     assert mail["Bcc"] is None
     assert "Reason: <!channel> & @all  Bcc: eve@example.com\n" in mail.get_content()
+
+
+def test_a_mail_follows_rfc_5322() -> None:
+    """Mail servers reject a mail without `Date` or `Message-ID`, or file it as spam."""
+    run = ended_run()
+    run = replace(run, status=replace(run.status, reason="é" * 900))
+    mail = mail_message(run, "DeCube <decube@example.com>", "ops@example.com", "17.0")
+    assert mail["Date"] == "Thu, 01 Jan 2026 12:00:00 +0000"
+    assert mail["Message-ID"] == "<17.0@example.com>"
+    assert mail.as_bytes().isascii()
+    assert max(map(len, mail.as_bytes().splitlines())) <= 78
+    assert "é" * 900 in mail.get_content()
