@@ -2,11 +2,13 @@
 
 A cron expression has five fields: minute, hour, day of the month, month, day of the week. Fields
 accept numbers, names such as MON or JAN, lists, ranges and steps. Macros such as `@daily` are
-case-insensitive. `decube.kit.cron` computes the fire times.
+case-insensitive. A range of weekdays or months can wrap around, as `SAT-SUN` and `NOV-FEB` do.
+`decube.kit.cron` computes the fire times.
 """
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime, tzinfo
 from functools import cache, lru_cache
 from typing import Final
@@ -23,12 +25,39 @@ _FIELDS: Final = {
     "month": "1-12 or JAN-DEC",
     "day-of-week": "0-7 or SUN-SAT",
 }
+_PERIODS: Final = ((60, "hour"), (24, "day"), (31, "month"), (12, "year"), (7, "week"))
+"""For each field: the number of its values, and the period after which it starts again."""
+_MONTHS: Final = {
+    name: number
+    for number, name in enumerate(
+        ("JAN", "FEB", "MAR", "APR", "MAY", "JUN", "JUL", "AUG", "SEP", "OCT", "NOV", "DEC"), 1
+    )
+}
+_WEEKDAYS: Final = {
+    name: number for number, name in enumerate(("SUN", "MON", "TUE", "WED", "THU", "FRI", "SAT"))
+}
+_RANGE: Final = re.compile(r"([A-Z]+|[0-9]+)-([A-Z]+|[0-9]+)(?:/(0*[1-9][0-9]*))?")
+_STEP: Final = re.compile(r"/([0-9]+)")
 
 
 def parse_cron(cron: str, zone: str) -> CronSchedule:
     """Parse a cron expression. Raises `Invalid` for a bad expression or an unknown time zone."""
     time_zone = parse_zone(zone)
     return CronSchedule(_normalize_cron(cron), time_zone)
+
+
+def validate_cron_steps(cron: str) -> None:
+    """Raise `Invalid` if a valid cron expression has a step beyond its field, such as `*/90`.
+
+    `parse_cron` accepts these, because stored schedules can have them.
+    """
+    for name, field, (size, period) in zip(_FIELDS, cron.split(), _PERIODS, strict=False):
+        if any(int(step) > size for step in _STEP.findall(field)):
+            raise _invalid_cron_error(
+                f"the {name} {quoted(field)} has a step above {size}, so it would match once in "
+                f"every {period}: steps start again with each {period}. List the times instead, "
+                "in several schedules if necessary"
+            )
 
 
 def parse_date(text: str, zone: str) -> datetime:
@@ -79,9 +108,30 @@ def _normalize_cron(cron: str) -> str:
     if len(expression) > EXPRESSION_LENGTH_MAX:
         limit = f"at most {EXPRESSION_LENGTH_MAX} are allowed"
         raise _invalid_cron_error(f"it has {len(expression)} characters, {limit}")
+    fields[3] = _unwrap_ranges(fields[3], _MONTHS)
+    fields[4] = _unwrap_ranges(fields[4], _WEEKDAYS)
+    expression = " ".join(fields)
     if syntax_error(expression) or not ever_fires(expression):
         raise _invalid_cron_error(_explain_invalid_cron(fields))
     return expression
+
+
+def _unwrap_ranges(field: str, names: dict[str, int]) -> str:
+    """Replace the ranges of a cron field that wrap around by lists: `FRI-MON` by `5,6,0,1`."""
+    lowest, size = min(names.values()), len(names)
+
+    def unwrap(term: str) -> str:
+        if (match := _RANGE.fullmatch(term.upper())) is None:
+            return term
+        first, last = (
+            int(end) if end.isdigit() else names.get(end, -1) for end in match.group(1, 2)
+        )
+        if not lowest <= last < first <= size:  # Sunday is 7 too
+            return term
+        numbers = range(first, last + size + 1, int(match[3] or 1))
+        return ",".join(str((number - lowest) % size + lowest) for number in numbers)
+
+    return ",".join(map(unwrap, field.split(",")))
 
 
 def _explain_invalid_cron(fields: list[str]) -> str:
@@ -89,10 +139,13 @@ def _explain_invalid_cron(fields: list[str]) -> str:
     for index, (name, values) in enumerate(_FIELDS.items()):
         isolated = ["*"] * len(_FIELDS)
         isolated[index] = fields[index]
-        if syntax_error(" ".join(isolated)):
-            return (
-                f"the {name} {quoted(fields[index])} is wrong: use {values}, *, lists, a-b or */n"
-            )
+        if not syntax_error(" ".join(isolated)):
+            continue
+        advice = f"use {values}, *, lists, a-b or */n"
+        for first, last in re.findall(r"([0-9]+)-([0-9]+)", fields[index]):
+            if int(first) > int(last):
+                advice = f"{first}-{last} runs backwards, write two ranges within {values}"
+        return f"the {name} {quoted(fields[index])} is wrong: {advice}"
     return f"{quoted(' '.join(fields))} never comes: no month has this day"
 
 

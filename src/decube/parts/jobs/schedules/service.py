@@ -14,7 +14,7 @@ from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.names import Name, validate_name
 from decube.model.timestamps import rfc3339
 from decube.objects.pagination import ListQuery, Page
-from decube.parts.jobs.schedules.recurrence import parse_date, parse_zone
+from decube.parts.jobs.schedules.recurrence import parse_date, parse_zone, validate_cron_steps
 from decube.parts.jobs.schedules.types import (
     SCHEDULES,
     Overlap,
@@ -152,6 +152,8 @@ class ScheduleService:
         spec = change.applied_to(schedule.spec)
         given, kept = change.arguments, spec.arguments
         SCHEDULES.check(Schedule(schedule.metadata, spec))
+        if spec.cron != schedule.spec.cron:
+            validate_cron_steps(spec.cron)
         if spec.at and datetime.fromisoformat(spec.at) <= self._clock.now():
             raise Invalid(f"at {spec.at} is in the past", field="at")
         if given is not UNSET:

@@ -13,7 +13,12 @@ from tests.support.effort import EFFORT
 
 from decube.kit.cron import MACROS
 from decube.kit.errors import Invalid
-from decube.parts.jobs.schedules.recurrence import parse_cron, parse_date, parse_zone
+from decube.parts.jobs.schedules.recurrence import (
+    parse_cron,
+    parse_date,
+    parse_zone,
+    validate_cron_steps,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Container
@@ -113,6 +118,9 @@ def test_expressions_have_the_usual_meaning(cron: str, first: str) -> None:
         ("0 24 * * *", "the hour '24' is wrong: use 0-23"),
         ("0 0 * foo *", "the month 'foo' is wrong: use 1-12 or JAN-DEC"),
         ("0 0 * * mo", "the day-of-week 'mo' is wrong"),
+        ("0 22-2 * * *", "the hour '22-2' is wrong: 22-2 runs backwards"),
+        ("0 0 * * 8-1", "the day-of-week '8-1' is wrong"),
+        ("0 0 * * SAT-SUN/0", "the day-of-week 'SAT-SUN/0' is wrong"),
         ("0 0 30 2 *", "'0 0 30 2 *' never comes"),
         ("@reboot", "'@reboot' is none of @yearly"),
         ("0 0 * * " + "1," * 200 + "1", "characters, at most 200"),
@@ -184,3 +192,29 @@ def test_every_short_form_has_times() -> None:
             len(list(islice(parse_cron(cron, BERLIN).after(datetime(2026, 1, 1, tzinfo=UTC)), 3)))
             == 3
         )
+
+
+@pytest.mark.parametrize(
+    ("cron", "same"),
+    [
+        ("0 0 * * SAT-SUN", "0 0 * * 6,0"),
+        ("0 0 * * mon-sun", "0 0 * * *"),
+        ("0 0 * * WED,5-1", "0 0 * * 0,1,3,5,6"),
+        ("0 0 * * FRI-TUE/2", "0 0 * * 5,0,2"),
+        ("0 0 1 NOV-FEB *", "0 0 1 1,2,11,12 *"),
+    ],
+)
+def test_ranges_of_weekdays_and_months_wrap_around(cron: str, same: str) -> None:
+    start = datetime(2026, 1, 1, tzinfo=UTC)
+    found, expected = (
+        list(islice(parse_cron(text, "UTC").after(start), 9)) for text in (cron, same)
+    )
+    assert found == expected
+
+
+@pytest.mark.parametrize("cron", ["*/90 * * * *", "0 */36 * * *", "0 0 1,*/45 * *", "0 0 * * */14"])
+def test_a_step_beyond_its_field_is_rejected(cron: str) -> None:
+    """`*/90` ran every hour."""
+    with pytest.raises(Invalid, match="has a step above"):
+        validate_cron_steps(cron)
+    validate_cron_steps("*/60 */24 * */12 */7")
