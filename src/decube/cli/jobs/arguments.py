@@ -33,7 +33,10 @@ def parse_argument_lists(lists: Iterable[str]) -> dict[str, str]:
 
 
 def read_argument_file(file: Path | None) -> dict[str, str]:
-    """Read a parameter file, as `decube jobs template` writes it. Empty values are left out."""
+    """Read a parameter file, as `decube jobs template` writes it. Raises `Invalid`.
+
+    Each value is the text that was typed. A name without a value is left out, unlike one with `""`.
+    """
     if file is None:
         return {}
     from decube.kit.documents.yaml_reader import TEXTS
@@ -46,4 +49,12 @@ def read_argument_file(file: Path | None) -> dict[str, str]:
         isinstance(value, (list, dict)) for value in document.values()
     ):
         raise Invalid(f"{name} is not a list of parameters: write one NAME: VALUE in each line")
-    return {str(parameter): str(value) for parameter, value in document.items() if value}
+    given = {str(parameter): value for parameter, value in document.items() if value or value.tag}
+    for parameter, value in given.items():
+        if value.is_null:
+            raise Invalid(
+                f'{name}: {parameter} is null (line {value.line}): write "{value}" in quotes if '
+                "you mean the text, or leave the parameter out",
+                field=parameter,
+            )
+    return {parameter: str(value) for parameter, value in given.items()}

@@ -69,6 +69,8 @@ def parse_jobs(name: str, documents: Sequence[Any]) -> list[JobFromFile]:
         definitions = [
             job for document in documents for job in _extract_jobs(resolve_scalars(document))
         ]
+    except Invalid as error:
+        raise Invalid(f"{name}: {error.message}", field="file") from error
     except ValueError as error:
         raise Invalid(f"{name} is neither YAML nor JSON: {error}", field="file") from error
     if not definitions or not all(isinstance(job, dict) for job in definitions):

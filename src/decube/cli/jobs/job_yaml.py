@@ -3,9 +3,11 @@
 Import this module only to read a file: it imports the YAML library.
 """
 
+import re
 from typing import Any, Final
 
 from decube.kit.documents.yaml_reader import Scalar
+from decube.kit.errors import Invalid
 
 _STRING_FIELDS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}
@@ -16,6 +18,12 @@ _STRING_FIELDS: Final = frozenset(
 )
 """The fields that hold only strings, where YAML would read 3, true or a date as another type."""
 _NUMBERS_BY_LABEL: Final = "max_running_by_label"
+_AMBIGUOUS_NUMBERS: Final = {
+    re.compile(r"[+-]?0[0-9_]+"): "begins with 0, which means octal in YAML: remove the 0",
+    re.compile(r"[+-]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?"): (
+        "has a colon, which means base 60 in YAML: write a plain number"
+    ),
+}
 
 
 def resolve_scalars(
@@ -38,7 +46,15 @@ def resolve_scalars(
         }
     if not isinstance(value, Scalar):
         return value
+    return str(value) if is_string else _resolve_scalar(value)
+
+
+def _resolve_scalar(value: Scalar) -> Any:  # noqa: ANN401 - what YAML holds
+    """Return a scalar with its YAML type. Raises `Invalid` if its number is not the obvious one."""
+    for pattern, problem in _AMBIGUOUS_NUMBERS.items():
+        if not value.tag and pattern.fullmatch(value):
+            raise Invalid(f"{value} (line {value.line}) {problem}, or use quotes for a text")
     try:
-        return str(value) if is_string else value.resolved()
+        return value.resolved()
     except ValueError as error:
         raise ValueError(f"{error} (line {value.line})") from error

@@ -54,6 +54,11 @@ class Scalar(str):  # noqa: SLOT000 - it has attributes
         scalar.tag, scalar.line = tag, line
         return scalar
 
+    @property
+    def is_null(self) -> bool:
+        """Whether YAML reads it as null."""
+        return self.tag == f"{TAG}null" or (not self.tag and self in _NULLS)
+
     def resolved(self) -> Any:  # noqa: ANN401 - what YAML holds
         """Return the value in the dialect `SETTINGS`. Raises `ValueError`."""
         return _resolve_setting_scalar(str(self), self.tag, self.line)
@@ -76,18 +81,14 @@ def _resolve_setting_scalar(text: str, tag: str, _line: int) -> Any:  # noqa: AN
 
 
 def _scalar_or_null(text: str, tag: str, line: int) -> Scalar | None:
-    is_null = tag == f"{TAG}null" or (not tag and text in _NULLS)
-    return None if is_null else Scalar(text, tag, line)
-
-
-def _scalar_as_text(text: str, _tag: str, _line: int) -> str:
-    return text
+    scalar = Scalar(text, tag, line)
+    return None if scalar.is_null else scalar
 
 
 SETTINGS: Final = ScalarDialect(_resolve_setting_scalar, _resolve_setting_scalar)
 """YAML 1.1: `yes` is true, `22:22` a number, and `2026-01-01` a date."""
-TEXTS: Final = ScalarDialect(_scalar_as_text, _scalar_as_text)
-"""Every scalar stays a string: `1.10` is not a number."""
+TEXTS: Final = ScalarDialect(Scalar, Scalar)
+"""Every key and value stays a string, a `Scalar`: `1.10` is not a number."""
 SCALARS: Final = ScalarDialect(_scalar_or_null, Scalar)
 """Keys and values are `Scalar`, and null is None: for callers that know the types of fields."""
 

@@ -32,3 +32,17 @@ def test_the_template_of_a_job_without_parameters_can_be_used(tmp_path: Path) ->
     assert read_argument_file(file) == {}
     file.write_text("version: 1.10\nempty:\nname: Zoë\n", encoding="utf-16")
     assert read_argument_file(file) == {"version": "1.10", "name": "Zoë"}
+
+
+def test_a_file_gives_the_same_values_as_the_command_line(tmp_path: Path) -> None:
+    """`scope: ""` was left out, so the job got the default."""
+    file = tmp_path / "values.yaml"
+    file.write_text('scope: ""\nmode: 0600\nat: 1:30\ndry: no\ntext: "null"\nunset:\n')
+    words = ["scope=", "mode=0600", "at=1:30", "dry=no", "text=null"]
+    assert read_argument_file(file) == parse_arguments(words)
+    file.write_text('{"scope": "", "count": 1.50}')
+    assert read_argument_file(file) == {"scope": "", "count": "1.50"}
+    for text in ("scope: ~", '{"scope": null}'):
+        file.write_text(text)
+        with pytest.raises(Invalid, match=r"scope is null \(line 1\)"):
+            read_argument_file(file)

@@ -58,3 +58,21 @@ def test_a_value_that_json_does_not_have_is_rejected(tmp_path: Path, text: str) 
     file.write_text(f"name: a\n{text}\n")
     with pytest.raises(Invalid, match=text.partition(":")[0]):
         read_jobs(file)
+
+
+@pytest.mark.parametrize(
+    ("text", "cause"),
+    [
+        ("timeout_seconds: 0600", "octal"),
+        ("retries: {exit_codes: [010]}", "octal"),
+        ("timeout_seconds: 1:30", "base 60"),
+    ],
+)
+def test_a_number_that_yaml_reads_differently_is_rejected(
+    tmp_path: Path, text: str, cause: str
+) -> None:
+    """0600 seconds were 384."""
+    file = tmp_path / "job.yaml"
+    file.write_text(f"name: a\ncommand: [chmod, 0600]\npriority: 0\n{text}\n")
+    with pytest.raises(Invalid, match=rf"job.yaml: .* \(line 4\) .*{cause}"):
+        read_jobs(file)

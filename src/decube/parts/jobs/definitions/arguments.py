@@ -65,6 +65,7 @@ def resolve_arguments(job: Job, given: Mapping[str, str]) -> RunArguments:
             continue
         if reason := value_error(parameter, value):
             raise Invalid(f"parameter {name} {reason}", field=name)
+        value = _canonical_value(parameter, value)
         size += len(name) + len(value.encode())
         (arguments.secret if parameter.secret else arguments.plain)[name] = value
     if size > ALL_VALUES_BYTES_MAX:
@@ -90,13 +91,20 @@ def value_error(parameter: Parameter, value: str) -> str:
         return "has a character that no environment variable can have"
     if (size := len(value.encode())) > VALUE_BYTES_MAX:
         return f"has {size} bytes, at most {VALUE_BYTES_MAX} are allowed"
+    value = _canonical_value(parameter, value)
     if not _matches_parameter_type(parameter, value):
         return f"must be {_TYPE_NAMES[parameter.type]}, not {displayed}"
-    if parameter.choices and value not in parameter.choices:
+    choices = (_canonical_value(parameter, choice) for choice in parameter.choices)
+    if parameter.choices and value not in choices:
         return f"must be one of {', '.join(parameter.choices)}, not {displayed}"
     if parameter.pattern and not matches_pattern(parameter.pattern, value):
         return f"must match {parameter.pattern}, and {displayed} does not"
     return ""
+
+
+def _canonical_value(parameter: Parameter, value: str) -> str:
+    """Return a value as the job gets it: a boolean in lower case, and all others as given."""
+    return value.lower() if parameter.type == "boolean" else value
 
 
 def _matches_parameter_type(parameter: Parameter, value: str) -> bool:

@@ -41,6 +41,15 @@ RESERVED_VARIABLES: Final = frozenset(
 )
 """Environment variables that every run gets, with Proctor's names."""
 RESERVED_PREFIX: Final = "DECUBE_"
+_CODE_LOADING_VARIABLES: Final = frozenset(
+    {"PATH", "HOME", "SHELL", "LD_PRELOAD", "LD_LIBRARY_PATH", "LD_AUDIT", "GCONV_PATH"}
+    | {"GLIBC_TUNABLES", "DYLD_INSERT_LIBRARIES", "DYLD_LIBRARY_PATH"}
+    | {"BASH_ENV", "BASHOPTS", "SHELLOPTS", "PS4", "IFS", "CDPATH", "ZDOTDIR"}
+    | {"PYTHONPATH", "PYTHONHOME", "PERL5LIB", "PERLLIB", "PERL5OPT", "RUBYLIB", "RUBYOPT"}
+    | {"NODE_OPTIONS", "NODE_PATH", "GIT_SSH", "GIT_SSH_COMMAND"}
+    | {"CLASSPATH", "JAVA_TOOL_OPTIONS", "JDK_JAVA_OPTIONS", "_JAVA_OPTIONS"}
+)
+"""Whoever sets one of these chooses code that the loader, a shell or an interpreter runs."""
 _VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 RECEIVERS_MAX: Final = 10
 """Bounds the size of the transaction that finishes a run."""
@@ -183,7 +192,9 @@ def _validate_env_vars(spec: JobSpec) -> None:
     for secret in secrets:
         validate_variable_name(secret.name, "env_vars.secrets")
     for parameter in parameters:
-        validate_variable_name(parameter.name, "env_vars.args")
+        # With `choices`, the publisher decides which values are possible.
+        validate = validate_variable_name if parameter.choices else validate_parameter_name
+        validate(parameter.name, "env_vars.args")
     names = [*(secret.name for secret in secrets), *(parameter.name for parameter in parameters)]
     _reject_duplicate_names(names)
 
@@ -242,6 +253,17 @@ def validate_variable_name(name: str, field: str) -> None:
     if name in RESERVED_VARIABLES or name.startswith(RESERVED_PREFIX):
         raise Invalid(
             f"{field} {name} is reserved: each run gets a variable of this name", field=field
+        )
+
+
+def validate_parameter_name(name: str, field: str) -> None:
+    """Raise `Invalid` unless a variable of this name may get its value from a run's user."""
+    validate_variable_name(name, field)
+    if name in _CODE_LOADING_VARIABLES:
+        raise Invalid(
+            f"{field} {name} would let everybody who runs the job choose the code that it "
+            "executes: use another name, or list the allowed values in choices",
+            field=field,
         )
 
 

@@ -10,6 +10,7 @@ from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.parts.jobs.definitions.arguments import VALUE_BYTES_MAX, resolve_arguments
+from decube.parts.jobs.definitions.validation import validate_job
 from decube.parts.jobs.types import EnvVars, Job, JobSpec, Parameter, SecretName
 
 
@@ -58,7 +59,7 @@ def test_missing_and_unknown_parameters_are_named() -> None:
             ("1", "-.5", "2.", "1e9"),
             ("", "nan", "1e999", "0x1", "."),
         ),
-        (Parameter("p", type="boolean"), ("true", "false"), ("", "True", "yes", "1")),
+        (Parameter("p", type="boolean"), ("true", "false"), ("", "yes", "1")),
         (Parameter("p", choices=("a", "b")), ("a", "b"), ("", "c", "a,b")),
         (Parameter("p", pattern="[a-z]+"), ("abc",), ("", "abc1", "abc\n")),
         (Parameter("p"), ("", "a\nb", "é"), ("\0", "\udc80", "a" * (VALUE_BYTES_MAX + 1))),
@@ -88,3 +89,22 @@ def test_no_pattern_stops_the_server() -> None:
     began_s = time.process_time()
     rejection(Parameter("p", pattern="(a+)+b"), "a" * 40)
     assert time.process_time() - began_s < 10
+
+
+def test_a_boolean_reaches_the_job_in_lower_case() -> None:
+    """`True`, as Python and many YAML files write it, was rejected."""
+    flags = job(
+        Parameter("given", type="boolean", choices=("True",)),
+        Parameter("default", type="boolean", default="FALSE"),
+        Parameter("text"),
+    )
+    arguments = resolve_arguments(flags, {"given": "TRUE", "text": "True"})
+    assert arguments.plain == {"given": "true", "default": "false", "text": "True"}
+
+
+@pytest.mark.parametrize("name", ["PATH", "LD_PRELOAD", "BASH_ENV", "PYTHONPATH"])
+def test_a_parameter_cannot_choose_the_code_of_its_job(name: str) -> None:
+    with pytest.raises(Invalid, match=f"{name} would let everybody who runs the job choose"):
+        validate_job(job(Parameter(name)))
+    validate_job(job(Parameter(name, choices=("/opt/a", "/opt/b"))))
+    validate_job(job(secrets=(name,)))
