@@ -8,10 +8,11 @@ from decube.kit.clock import SystemClock
 from decube.model.metadata import ObjectMeta
 from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.runs.ids import RunIdGenerator
-from decube.parts.jobs.runs.storage import BATCH_MAX, RUNS, RunStorage
+from decube.parts.jobs.runs.storage import RunStorage
+from decube.parts.jobs.runs.transactions import in_batches, operations_of
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.parts.jobs.types import Task
-from decube.store.types import Put, Txn
+from decube.store.types import Txn
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -31,11 +32,8 @@ async def queue(
 
 async def queue_each(store: Store, specs: Sequence[RunSpec]) -> list[str]:
     """Queue runs, up to 100 at the same moment."""
-    codec = RunStorage(store, UnreadableRows()).codec
+    storage = RunStorage(store, UnreadableRows())
     runs = [Run(ObjectMeta(name=IDS.new()), spec) for spec in specs]
-    puts = tuple(
-        Put(RUNS.key(run.metadata.namespace, run.metadata.name), codec.encode(run)) for run in runs
-    )
-    for start in range(0, len(runs), BATCH_MAX):
-        await store.txn(Txn(success=puts[start : start + BATCH_MAX]))
+    for batch in in_batches(map(storage.creation, runs), lambda write: write):
+        await store.txn(Txn(success=operations_of(batch)))
     return [run.metadata.name for run in runs]

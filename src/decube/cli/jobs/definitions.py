@@ -44,7 +44,7 @@ def update(*, job_path: JobFile, server: Server = Server(), output: Output = "ta
 
     Fields that are not in the file get their defaults. Runs that exist keep the old
     definition. With a `resource_version` in the file, only that version is replaced,
-    else exit code 5.
+    else exit code 5. A warning names each schedule that cannot start the new definition.
 
     For example:
 
@@ -88,6 +88,13 @@ def _send_job_definition(
         response = client.call("POST", JOBS, body=job)
     else:
         response = client.call("PUT", JOB.path(job["name"]), body=job)
+    return stored_job_of(response)
+
+
+def stored_job_of(response: Object) -> Object:
+    """Return the job in the response to a creation or update, and print its warnings."""
+    for warning in response.get("warnings", ()):
+        report(f"warning: {escape_controls(warning)}")
     stored: Object = response["job"]
     return stored
 

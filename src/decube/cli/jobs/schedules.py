@@ -1,5 +1,6 @@
 """`decube jobs schedule`: the commands that manage cron and one-time schedules."""
 
+from collections.abc import Iterator
 from typing import Annotated, Any, Final, Literal
 
 from decube.cli.arguments import parse_ttl_seconds
@@ -32,7 +33,9 @@ def _format_next_run_time(schedule: Object) -> str:
 
 
 def _schedule_table_row(schedule: Object) -> tuple[str, ...]:
-    last = schedule["last_run"] or ("no run" if schedule["last_reason"] else "-")
+    is_missed = schedule.get("last_missed_time") == schedule["last_time"]
+    no_run = "missed" if is_missed else "no run"
+    last = schedule["last_run"] or (no_run if schedule["last_reason"] else "-")
     return (
         schedule["name"],
         schedule["job"],
@@ -152,8 +155,17 @@ def describe(schedule: str, /, *, server: Server = Server(), output: Output = "t
             if details["last_time"]
             else []
         ),
+        *_times_without_a_run(details),
     ]
     print_table(("FIELD", "VALUE"), rows)
+
+
+def _times_without_a_run(schedule: Object) -> Iterator[tuple[str, str]]:
+    if missed := schedule.get("missed_count"):
+        latest = f"{schedule['last_missed_time']}: {schedule['last_missed_reason']}"
+        yield "missed", f"{missed}, most recently {latest}"
+    if skipped := schedule.get("skipped_count"):
+        yield "skipped", f"{skipped}, while an earlier run was executing"
 
 
 def _missing_job_warning(client: RestClient, job: str) -> str:

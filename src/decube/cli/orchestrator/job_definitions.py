@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from decube.cli.jobs.client import job_client
-from decube.cli.jobs.definitions import delete_job
+from decube.cli.jobs.definitions import delete_job, stored_job_of
 from decube.cli.jobs.job_files import JobFromFile
 from decube.cli.jobs.output import JOB
 from decube.cli.orchestrator.connection import kubeconfigs_from_environment
@@ -42,8 +42,8 @@ class BoundJob(NamedTuple):
                 old = self.client.call("GET", path)["job"]
             except NotFound:
                 created = self.client.call("POST", JOBS, query=query, body=definition_of(job))
-                return None, created["job"]
-            return old, self.client.call("PUT", path, query=query, body=job)["job"]
+                return None, stored_job_of(created)
+            return old, stored_job_of(self.client.call("PUT", path, query=query, body=job))
 
     def delete(self) -> None:
         """Delete the job with its secrets. Raises `DecubeError`."""

@@ -31,6 +31,7 @@ from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
 from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
 from decube.parts.jobs.runs.dispatch.sessions import ExecutorSessions
 from decube.parts.jobs.runs.history import RunHistory
+from decube.parts.jobs.runs.indexer import RunIndexer
 from decube.parts.jobs.runs.service import RunService
 from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.schedules.launcher import ScheduleLauncher, ScheduleTimer
@@ -134,7 +135,7 @@ class JobsPart(Part):
         services = self.services
         endpoints = authenticated(
             services.access.user_of,
-            JobRoutes(services.jobs, services.dispatcher.unblock),
+            JobRoutes(services.jobs, services.schedules, services.dispatcher.unblock),
             SecretRoutes(services),
             LogRoutes(services.logs, streams, self.cors),
             RunRoutes(services, streams.recheck),
@@ -176,9 +177,10 @@ class JobsPart(Part):
                 await self.services.dispatcher.handle_lost_executors()
 
     async def _collect_garbage(self) -> None:
-        """Periodically free the concurrency quota of deleted runs, and delete expired runs."""
+        """Periodically free the slots of deleted runs, delete expired runs, and index the rest."""
         retention = timedelta(seconds=self._needs.settings.jobs.history.seconds)
         is_leader, history = self._needs.is_leader, self.services.history
+        indexer = RunIndexer(self._storage, is_leader)
         while True:
             await self._clock.sleep(_GARBAGE_COLLECTION_INTERVAL_S)
             self.services.dispatcher.forget()
@@ -186,3 +188,5 @@ class JobsPart(Part):
                 await self._storage.free_slots()
             while is_leader() and await history.remove(self._clock.now() - retention):
                 pass
+            if is_leader():
+                await indexer.maintain()

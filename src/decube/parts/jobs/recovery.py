@@ -27,8 +27,15 @@ from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.objects.unknown_fields import keep_unknown_fields
 from decube.parts.jobs.runs.dispatch.sessions import EXECUTORS
+from decube.parts.jobs.runs.index import index_entries
 from decube.parts.jobs.runs.outbox import OUTBOX_PREFIX
-from decube.parts.jobs.runs.states import DISPATCHED_STATES, mark_in_doubt, mark_restored
+from decube.parts.jobs.runs.revisions import REVISIONS_PREFIX, revision_key
+from decube.parts.jobs.runs.states import (
+    DISPATCHED_STATES,
+    is_finished,
+    mark_in_doubt,
+    mark_restored,
+)
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS, SLOTS_PREFIX, idempotency_key
 from decube.parts.jobs.runs.types import Run
 from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, due_time
@@ -45,7 +52,10 @@ _SCHEDULES: Final = SCHEDULES.root.encode()
 _EXECUTORS: Final = EXECUTORS.root.encode()
 _OUTBOX: Final = OUTBOX_PREFIX.encode()
 _REGISTRATIONS: Final = f"{ROOT}octavius-executors/".encode()
-PREFIXES: Final = (_RUNS, SLOTS_PREFIX, _SCHEDULES, _EXECUTORS, _OUTBOX, _REGISTRATIONS)
+PREFIXES: Final = (
+    *(_RUNS, SLOTS_PREFIX, REVISIONS_PREFIX),
+    *(_SCHEDULES, _EXECUTORS, _OUTBOX, _REGISTRATIONS),
+)
 """The key prefixes that the plan reads, in addition to the `result_keys` of the later data."""
 
 
@@ -77,6 +87,7 @@ def _plan_run_repairs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
         value = later.get(_finished_run_key(key)) if key not in later else None
         if value is not None and (run := _try_decode_json(value, Run)) is not None:
             plan.writes |= {key: None, _finished_run_key(key): value}
+            _plan_references(rollback, run, plan)
             _report(plan, run, "finished", f"has ended as {run.status.state} since the snapshot")
             continue
         value = later.get(key) or rollback.restored.get(key, b"")
@@ -91,11 +102,20 @@ def _plan_run_repairs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
         plan.writes[key] = _encode_keeping_unknown_fields(value, run, changed)
         if key not in keys:
             plan.writes[_finished_run_key(key)] = None
+            _plan_references(rollback, run, plan)
             if run.spec.idempotency_key:
                 plan.writes[idempotency_key(run.spec)] = run.metadata.name.encode()
         unfinished.append(changed)
         _report_unfinished_run(plan, changed)
     return unfinished
+
+
+def _plan_references(rollback: Rollback, run: Run, plan: RecoveryPlan) -> None:
+    """Plan the index entries and the job revision of a run that comes from the later data."""
+    plan.writes |= dict.fromkeys(index_entries(run, is_finished=is_finished(run)), b"")
+    key = revision_key(run.spec.revision)
+    if key not in rollback.restored and (value := (rollback.later or {}).get(key)):
+        plan.writes[key] = value
 
 
 def _report_unfinished_run(plan: RecoveryPlan, run: Run) -> None:

@@ -53,6 +53,12 @@ class JobCatalog:
         validate_passed_arguments(job.spec, jobs, arguments.plain | arguments.secret)
         return jobs
 
+    async def unset_secrets(self, job: Job) -> list[str]:
+        """Return the secrets that a job declares, and that have no value."""
+        declared = job.spec.env_vars.secrets
+        present = await self._secrets.names(job.metadata.name) if declared else ()
+        return [secret.name for secret in declared if secret.name not in present]
+
     async def secret(self, job: str, name: str) -> str:
         """Return the value of one secret of a job, "" if it is unset. Raises `KeyMissing`."""
         return (await self._secrets.of_job(job)).get(name, "")

@@ -1,4 +1,8 @@
-"""Lists runs newest first, with filters and pagination, and deletes old finished runs."""
+"""Lists runs newest first, with filters and pagination, and deletes old finished runs.
+
+A list reads the fewest candidates that contain all matches: the entries of its job or state in the
+index, or only the unfinished runs. Other filters, and all while the index is incomplete, scan.
+"""
 
 from __future__ import annotations
 
@@ -7,13 +11,22 @@ from typing import TYPE_CHECKING, Final, Protocol, get_args
 
 import msgspec
 
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Invalid
 from decube.model.names import quoted
 from decube.model.timestamps import rfc3339_micro
-from decube.objects.codec import Codec
 from decube.parts.jobs.runs.ids import lowest_id_at, validate_run_id
+from decube.parts.jobs.runs.index import (
+    FINISHED_STATES,
+    INDEX_PREFIX,
+    index_entries,
+    index_prefix,
+    run_id_of_entry,
+)
+from decube.parts.jobs.runs.indexer import is_index_complete
 from decube.parts.jobs.runs.states import awaits_decision
-from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS, idempotency_key
+from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS, RunStorage, idempotency_key
+from decube.parts.jobs.runs.transactions import BATCH_MAX, read_ranges
 from decube.parts.jobs.runs.types import Run, State
 from decube.store.pages import last_page
 from decube.store.types import Delete, KeyRange, KeyValue, RangeRequest, RangeResult, Revision, Txn
@@ -23,7 +36,6 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.objects.codec import UnreadableRows
-    from decube.objects.kind import Kind
     from decube.store.protocol import Store
 
 PAGE_DEFAULT: Final = 100
@@ -35,7 +47,13 @@ _SCANNED_RUNS_MAX: Final = 10_000
 """Bounds the work of one list request whose filter matches few runs."""
 _KEY_PAGE_SIZE: Final = 2000
 _ROW_PAGE_SIZE: Final = 500
-_REMOVAL_PAGE_SIZE: Final = 50
+_ENTRY_PAGE_SIZE: Final = 250
+_REMOVAL_PAGE_SIZE: Final = 25
+"""A run has up to five keys, and etcd allows 128 operations."""
+_INDEX_TRUSTED_S: Final = 5.0
+"""Verifying the index counts all runs, so the result is reused for this time."""
+_UNFINISHED_STATES: Final = ("PENDING", "ASSIGNED", "RUNNING", "LOST", IN_DOUBT)
+_CLOCK: Final = SystemClock()
 
 
 class RangeReader(Protocol):
@@ -49,19 +67,23 @@ class RangeReader(Protocol):
 
 
 class RunQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Filters for a list of runs; empty fields match all. The page has only ids below `before`."""
+    """Filters for a list of runs; empty fields match all. The page has only ids below `before`.
+
+    The runs of a workflow's own steps match only their `parent`, or the state `IN_DOUBT`.
+    """
 
     job: str = ""
     user: str = ""
     state: str = ""
     schedule: str = ""
+    parent: str = ""
     limit: int = PAGE_DEFAULT
     before: str = ""
 
     @property
     def has_filter(self) -> bool:
         """Whether any filter is set."""
-        return bool(self.job or self.user or self.state or self.schedule)
+        return bool(self.job or self.user or self.state or self.schedule or self.parent)
 
     def matches(self, run: Run) -> bool:
         """Return whether a run passes all filters."""
@@ -74,11 +96,16 @@ class RunQuery(msgspec.Struct, frozen=True, kw_only=True):
                 or (self.state == IN_DOUBT and awaits_decision(run))
             )
             and self.schedule in ("", spec.schedule)
+            and self.parent in ("", spec.parent)
+            and (not spec.is_inline or bool(self.parent) or self.state == IN_DOUBT)
         )
 
 
 class RunPage(msgspec.Struct, frozen=True):
-    """A page of runs, newest first. `before` is the cursor of the next page, or ""."""
+    """A page of runs, newest first. `before` is the cursor of the next page, or "".
+
+    The runs are as stored: without the fields of their job revisions.
+    """
 
     runs: list[Run]
     before: str = ""
@@ -87,9 +114,11 @@ class RunPage(msgspec.Struct, frozen=True):
 class RunHistory:
     """Lists unfinished and finished runs together, and removes old ones."""
 
-    def __init__(self, store: Store, unreadable: UnreadableRows) -> None:
+    def __init__(self, store: Store, unreadable: UnreadableRows, *, clock: Clock = _CLOCK) -> None:
         self._store = store
-        self._codecs = {kind.root: Codec(kind, unreadable) for kind in (RUNS, FINISHED_RUNS)}
+        self._storage = RunStorage(store, unreadable)
+        self._clock = clock
+        self._index_trusted_until_s = float("-inf")
 
     async def list(self, query: RunQuery) -> RunPage:
         """Read a page of runs. A page with fewer runs than the limit can still have a successor.
@@ -103,14 +132,14 @@ class RunHistory:
             )
         before = validate_run_id(query.before) if query.before else ""
         limit = min(query.limit or PAGE_DEFAULT, PAGE_MAX)
-        revision = (await self._store.range(RangeRequest(range=RUNS.scope(), limit=1))).revision
+        prefixes = await self._choose_candidates(query)
+        revision = (await self._store.range(RangeRequest(range=KeyRange(RUNS.prefix())))).revision
         runs: list[Run] = []
         scanned = 0
         # Without a filter, the first `limit` runs make the page.
         size = 0 if query.has_filter else limit
-        unfinished = self._list_runs_newest_first(RUNS, before, size, revision)
-        finished = self._list_runs_newest_first(FINISHED_RUNS, before, size, revision)
-        async for run in _merge_newest_first(unfinished, finished):
+        streams = [self._newest_first(prefix, before, size, revision) for prefix in prefixes]
+        async for run in _merge_newest_first(*streams):
             scanned += 1
             if query.matches(run):
                 runs.append(run)
@@ -118,10 +147,40 @@ class RunHistory:
                 return RunPage(runs, run.metadata.name)
         return RunPage(runs)
 
-    async def _list_runs_newest_first(
-        self, kind: Kind[Run], before: str, size: int, revision: Revision
+    async def _choose_candidates(self, query: RunQuery) -> tuple[bytes, ...]:
+        """Return the key prefixes of the fewest runs or index entries that contain all matches."""
+        is_indexed = bool(query.job or query.state in FINISHED_STATES) and await self._has_index()
+        by_state: tuple[bytes, ...] = ()
+        if not query.state or query.state in _UNFINISHED_STATES:
+            by_state += (RUNS.prefix(),)
+        if query.state in FINISHED_STATES and is_indexed:
+            by_state += (index_prefix("state", query.state),)
+        elif not query.state or query.state in FINISHED_STATES:
+            by_state += (FINISHED_RUNS.prefix(),)
+        if not query.job or not is_indexed:
+            return by_state
+        by_job = index_prefix("job", query.job)
+        if not query.state:
+            return (by_job,)
+        requests = [
+            RangeRequest(range=KeyRange.prefix(prefix), count_only=True)
+            for prefix in (by_job, *by_state)
+        ]
+        of_job, *of_state = (read.count for read in await read_ranges(self._store, requests))
+        return (by_job,) if of_job < sum(of_state) else by_state
+
+    async def _has_index(self) -> bool:
+        now_s = self._clock.monotonic_s()
+        if now_s >= self._index_trusted_until_s:
+            if not await is_index_complete(self._store):
+                return False
+            self._index_trusted_until_s = now_s + _INDEX_TRUSTED_S
+        return True
+
+    async def _newest_first(
+        self, prefix: bytes, before: str, size: int, revision: Revision
     ) -> AsyncIterator[Run]:
-        """Yield the unfinished or the finished runs, newest first.
+        """Yield the runs that have a key or an index entry with a prefix, newest first.
 
         `size` is the expected number of runs, or 0 if the caller scans many to find a few.
         """
@@ -131,15 +190,26 @@ class RunHistory:
                 RangeRequest(range=keys, limit=limit, revision=revision, keys_only=keys_only)
             )
 
-        keys = kind.scope()
-        if before:
-            keys = KeyRange(keys.key, f"{kind.root}{before}".encode())
-        pages = _pages(read, keys, size) if size else _pages_by_keys(read, keys)
+        keys = KeyRange(prefix, prefix + before.encode()) if before else KeyRange.prefix(prefix)
+        if prefix.startswith(INDEX_PREFIX):
+            pages = self._pages_by_entries(read, keys)
+        else:
+            pages = _pages(read, keys, size) if size else _pages_by_keys(read, keys)
         async for rows in pages:
             for row in reversed(rows):
-                run = self._codecs[kind.root].decode_or_report(row)
+                run = self._storage.decode_or_report(row)
                 if run is not None:
                     yield run
+
+    async def _pages_by_entries(
+        self, read: RangeReader, keys: KeyRange
+    ) -> AsyncIterator[Sequence[KeyValue]]:
+        """Yield the runs of a range of index entries backwards, in pages."""
+        async for entries in _pages(read, keys, _ENTRY_PAGE_SIZE):
+            run_ids = [run_id_of_entry(entry.key) for entry in entries]
+            for end in range(len(run_ids), 0, -BATCH_MAX):
+                rows = await self._storage.rows(run_ids[max(0, end - BATCH_MAX) : end])
+                yield [row for row in rows if row is not None]
 
     async def remove(self, older_than: datetime) -> tuple[str, ...]:
         """Delete one batch of the runs that finished before a time, and return their ids."""
@@ -154,11 +224,12 @@ class RunHistory:
             )
             if not page.kvs:
                 break
-            runs = [self._codecs[FINISHED_RUNS.root].decode_or_report(row) for row in page.kvs]
+            runs = [self._storage.decode_or_report(row) for row in page.kvs]
             old = [run for run in runs if run and run.status.finished_at < cutoff]
             if old:
                 keys = [FINISHED_RUNS.key(run.metadata.namespace, run.metadata.name) for run in old]
                 keys += {idempotency_key(run.spec) for run in old if run.spec.idempotency_key}
+                keys += [key for run in old for key in index_entries(run, is_finished=True)]
                 await self._store.txn(Txn(success=tuple(Delete(KeyRange(key)) for key in keys)))
                 return tuple(run.metadata.name for run in old)
             start = page.kvs[-1].key + b"\0"

@@ -18,13 +18,13 @@ from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.runs.ids import RunIdGenerator
 from decube.parts.jobs.runs.states import awaits_decision, cancel, is_finished, supersede
-from decube.parts.jobs.runs.storage import (
+from decube.parts.jobs.runs.storage import RunUpdate, idempotency_key
+from decube.parts.jobs.runs.transactions import (
     BATCH_MAX,
-    RUNS,
-    RunUpdate,
-    idempotency_key,
+    RunWrite,
     in_batches,
     is_absent,
+    operations_of,
 )
 from decube.parts.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.parts.jobs.types import PRIORITY_MAX, Job, Task
@@ -150,6 +150,10 @@ class RunService:
         (queued,) = await self._store_runs([draft])
         return queued
 
+    def prepare_record(self, run: Run) -> tuple[Operation, ...]:
+        """Return the writes that add a finished run to the history and notify its receivers."""
+        return operations_of([self._storage.creation(run)])
+
     async def limits_of(self, job: str) -> dict[str, int]:
         """Return the concurrency limits of a job; none if the job does not exist."""
         try:
@@ -214,9 +218,9 @@ class RunService:
     ) -> list[Run]:
         """Store new runs. For a repeated idempotency key, return the existing run instead."""
         stored = []
-        creations = ((run, self._build_create_transaction(run)) for run in drafts)
+        creations = ((run, self._build_creation(run)) for run in drafts)
         for batch in in_batches(creations, lambda creation: creation[1]):
-            nested = tuple(txn for _, txn in batch)
+            nested = operations_of([write for _, write in batch])
             response = await self._store.txn(
                 Txn(compares=companions.compares, success=(*nested, *companions.writes))
             )
@@ -240,17 +244,17 @@ class RunService:
                 if isinstance(result, RangeResult) and result.kvs:
                     await self._run_for_idempotency_key(run, result.kvs[0])
 
-    def _build_create_transaction(self, run: Run) -> Txn:
-        key = RUNS.key(run.metadata.namespace, run.metadata.name)
-        writes: list[Operation] = [Put(key, self._storage.codec.encode(run))]
-        compares = [is_absent(key)]
-        reads: tuple[Operation, ...] = ()
-        if run.spec.idempotency_key:
-            name = idempotency_key(run.spec)
-            compares.append(is_absent(name))
-            writes.append(Put(name, run.metadata.name.encode()))
-            reads = (_read_idempotency_key(run),)
-        return Txn(compares=tuple(compares), success=tuple(writes), failure=reads)
+    def _build_creation(self, run: Run) -> RunWrite:
+        creation = self._storage.creation(run)
+        if not run.spec.idempotency_key:
+            return creation
+        key = idempotency_key(run.spec)
+        txn = Txn(
+            compares=(*creation.txn.compares, is_absent(key)),
+            success=(*creation.txn.success, Put(key, run.metadata.name.encode())),
+            failure=(_read_idempotency_key(run),),
+        )
+        return RunWrite(txn, creation.revisions)
 
     async def _resolve_create_conflict(self, run: Run, result: object) -> Run:
         """Handle a failed create: return the run with this idempotency key, or retry the id."""

@@ -7,52 +7,47 @@ current row and the update is computed again.
 A run with a concurrency limit also takes one of the limit's *slots*, a key that must not exist yet.
 This enforces the limit across all servers.
 
-etcd limits the size of a transaction and its number of operations, so updates are sent in batches.
+The same transactions keep the index of runs (`index.py`). A stored run lacks a long command and its
+steps (`revisions.py`): `get`, `decode` and updates add them, and `codec` does not.
 """
 
 from __future__ import annotations
 
 import hashlib
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
+from decube.kit.errors import Conflict, Corrupt, DecubeError, NotFound, Unavailable
 from decube.objects.codec import Codec
 from decube.objects.kind import ROOT, Kind
 from decube.parts.jobs.runs.ids import validate_run_id
+from decube.parts.jobs.runs.index import index_entries, state_entry
 from decube.parts.jobs.runs.outbox import outbox_writes
+from decube.parts.jobs.runs.revisions import RevisionReader, split_revision, without_revision
 from decube.parts.jobs.runs.states import is_finished
-from decube.parts.jobs.runs.types import Run, RunSpec
-from decube.store.types import (
-    REQUEST_BYTES_MAX,
-    Compare,
-    CompareOperator,
-    CompareTarget,
-    Delete,
-    KeyRange,
-    Put,
-    RangeRequest,
-    RangeResult,
-    Txn,
-    TxnResult,
+from decube.parts.jobs.runs.transactions import (
+    BATCH_MAX,
+    RunWrite,
+    has_revision,
+    in_batches,
+    is_absent,
+    operations_of,
+    read_ranges,
 )
+from decube.parts.jobs.runs.types import Run, RunSpec
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, RangeResult, Txn, TxnResult
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Sequence
 
     from decube.model.names import Name
     from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, Operation
+    from decube.store.types import Compare, KeyValue, Operation
 
 _CONFLICT_RETRIES_MAX: Final = 8
 SLOTS_PREFIX: Final = f"{ROOT}run-slots/".encode()
-T = TypeVar("T")
-BATCH_MAX: Final = 100
-"""Runs per transaction. etcd allows 128 operations, and nested ones count too."""
-BATCH_BYTES_MAX: Final = REQUEST_BYTES_MAX * 2 // 3
-"""Bytes of values per transaction. The rest of a request is for keys and comparisons."""
 
 
 def _accept_any(run: Run) -> None:
@@ -93,16 +88,47 @@ class RunStorage:
         self.store = store
         self.codec = Codec(RUNS, unreadable)
         self._finished = Codec(FINISHED_RUNS, unreadable)
+        self._revisions = RevisionReader(store, unreadable)
 
     async def get(self, run_id: str) -> Run:
         """Read a run, finished or not. Raises `Invalid`, `NotFound` and `Corrupt`."""
-        validate_run_id(run_id)
-        reads = (_run_range_request(RUNS, run_id), _run_range_request(FINISHED_RUNS, run_id))
-        response = await self.store.txn(Txn(success=reads))
-        for codec, result in zip((self.codec, self._finished), response.results, strict=True):
-            if isinstance(result, RangeResult) and result.kvs:
-                return codec.decode(result.kvs[0])
-        raise NotFound(f"run {run_id} not found")
+        (row,) = await self.rows([validate_run_id(run_id).encode()])
+        if row is None:
+            raise NotFound(f"run {run_id} not found")
+        return await self._complete_if_possible(self._codec_of(row).decode(row))
+
+    async def rows(self, run_ids: Sequence[bytes]) -> list[KeyValue | None]:
+        """Read the rows of runs, finished or not, with None for those that do not exist."""
+        prefixes = (RUNS.prefix(), FINISHED_RUNS.prefix())
+        keys = [KeyRange(prefix + run_id) for run_id in run_ids for prefix in prefixes]
+        reads = await read_ranges(self.store, [RangeRequest(range=key) for key in keys])
+        return [
+            next(iter(unfinished.kvs or finished.kvs), None)
+            for unfinished, finished in zip(reads[::2], reads[1::2], strict=True)
+        ]
+
+    async def decode(self, row: KeyValue) -> Run:
+        """Decode a stored run, with its command and steps. Raises `Corrupt`."""
+        return await self._revisions.complete(self._codec_of(row).decode(row))
+
+    def decode_or_report(self, row: KeyValue) -> Run | None:
+        """Decode a run as it is stored; report it and return None if it is unreadable."""
+        return self._codec_of(row).decode_or_report(row)
+
+    def creation(self, run: Run) -> RunWrite:
+        """Return the write that stores a new run, even a finished one, unless its id is taken."""
+        stored, revision = split_revision(run)
+        keys = [
+            kind.key(run.metadata.namespace, run.metadata.name) for kind in (RUNS, FINISHED_RUNS)
+        ]
+        has_ended = is_finished(run)
+        puts = (
+            Put(keys[1] if has_ended else keys[0], self.codec.encode(stored)),
+            *(Put(entry, b"") for entry in index_entries(stored, is_finished=has_ended)),
+            *(outbox_writes(run) if has_ended else ()),
+        )
+        txn = Txn(compares=tuple(map(is_absent, keys)), success=puts)
+        return RunWrite(txn, () if revision is None else (revision,))
 
     async def get_all(self, run_ids: Sequence[str]) -> list[Run | DecubeError]:
         """Read runs, finished or not, and return them or their errors in order."""
@@ -111,11 +137,7 @@ class RunStorage:
 
     async def create(self, run: Run) -> None:
         """Store a run, unless one with its id exists."""
-        key, finished = (
-            kind.key(run.metadata.namespace, run.metadata.name) for kind in (RUNS, FINISHED_RUNS)
-        )
-        put = Put(key, self.codec.encode(run))
-        await self.store.txn(Txn(compares=(is_absent(key), is_absent(finished)), success=(put,)))
+        await self.store.txn(Txn(success=operations_of([self.creation(run)])))
 
     async def update(self, update: RunUpdate, cached: KeyValue | None = None) -> Run:
         """Update one run. Raises `NotFound`, and the errors of the transition."""
@@ -138,13 +160,13 @@ class RunStorage:
         rows = {index: cached for index, (_, cached) in enumerate(updates)}
         for _ in range(_CONFLICT_RETRIES_MAX):
             await self._read_uncached_runs(updates, rows, results)
-            writes: list[tuple[int, Run, Txn]] = []
+            writes: list[tuple[int, Run, RunWrite]] = []
             for index, row in list(rows.items()):
                 if row is None:
                     continue
                 update, cached = updates[index]
                 try:
-                    old = self.codec.decode(row)
+                    old = await self._complete_if_possible(self.codec.decode(row))
                     new = update.apply(old)
                 except DecubeError as error:
                     if row is cached:
@@ -169,16 +191,9 @@ class RunStorage:
 
     async def unfinished(self, run_ids: Sequence[Name]) -> list[Name]:
         """Return the ids of the given runs that are unfinished according to the store."""
-        unfinished = []
-        for start in range(0, len(run_ids), BATCH_MAX):
-            batch = run_ids[start : start + BATCH_MAX]
-            response = await self.store.txn(
-                Txn(success=tuple(_run_range_request(RUNS, run_id) for run_id in batch))
-            )
-            for run_id, result in zip(batch, response.results, strict=True):
-                if isinstance(result, RangeResult) and result.kvs:
-                    unfinished.append(run_id)
-        return unfinished
+        requests = [_run_range_request(RUNS, run_id) for run_id in run_ids]
+        reads = await read_ranges(self.store, requests)
+        return [run_id for run_id, read in zip(run_ids, reads, strict=True) if read.kvs]
 
     async def free_slots(self) -> None:
         """Free the concurrency quota held by runs that were deleted directly in the store."""
@@ -191,24 +206,27 @@ class RunStorage:
                 run = self.codec.decode_or_report(rows[0]) if rows else None
                 if rows and (run is None or name in run.status.slots):
                     continue
-                is_unchanged = _compare_mod_revision(slot.key, slot.mod_revision)
+                is_unchanged = has_revision(slot.key, slot.mod_revision)
                 deletion = Delete(KeyRange(slot.key))
                 await self.store.txn(Txn(compares=(is_unchanged,), success=(deletion,)))
             keys = KeyRange(page.kvs[-1].key + b"\0", keys.end)
 
+    def _codec_of(self, row: KeyValue) -> Codec[Run]:
+        return self.codec if row.key.startswith(RUNS.prefix()) else self._finished
+
     async def _commit(
         self,
-        writes: Sequence[tuple[int, Run, Txn]],
+        writes: Sequence[tuple[int, Run, RunWrite]],
         rows: dict[int, KeyValue | None],
         results: list[Run | DecubeError | None],
         conditions: tuple[Compare, ...],
     ) -> None:
         for batch in in_batches(writes, lambda write: write[2]):
-            nested = tuple(txn for _, _, txn in batch)
+            nested = operations_of([write for _, _, write in batch])
             response = await self.store.txn(Txn(compares=conditions, success=nested))
             if not response.succeeded:
                 raise ConditionFailed("a condition for these runs does not hold any more")
-            for (index, new, _), result in zip(batch, response.results, strict=True):
+            for (index, new, _), result in zip(batch, response.results, strict=False):
                 if not isinstance(result, TxnResult):
                     continue
                 if result.succeeded:
@@ -230,60 +248,55 @@ class RunStorage:
     ) -> None:
         """Read the runs that are not cached from the store, and settle updates of finished ones."""
         missing = [index for index, row in rows.items() if row is None]
-        for start in range(0, len(missing), BATCH_MAX // 2):
-            indexes = missing[start : start + BATCH_MAX // 2]
-            ids = [updates[index][0].run_id for index in indexes]
-            reads = [
-                _run_range_request(kind, run_id) for run_id in ids for kind in (RUNS, FINISHED_RUNS)
-            ]
-            response = await self.store.txn(Txn(success=tuple(reads)))
-            row_lists = [
-                result.kvs if isinstance(result, RangeResult) else () for result in response.results
-            ]
-            for index, current, finished in zip(
-                indexes, row_lists[::2], row_lists[1::2], strict=True
-            ):
-                if current:
-                    rows[index] = current[0]
-                    continue
-                results[index] = self._result_for_finished_run(updates[index][0], finished)
+        stored = await self.rows([updates[index][0].run_id.encode() for index in missing])
+        for index, row in zip(missing, stored, strict=True):
+            if row is not None and row.key.startswith(RUNS.prefix()):
+                rows[index] = row
+            else:
+                results[index] = await self._result_for_finished_run(updates[index][0], row)
                 del rows[index]
 
-    def _result_for_finished_run(
-        self, update: RunUpdate, finished: tuple[KeyValue, ...]
+    async def _result_for_finished_run(
+        self, update: RunUpdate, row: KeyValue | None
     ) -> Run | DecubeError:
-        if not finished:
+        if row is None:
             return NotFound(f"run {update.run_id} not found")
         try:
-            run = self._finished.decode(finished[0])
+            run = await self._complete_if_possible(self._finished.decode(row))
             changed = update.apply(run)
         except DecubeError as error:
             return error
         return run if changed is run else Conflict(f"run {update.run_id} has finished")
 
-    def _with_children(self, txn: Txn, children: Sequence[Run]) -> Txn:
+    def _with_children(self, txn: Txn, children: Sequence[Run]) -> RunWrite:
         """Add the creation of runs to the transaction that updates their parent."""
         if not children:
-            return txn
-        puts = [
-            Put(RUNS.key(run.metadata.namespace, run.metadata.name), self.codec.encode(run))
-            for run in children
-        ]
-        return Txn(
-            compares=(*txn.compares, *(is_absent(put.key) for put in puts)),
-            success=(*txn.success, *puts),
+            return RunWrite(txn)
+        parts = [RunWrite(txn), *map(self.creation, children)]
+        combined = Txn(
+            compares=tuple(compare for part in parts for compare in part.txn.compares),
+            success=tuple(operation for part in parts for operation in part.txn.success),
             failure=txn.failure,
         )
+        return RunWrite(combined, tuple(put for part in parts for put in part.revisions))
+
+    async def _complete_if_possible(self, run: Run) -> Run:
+        """Add a run's command and steps. One that has lost them can still be read and cancelled."""
+        try:
+            return await self._revisions.complete(run)
+        except Corrupt:
+            return run
 
     def _build_update_transaction(self, row: KeyValue, old: Run, new: Run) -> Txn:
         """Return the transaction that stores an updated run, under a new key if it has finished."""
-        value = self.codec.encode_change(row, old, new)
+        value = self.codec.encode_change(row, without_revision(old), without_revision(new))
         success: tuple[Operation, ...] = (Put(row.key, value),)
         if is_finished(new):
             key = FINISHED_RUNS.key(new.metadata.namespace, new.metadata.name)
-            success = (Delete(KeyRange(row.key)), Put(key, value), *outbox_writes(new))
+            entry = Put(state_entry(new), b"")
+            success = (Delete(KeyRange(row.key)), Put(key, value), entry, *outbox_writes(new))
         keys = KeyRange(row.key)
-        compares = [_compare_mod_revision(row.key, row.mod_revision)]
+        compares = [has_revision(row.key, row.mod_revision)]
         old_slots, new_slots = old.status.slots, new.status.slots
         if old_slots != new_slots:
             taken = [_concurrency_slot_key(slot) for slot in new_slots if slot not in old_slots]
@@ -300,34 +313,9 @@ def idempotency_key(spec: RunSpec) -> bytes:
     return f"{ROOT}run-keys/{hashlib.sha256(text).hexdigest()}".encode()
 
 
-def is_absent(key: bytes) -> Compare:
-    """Return a transaction condition that holds if a key does not exist."""
-    return _compare_mod_revision(key, 0)
-
-
-def _compare_mod_revision(key: bytes, revision: int) -> Compare:
-    return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision)
-
-
 def _concurrency_slot_key(slot: str) -> bytes:
     return SLOTS_PREFIX + slot.encode()
 
 
 def _run_range_request(kind: Kind[Run], run_id: str) -> RangeRequest:
     return RangeRequest(range=KeyRange(kind.root.encode() + run_id.encode()))
-
-
-def in_batches(updates: Iterable[T], txn_of: Callable[[T], Txn]) -> Iterator[list[T]]:
-    """Split writes into batches that fit a transaction. An oversized write goes alone."""
-    batch: list[T] = []
-    size = 0
-    for update in updates:
-        writes = txn_of(update).success
-        added = sum(len(write.value) for write in writes if isinstance(write, Put))
-        if batch and (len(batch) == BATCH_MAX or size + added > BATCH_BYTES_MAX):
-            yield batch
-            batch, size = [], 0
-        batch.append(update)
-        size += added
-    if batch:
-        yield batch

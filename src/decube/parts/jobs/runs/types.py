@@ -98,6 +98,8 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     that applies to its maximum number of active runs. `is_recreated` marks a run that a rollback of
     the store had lost, and that was rebuilt from what its executor knew.
 
+    In the store, `revision` takes the place of a long command and of the steps; see `revisions`.
+
     Only an executor with all `features` gets the run, and only `executor` if that is set.
 
     A run that `is_workflow` is never dispatched: `workflows/` executes its `steps`, with the
@@ -134,6 +136,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     is_inline: bool = False
     held_limits: tuple[str, ...] = ()
     earlier_users: tuple[str, ...] = ()
+    revision: str = ""
 
 
 class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):

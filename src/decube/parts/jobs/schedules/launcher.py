@@ -7,23 +7,33 @@ loses nothing, because the due times follow from the stored schedules.
 condition that the schedule is unchanged. So of two servers that both believe they lead, or of two
 users, only one succeeds. Manual launches count for the overlap policy too: each updates the
 schedule, and the list of unfinished runs is at least as new as the schedule.
+
+A time without a run is *missed*, unless the overlap policy skips it while an earlier run executes.
+The same transaction then adds a failed run to the history, which notifies the job's receivers.
 """
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 from msgspec.structs import replace
 
 from decube.kit.clock import Clock, SystemClock
-from decube.kit.errors import Conflict, Denied, Invalid, NotFound
+from decube.kit.errors import Conflict, Corrupt, Denied, Invalid, NotFound
 from decube.model.timestamps import rfc3339
 from decube.objects.cache import Cache
 from decube.objects.codec import Codec
+from decube.objects.objects import Companions
 from decube.parts.jobs.schedules.runs import RunSubmitter, ScheduledRun
-from decube.parts.jobs.schedules.types import SCHEDULES, due_time, is_ahead_of_clock, next_times
+from decube.parts.jobs.schedules.types import (
+    SCHEDULES,
+    due_time,
+    is_ahead_of_clock,
+    next_times,
+    times_before,
+)
 from decube.reconcile.leader import LeaderController
 
 if TYPE_CHECKING:
@@ -34,8 +44,9 @@ if TYPE_CHECKING:
     from decube.objects.cache_storage import Entry
     from decube.objects.codec import UnreadableRows
     from decube.objects.objects import Objects
-    from decube.parts.jobs.schedules.types import Schedule
+    from decube.parts.jobs.schedules.types import Schedule, ScheduleStatus
     from decube.store.protocol import Store
+    from decube.store.types import Operation
 
 SLEEP_S_MAX: Final = 600.0
 """The longest requeue delay, because the wall clock can be set while a schedule waits."""
@@ -46,6 +57,8 @@ _WORKERS: Final = 8
 
 _SYSTEM_CLOCK: Final = SystemClock()
 _QUEUED_RUNS_MAX: Final = 1
+_COUNTED_TIMES_MAX: Final = 2000
+"""Bounds the work of counting the times of an outage."""
 _log = structlog.get_logger("decube.schedules")
 
 
@@ -110,6 +123,14 @@ def _seconds_until(time: datetime, now: datetime) -> float:
     return min((time - now).total_seconds(), SLEEP_S_MAX)
 
 
+class _Miss(NamedTuple):
+    """`times` launch times that got no run, from `time` on."""
+
+    time: str
+    reason: str
+    times: int = 1
+
+
 class ScheduleLauncher:
     """Queues the runs of schedules, applying their overlap policy and catch-up window."""
 
@@ -118,23 +139,37 @@ class ScheduleLauncher:
         self._runs = runs
 
     async def launch_due(self, schedule: Schedule, time: datetime, now: datetime) -> None:
-        """Handle a due launch time: queue its run, or record why it is skipped.
+        """Handle a due launch time: queue its run, or record why it has none.
 
         Raises `Conflict` if the schedule has changed.
         """
-        late_s = (now - time).total_seconds()
-        if late_s > schedule.spec.catch_up_seconds:
-            reason = f"no server started it until {rfc3339(now)}: see catch_up_seconds"
-            await self._record_skipped_launch(schedule, time, reason)
+        spec, due = schedule.spec, rfc3339(time)
+        earlier = times_before(schedule, time, _COUNTED_TIMES_MAX)
+        first = rfc3339(earlier[0]) if earlier else due
+        outage = f"no server started it until {rfc3339(now)}"
+        if (now - time).total_seconds() > spec.catch_up_seconds:
+            reason = f"{outage}: see catch_up_seconds"
+            await self._record_no_run(
+                schedule, due, reason, [_Miss(first, reason, len(earlier) + 1)]
+            )
             return
-        unfinished = await self._unfinished_run_ids(schedule)
-        if reason := _overlap_conflict(schedule, unfinished):
-            await self._record_skipped_launch(schedule, time, reason)
+        misses = [_Miss(first, outage, len(earlier))] if earlier else []
+        # With `allow`, runs that wait for a secret would pile up without notice.
+        is_blocked = spec.overlap == "allow" and bool(await self._runs.unset_secrets(spec.job))
+        unfinished = await self._unfinished_run_ids(schedule, is_needed=is_blocked)
+        stall = await self._runs.stall_reason(unfinished[0]) if unfinished else ""
+        if reason := stall if is_blocked else _overlap_conflict(schedule, unfinished):
+            missed = [_Miss(due, stall)] if stall else []
+            await self._record_no_run(schedule, due, stall or reason, [*misses, *missed])
             return
+        # A run that is replaced before it could start leaves its time without a result.
+        is_lost = bool(stall) and spec.overlap == "replace"
+        replaced = [_Miss(schedule.status.last_time or due, stall)] if is_lost else []
         try:
-            await self._launch_run(schedule, time, schedule.spec.owner, unfinished, is_manual=False)
-        except (NotFound, Invalid, Denied) as error:
-            await self._record_skipped_launch(schedule, time, error.message)
+            await self._launch_run(schedule, time, None, unfinished, [*misses, *replaced])
+        except (NotFound, Invalid, Denied, Corrupt) as error:
+            reason = error.message
+            await self._record_no_run(schedule, due, reason, [*misses, _Miss(due, reason)])
 
     async def launch_now(self, schedule: Schedule, now: datetime, user: User) -> Name:
         """Launch a run manually and return its id.
@@ -145,7 +180,7 @@ class ScheduleLauncher:
         unfinished = await self._unfinished_run_ids(schedule)
         if reason := _overlap_conflict(schedule, unfinished):
             raise Conflict(f"schedule {schedule.metadata.name} starts no run now: {reason}")
-        return await self._launch_run(schedule, now, user, unfinished, is_manual=True)
+        return await self._launch_run(schedule, now, user, unfinished, ())
 
     async def reset_to_now(self, schedule: Schedule, now: datetime) -> None:
         """Reset a schedule's last handled time to now, after a clock error. Raises `Conflict`."""
@@ -164,8 +199,10 @@ class ScheduleLauncher:
         await self._schedules.delete("", metadata.name, expected=metadata.resource_version)
         _log.info("a schedule whose date has passed was deleted", schedule=metadata.name)
 
-    async def _unfinished_run_ids(self, schedule: Schedule) -> Sequence[Name]:
-        if schedule.spec.overlap == "allow":
+    async def _unfinished_run_ids(
+        self, schedule: Schedule, *, is_needed: bool = False
+    ) -> Sequence[Name]:
+        if schedule.spec.overlap == "allow" and not is_needed:
             return ()
         metadata = schedule.metadata
         return await self._runs.unfinished(metadata.name, metadata.resource_version)
@@ -174,44 +211,96 @@ class ScheduleLauncher:
         self,
         schedule: Schedule,
         time: datetime,
-        user: User,
+        triggered_by: User | None,
         unfinished: Sequence[Name],
-        *,
-        is_manual: bool,
+        misses: Sequence[_Miss],
     ) -> Name:
         metadata, spec = schedule.metadata, schedule.spec
-        run = ScheduledRun(
-            id=self._runs.new_id(),
-            job=spec.job,
-            arguments=spec.arguments,
-            schedule=metadata.name,
-            scheduled_at="" if is_manual else rfc3339(time),
-            is_alone=spec.overlap in ("queue", "replace"),
-            notify=spec.notify,
+        user, is_manual = triggered_by or spec.owner, triggered_by is not None
+        records = await self._prepare_records(schedule, misses)
+        run = self._new_run(schedule, "" if is_manual else rfc3339(time))
+        status = replace(
+            _with_misses(schedule.status, misses),
+            last_time=rfc3339(time),
+            last_run=run.id,
+            last_reason="",
+            decided_until=run.scheduled_at or schedule.status.decided_until,
         )
         companions = await self._schedules.prepare_update(
             "",
             metadata.name,
-            lambda current: _with_launch_status(current, time, run=run.id, is_manual=is_manual),
+            lambda current: replace(current, status=status),
             expected=metadata.resource_version,
         )
+        companions = replace(companions, writes=(*companions.writes, *records))
         await self._runs.queue(user, run, companions=companions)
+        _log_misses(schedule, misses)
         if spec.overlap == "replace":
             # Cancel only after the launch has succeeded: another server may have won it.
             for run_id in unfinished:
                 await self._runs.cancel(run_id, user)
         return run.id
 
-    async def _record_skipped_launch(self, schedule: Schedule, time: datetime, reason: str) -> None:
-        """Record in the status that a launch time was skipped, and why."""
-        name = schedule.metadata.name
+    async def _record_no_run(
+        self, schedule: Schedule, due: str, reason: str, misses: Sequence[_Miss]
+    ) -> None:
+        """Record why a launch time has no run. It is skipped, unless it is the last of `misses`."""
+        name, status = schedule.metadata.name, _with_misses(schedule.status, misses)
+        is_skipped = not misses or misses[-1].reason != reason
+        status = replace(
+            status,
+            decided_until=due,
+            last_time=due,
+            last_run="",
+            last_reason=reason,
+            skipped_count=status.skipped_count + is_skipped,
+            last_missed_time=status.last_missed_time if is_skipped else due,
+        )
         await self._schedules.update(
             "",
             name,
-            lambda current: _with_launch_status(current, time, reason=reason),
+            lambda current: replace(current, status=status),
             expected=schedule.metadata.resource_version,
+            companions=Companions(writes=await self._prepare_records(schedule, misses)),
         )
-        _log.warning("a scheduled time has no run", schedule=name, time=rfc3339(time), why=reason)
+        _log_misses(schedule, misses)
+        if is_skipped:
+            _log.warning("a scheduled time has no run", schedule=name, time=due, why=reason)
+
+    async def _prepare_records(
+        self, schedule: Schedule, misses: Sequence[_Miss]
+    ) -> tuple[Operation, ...]:
+        """Return the writes of the failed runs that stand for missed times."""
+        writes: list[Operation] = []
+        for miss in misses:
+            times = miss.time
+            if miss.times > 1:
+                bound = "at least " if miss.times >= _COUNTED_TIMES_MAX else ""
+                times = f"{bound}{miss.times} times from {miss.time} on"
+            reason = f"schedule {schedule.metadata.name} missed {times}: {miss.reason}"
+            run = self._new_run(schedule, miss.time)
+            writes += await self._runs.prepare_failure(schedule.spec.owner, run, reason)
+        return tuple(writes)
+
+    def _new_run(self, schedule: Schedule, scheduled_at: str) -> ScheduledRun:
+        spec = schedule.spec
+        return ScheduledRun(
+            id=self._runs.new_id(),
+            job=spec.job,
+            arguments=spec.arguments,
+            schedule=schedule.metadata.name,
+            scheduled_at=scheduled_at,
+            is_alone=spec.overlap in ("queue", "replace"),
+            notify=spec.notify,
+        )
+
+
+def _log_misses(schedule: Schedule, misses: Sequence[_Miss]) -> None:
+    for time, reason, times in misses:
+        name = schedule.metadata.name
+        _log.warning(
+            "a scheduled time has no run", schedule=name, time=time, why=reason, times=times
+        )
 
 
 def _overlap_conflict(schedule: Schedule, unfinished: Sequence[Name]) -> str:
@@ -224,10 +313,12 @@ def _overlap_conflict(schedule: Schedule, unfinished: Sequence[Name]) -> str:
     return ""
 
 
-def _with_launch_status(
-    schedule: Schedule, time: datetime, *, run: str = "", reason: str = "", is_manual: bool = False
-) -> Schedule:
-    status = replace(schedule.status, last_time=rfc3339(time), last_run=run, last_reason=reason)
-    if not is_manual:
-        status = replace(status, decided_until=rfc3339(time))
-    return replace(schedule, status=status)
+def _with_misses(status: ScheduleStatus, misses: Sequence[_Miss]) -> ScheduleStatus:
+    if not misses:
+        return status
+    return replace(
+        status,
+        missed_count=status.missed_count + sum(miss.times for miss in misses),
+        last_missed_time=misses[-1].time,
+        last_missed_reason=misses[-1].reason,
+    )

@@ -7,11 +7,19 @@ from typing import TYPE_CHECKING, Protocol
 import msgspec
 from msgspec.structs import replace
 
+from decube.kit.errors import Corrupt, Denied, Invalid, NotFound
+from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
-from decube.parts.jobs.runs.storage import RUNS, is_absent
-from decube.parts.jobs.runs.types import RunRequest
+from decube.model.timestamps import rfc3339
+from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
+from decube.parts.jobs.runs.dispatch.queue import run_id_of, run_key
+from decube.parts.jobs.runs.ids import created_at
+from decube.parts.jobs.runs.states import fail_pending, is_finished
+from decube.parts.jobs.runs.storage import RUNS
+from decube.parts.jobs.runs.transactions import is_absent
+from decube.parts.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.parts.jobs.schedules.types import StoredArguments
-from decube.parts.jobs.types import Notification
+from decube.parts.jobs.types import Job, Notification
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -22,6 +30,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.definitions.catalog import JobCatalog
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.service import RunService
+    from decube.store.types import Operation
 
 
 class ScheduledRun(msgspec.Struct, frozen=True, kw_only=True):
@@ -65,6 +74,24 @@ class RunSubmitter(Protocol):
 
     async def cancel(self, run_id: Name, by: User) -> None:
         """Cancel a run, if it is unfinished."""
+        ...
+
+    async def unset_secrets(self, job: str) -> Sequence[str]:
+        """Return the secrets for which the runs of a job would wait."""
+        ...
+
+    async def obstacle(self, user: User, job: Job, arguments: StoredArguments) -> str:
+        """Return why a schedule's run of this definition of a job could not start, or ""."""
+        ...
+
+    async def stall_reason(self, run_id: Name) -> str:
+        """Return why an unfinished run makes no progress, or "" if it does."""
+        ...
+
+    async def prepare_failure(
+        self, user: User, run: ScheduledRun, reason: str
+    ) -> Sequence[Operation]:
+        """Return the writes that record a run as failed, without an attempt, and notify of it."""
         ...
 
 
@@ -112,3 +139,80 @@ class QueueSubmitter:
     async def cancel(self, run_id: Name, by: User) -> None:
         """Cancel a run, if it is unfinished."""
         await self._runs.cancel(run_id, by)
+
+    async def unset_secrets(self, job: str) -> Sequence[str]:
+        """Return the secrets for which the runs of a job would wait."""
+        definition = await self._find_job(job)
+        return () if definition is None else await self._catalog.unset_secrets(definition)
+
+    async def obstacle(self, user: User, job: Job, arguments: StoredArguments) -> str:
+        """Return why a schedule's run of this definition of a job could not start, or ""."""
+        try:
+            given = {**arguments.plain, **self._catalog.open(arguments.secret)}
+            await self._catalog.admit(job, user, given)
+            unset = await self._catalog.unset_secrets(job)
+        except (Invalid, Denied, Corrupt) as error:
+            return error.message
+        if not unset:
+            return ""
+        command = f"decube jobs secrets set {job.metadata.name} {unset[0]}"
+        return f"secret {unset[0]} has no value: set it with `{command}`"
+
+    async def stall_reason(self, run_id: Name) -> str:
+        """Return why an unfinished run makes no progress, or "" if it does."""
+        try:
+            run = await self._runs.get(run_id)
+            if run.spec.is_workflow and (step := self._blocked_step_of(run_id)):
+                run = await self._runs.get(step)
+        except NotFound:
+            return ""
+        except Corrupt as error:
+            return error.message
+        status = run.status
+        if is_finished(run):
+            return ""
+        if status.state == "LOST":
+            return f"run {run_id} is lost, and waits for a decision: {status.reason}"
+        # The delay before a retry is part of a run's progress.
+        if status.state != "PENDING" or (status.attempt and not status.is_blocked):
+            return ""
+        reason = status.reason or self._dispatcher.with_pending_reason(run).status.reason
+        return f"run {run_id} is still waiting: {reason or 'all executors are busy'}"
+
+    async def prepare_failure(
+        self, user: User, run: ScheduledRun, reason: str
+    ) -> Sequence[Operation]:
+        """Return the writes that record a run as failed, without an attempt, and notify of it."""
+        job = await self._find_job(run.job) or Job(ObjectMeta(name=Name(run.job)))
+        now = created_at(run.id)
+        spec = RunSpec(
+            job=run.job,
+            arguments=run.arguments.plain,
+            secret_arguments=run.arguments.secret,
+            user=user.name,
+            priority=job.spec.priority,
+            schedule=run.schedule,
+            scheduled_at=run.scheduled_at,
+            notify=(*job.spec.notify, *run.notify)[:RECEIVERS_MAX],
+        )
+        metadata = ObjectMeta(
+            name=run.id, creation_timestamp=rfc3339(now), labels=job.metadata.labels
+        )
+        return self._runs.prepare_record(fail_pending(Run(metadata, spec), reason, now))
+
+    async def _find_job(self, name: str) -> Job | None:
+        try:
+            return await self._catalog.get(name)
+        except (NotFound, Invalid, Corrupt):
+            return None
+
+    def _blocked_step_of(self, workflow: str) -> str:
+        """Return a run below a workflow's run that lacks a prerequisite, or ""."""
+        runs = self._dispatcher.runs
+        for entry in runs.entries():
+            parent = entry.view.spec.parent if entry.view.status.is_blocked else ""
+            while parent and parent != workflow and (ancestor := runs.get(run_key(parent))):
+                parent = ancestor.view.spec.parent
+            if parent == workflow:
+                return run_id_of(entry)
+        return ""

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from decube.kit.errors import Invalid
+from decube.kit.errors import DecubeError, Invalid
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.names import Name, validate_name
 from decube.model.timestamps import rfc3339
@@ -33,7 +33,9 @@ if TYPE_CHECKING:
     from decube.objects.pagination import Page
     from decube.parts.jobs.schedules.launcher import ScheduleLauncher
     from decube.parts.jobs.schedules.runs import RunSubmitter
-    from decube.parts.jobs.types import Notification
+    from decube.parts.jobs.types import Job, Notification
+
+_WARNINGS_MAX: Final = 20
 
 
 class ScheduleChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -138,6 +140,27 @@ class ScheduleService:
         Raises `NotFound`, and `Conflict` if the overlap policy forbids it.
         """
         return await self._launcher.launch_now(await self.get(name), self._clock.now(), user)
+
+    async def warnings_for(self, job: Job) -> Sequence[str]:
+        """Return a warning for each schedule that cannot run this definition of its job."""
+        warnings: list[str] = []
+        now, token = self._clock.now(), ""
+        try:
+            while len(warnings) < _WARNINGS_MAX:
+                page = await self.list(continue_token=token)
+                for schedule in page.items:
+                    spec = schedule.spec
+                    if spec.job != job.metadata.name or (spec.at and spec.at <= rfc3339(now)):
+                        continue
+                    if reason := await self._runs.obstacle(spec.owner, job, spec.arguments):
+                        name = schedule.metadata.name
+                        warnings.append(f"schedule {name} cannot start job {spec.job}: {reason}")
+                if not (token := page.continue_token):
+                    break
+        except DecubeError as error:
+            # The job is stored already, so its request must not fail.
+            warnings.append(f"the schedules of the job were not checked: {error.message}")
+        return warnings[:_WARNINGS_MAX]
 
     def next_times(self, schedule: Schedule, count: int) -> Sequence[datetime]:
         """Return a schedule's next launch times, in its time zone."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from itertools import islice
+from itertools import islice, takewhile
 from typing import Final, Literal
 
 import msgspec
@@ -71,12 +71,19 @@ class ScheduleStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     Every launch time up to `decided_until` is handled: it got a run, or was skipped. `last_time` is
     the latest launch, scheduled or manual. `last_run` is its run, or "" if it was skipped for
     `last_reason`.
+
+    `skipped_count` counts the times that `overlap` skipped while an earlier run was executing, and
+    `missed_count` all other times without a run.
     """
 
     decided_until: str = ""
     last_time: str = ""
     last_run: str = ""
     last_reason: str = ""
+    skipped_count: int = 0
+    missed_count: int = 0
+    last_missed_time: str = ""
+    last_missed_reason: str = ""
 
 
 class Schedule(Resource, frozen=True, rename="camel", omit_defaults=True):
@@ -130,6 +137,13 @@ def due_time(schedule: Schedule, now: datetime) -> datetime | None:
         return parse_cron(spec.cron, spec.time_zone).latest(decided, now)
     date = datetime.fromisoformat(spec.at)
     return date if decided < date <= now else None
+
+
+def times_before(schedule: Schedule, due: datetime, count: int) -> list[datetime]:
+    """Return the first `count` launch times that are not handled yet, and older than `due`."""
+    spec, decided = schedule.spec, datetime.fromisoformat(schedule.status.decided_until)
+    times = parse_cron(spec.cron, spec.time_zone).after(decided) if spec.cron else iter(())
+    return list(islice(takewhile(lambda time: time < due, times), count))
 
 
 def next_times(schedule: Schedule, now: datetime, count: int) -> list[datetime]:

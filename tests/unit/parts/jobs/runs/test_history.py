@@ -11,7 +11,8 @@ from tests.support.store.backends import embedded
 from decube.model.metadata import ObjectMeta
 from decube.objects.codec import Codec, UnreadableRows
 from decube.parts.jobs.runs.history import RunHistory, RunQuery
-from decube.parts.jobs.runs.storage import BATCH_MAX, FINISHED_RUNS
+from decube.parts.jobs.runs.storage import FINISHED_RUNS
+from decube.parts.jobs.runs.transactions import BATCH_MAX
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.store.types import Put, Txn
 from decube.store.wrappers import DelegatingStore

@@ -24,7 +24,8 @@ from decube.parts.jobs.definitions.validation import LABEL_LIMITS_MAX, RECEIVERS
 from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
 from decube.parts.jobs.runs.service import RunService
 from decube.parts.jobs.runs.states import block
-from decube.parts.jobs.runs.storage import BATCH_MAX, RUNS, RunStorage, RunUpdate
+from decube.parts.jobs.runs.storage import RUNS, RunStorage, RunUpdate
+from decube.parts.jobs.runs.transactions import BATCH_MAX
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter, SecretName
 from decube.store.types import RangeRequest

@@ -86,6 +86,15 @@ class RunsInMemory:
         self.cancelled.append(run_id)
         self.ended.add(run_id)
 
+    async def unset_secrets(self, _job: str) -> Sequence[str]:
+        return ()
+
+    async def stall_reason(self, _run_id: Name) -> str:
+        return ""
+
+    async def prepare_failure(self, _user: User, _run: ScheduledRun, _reason: str) -> tuple[()]:
+        return ()
+
     @property
     def times(self) -> list[str]:
         """The scheduled times of the queued runs, without the date."""

@@ -54,6 +54,7 @@ async def test_after_an_outage_only_the_latest_time_runs(scene: Scene) -> None:
         await scene.advance_to("17:01")
         await scene.wait_for_runs(2)
     assert scene.runs.times == ["17:00", "17:01"]
+    assert (await scene.schedules.get("often")).status.missed_count == 5 * 60 - 1
 
 
 async def test_a_time_that_was_missed_for_too_long_has_no_run_and_a_reason(scene: Scene) -> None:

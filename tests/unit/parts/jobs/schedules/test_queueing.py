@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
+from msgspec.structs import replace
 from tests.support.access.keyring import keyring_of
 from tests.support.jobs.executors import FakeExecutor, dispatching
 from tests.support.store.backends import embedded
@@ -12,18 +13,20 @@ from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
 
 from decube.access.users import User
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Conflict, Denied
+from decube.kit.errors import Conflict, Denied, Invalid
 from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.definitions.catalog import JobCatalog
 from decube.parts.jobs.definitions.secrets import SecretCipher, SecretService
 from decube.parts.jobs.definitions.service import DefinitionService
+from decube.parts.jobs.runs.history import RunHistory, RunQuery
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS
 from decube.parts.jobs.runs.service import RunService
 from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.schedules.launcher import ScheduleLauncher
 from decube.parts.jobs.schedules.runs import QueueSubmitter
 from decube.parts.jobs.schedules.service import ScheduleChange, ScheduleService
-from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter
+from decube.parts.jobs.schedules.types import due_time
+from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter, SecretName
 from decube.store.types import RangeRequest
 
 if TYPE_CHECKING:
@@ -32,6 +35,7 @@ if TYPE_CHECKING:
 
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.types import Run
+    from decube.parts.jobs.schedules.types import Overlap, ScheduleStatus
 
 
 class Product(NamedTuple):
@@ -39,6 +43,8 @@ class Product(NamedTuple):
     schedules: ScheduleService
     rows: RunStorage
     dispatcher: Dispatcher
+    launcher: ScheduleLauncher
+    jobs: DefinitionService
 
 
 @pytest.fixture
@@ -71,7 +77,7 @@ async def product(tmp_path: Path) -> AsyncIterator[Product]:
         for_schedules = QueueSubmitter(runs, catalogue, dispatcher)
         launcher = ScheduleLauncher(scene.objects, for_schedules)
         schedules = ScheduleService(scene.objects, for_schedules, launcher, scene.clock)
-        yield Product(scene, schedules, rows, dispatcher)
+        yield Product(scene, schedules, rows, dispatcher, launcher, jobs)
 
 
 async def test_a_run_of_a_schedule_reaches_an_executor_and_its_end_the_outbox(
@@ -131,3 +137,88 @@ async def test_a_schedule_needs_a_user_who_may_run_the_job(product: Product) -> 
         await product.schedules.update("nightly", ScheduleChange(cron="@hourly"), eve)
     with pytest.raises(Denied):
         await product.schedules.trigger("nightly", eve)
+
+
+async def launch_after(product: Product, hours: float = 1) -> ScheduleStatus:
+    """Let time pass, and handle the due time of the schedule `hourly`."""
+    await product.scene.clock.advance(hours * 3600)
+    schedule, now = await product.schedules.get("hourly"), product.scene.clock.now()
+    time = due_time(schedule, now)
+    assert time is not None
+    await product.launcher.launch_due(schedule, time, now)
+    return (await product.schedules.get("hourly")).status
+
+
+async def notified_failures(product: Product) -> list[str]:
+    """Return the reasons of the failed runs, each of which has a notification in the outbox."""
+    store = product.scene.store
+    runs = (await RunHistory(store, UnreadableRows()).list(RunQuery(state="FAILED"))).runs
+    outbox = {row.key for row in (await store.range(RangeRequest(range=OUTBOX_KEYS))).kvs}
+    assert {f"/decube/notifications/{run.metadata.name}.0".encode() for run in runs} <= outbox
+    return [run.status.reason for run in reversed(runs)]
+
+
+async def change_variables(product: Product, variables: EnvVars) -> list[str]:
+    spec = replace((await product.jobs.get("backup")).spec, env_vars=variables)
+    return list(await product.schedules.warnings_for(await product.jobs.update("backup", spec, {})))
+
+
+async def test_a_new_required_parameter_gives_a_warning_and_failed_runs(product: Product) -> None:
+    """The schedule stopped, and only the server's log said so."""
+    await product.schedules.create("hourly", ScheduleChange(job="backup", cron="@hourly"), ADA)
+    assert await change_variables(product, EnvVars(args=(Parameter("target"),))) == []
+    assert await change_variables(product, EnvVars(args=(Parameter("target", required=True),))) == [
+        "schedule hourly cannot start job backup: parameter target is required"
+    ]
+    status = await launch_after(product)
+    assert (status.missed_count, status.skipped_count) == (1, 0)
+    assert status.last_missed_time == "2026-01-01T13:00:00Z"
+    assert await notified_failures(product) == [
+        "schedule hourly missed 2026-01-01T13:00:00Z: parameter target is required"
+    ]
+
+
+@pytest.mark.parametrize("overlap", ["skip", "queue", "replace", "allow"])
+async def test_times_are_missed_while_a_run_cannot_start(
+    product: Product, overlap: Overlap
+) -> None:
+    change = ScheduleChange(job="backup", cron="@hourly", overlap=overlap)
+    await product.schedules.create("hourly", change, ADA)
+    (warning,) = await change_variables(product, EnvVars((SecretName("KEY"),)))
+    assert "`decube jobs secrets set backup KEY`" in warning
+    statuses = [await launch_after(product) for _ in range(3)]
+    assert statuses[-1].missed_count == (1 if overlap == "queue" else 2)
+    reasons = await notified_failures(product)
+    assert len(reasons) == statuses[-1].missed_count
+    assert "is still waiting: no executor is connected" in reasons[-1]
+
+
+async def test_a_time_that_overlaps_a_running_run_is_only_counted(product: Product) -> None:
+    await product.schedules.create("hourly", ScheduleChange(job="backup", cron="@hourly"), ADA)
+    await launch_after(product)
+    assert (await (await FakeExecutor.connect(product.dispatcher)).work(wait_s=20)).assignments
+    status = await launch_after(product)
+    assert (status.missed_count, status.skipped_count, status.last_missed_time) == (0, 1, "")
+    assert await notified_failures(product) == []
+
+
+async def test_the_times_of_an_outage_are_one_failed_run(product: Product) -> None:
+    await product.schedules.create("hourly", ScheduleChange(job="backup", cron="@hourly"), ADA)
+    status = await launch_after(product, hours=5.5)
+    assert (status.missed_count, bool(status.last_run)) == (4, True)
+    (reason,) = await notified_failures(product)
+    assert "missed 4 times from 2026-01-01T13:00:00Z on: no server started it" in reason
+
+
+async def test_a_stored_schedule_with_a_step_beyond_its_field_keeps_running(
+    product: Product,
+) -> None:
+    change = ScheduleChange(job="backup", cron="*/90 * * * *")
+    with pytest.raises(Invalid, match="has a step above 60"):
+        await product.schedules.create("hourly", change, ADA)
+    await product.schedules.create("hourly", replace(change, cron="@hourly"), ADA)
+    await product.scene.objects.update(
+        "", "hourly", lambda stored: replace(stored, spec=change.applied_to(stored.spec))
+    )
+    await product.schedules.update("hourly", ScheduleChange(overlap="queue"), ADA)
+    assert (await launch_after(product)).last_run

@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.parts.jobs.definitions.service import DefinitionService
+    from decube.parts.jobs.schedules.service import ScheduleService
 
 _EXAMPLE_NAME: Final = "hello"
 """The job in the OpenAPI examples, which work when they are sent one after another."""
@@ -155,10 +156,14 @@ class JobView(JobSpec, frozen=True, kw_only=True, omit_defaults=False):
 
 
 class JobStored(msgspec.Struct, frozen=True):
-    """The response to creating or updating a job."""
+    """The response to creating or updating a job.
+
+    `warnings` names the schedules that cannot start this definition, with the reasons.
+    """
 
     job: JobView
     success: Literal[True] = True
+    warnings: tuple[str, ...] = ()
 
 
 class JobFound(msgspec.Struct, frozen=True):
@@ -202,8 +207,14 @@ def job_view_of(job: Job) -> JobView:
 class JobRoutes:
     """The REST handlers that list, create, read, update and delete job definitions."""
 
-    def __init__(self, jobs: DefinitionService, unblock: Callable[[str], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        jobs: DefinitionService,
+        schedules: ScheduleService,
+        unblock: Callable[[str], Awaitable[None]],
+    ) -> None:
         self._jobs = jobs
+        self._schedules = schedules
         self._unblock = unblock
 
     @get("/api/v1/jobs", needs("list", "jobs"), errors=(410, *STORE_ERRORS))
@@ -249,8 +260,7 @@ class JobRoutes:
                 "resource_version must be empty: a new job has none", field="resource_version"
             )
         create = self._jobs.preview_create if dry_run else self._jobs.create
-        view = job_view_of(await create(body.name, body.spec(), body.labels))
-        return json_response(201, JobStored(view), etag_header(view.resource_version))
+        return await self._stored_response(201, await create(body.name, body.spec(), body.labels))
 
     @get(
         "/api/v1/jobs/{name}",
@@ -301,8 +311,8 @@ class JobRoutes:
         async def write(expected: str) -> Job:
             return await update(name, spec, body.labels, resource_version=expected)
 
-        view = job_view_of(await condition.write("job", partial(self._jobs.get, name), write))
-        return json_response(200, JobStored(view), etag_header(view.resource_version))
+        job = await condition.write("job", partial(self._jobs.get, name), write)
+        return await self._stored_response(200, job)
 
     @delete(
         "/api/v1/jobs/{name}",
@@ -326,6 +336,11 @@ class JobRoutes:
         is_deleted = await condition.write("job", partial(self._jobs.get, name), write)
         await self._unblock(name)  # fails the runs that wait for one of its secrets
         return Deleted(is_deleted)
+
+    async def _stored_response(self, status: int, job: Job) -> ASGIApp:
+        view, warnings = job_view_of(job), tuple(await self._schedules.warnings_for(job))
+        body = JobStored(view, warnings=warnings)
+        return json_response(status, body, etag_header(view.resource_version))
 
 
 def refine_job_schemas(schemas: dict[str, Schema]) -> None:

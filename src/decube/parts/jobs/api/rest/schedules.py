@@ -49,6 +49,9 @@ class ScheduleView(msgspec.Struct, frozen=True, kw_only=True):
 
     `next` lists the next launch times, with the offset of the time zone. `last_time` is the latest
     launch time, which has either `last_run` or, if it was skipped, `last_reason`.
+
+    `skipped_count` counts the times that `overlap` skipped while an earlier run was executing.
+    `missed_count` counts all other times without a run; these are failed runs in the history.
     """
 
     name: str
@@ -65,6 +68,10 @@ class ScheduleView(msgspec.Struct, frozen=True, kw_only=True):
     last_time: str
     last_run: str
     last_reason: str
+    skipped_count: int
+    missed_count: int
+    last_missed_time: str
+    last_missed_reason: str
     created_at: str
     updated_at: str
     resource_version: str
@@ -114,6 +121,10 @@ def schedule_view_of(schedule: Schedule, upcoming: Sequence[datetime]) -> Schedu
         last_time=status.last_time,
         last_run=status.last_run,
         last_reason=status.last_reason,
+        skipped_count=status.skipped_count,
+        missed_count=status.missed_count,
+        last_missed_time=status.last_missed_time,
+        last_missed_reason=status.last_missed_reason,
         created_at=meta.creation_timestamp,
         updated_at=meta.update_timestamp,
         resource_version=str(meta.resource_version),

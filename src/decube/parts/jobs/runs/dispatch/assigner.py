@@ -97,7 +97,7 @@ class RunAssigner:
             )
             if row is not None:
                 try:
-                    run = self._storage.codec.decode(row)
+                    run = await self._storage.decode(row)
                     environments[claim.run_id] = await self._environment(run)
                 except NotFound as error:
                     transition = partial(fail_pending, reason=error.message, now=now)

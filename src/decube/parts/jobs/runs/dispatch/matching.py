@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE
+from decube.parts.jobs.runs.revisions import UPGRADED_SERVER_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -29,7 +30,8 @@ def required_features(task: Task, inputs: Sequence[InputFile]) -> tuple[str, ...
 def offered_labels(executor: Executor) -> dict[str, str]:
     """Return the labels by which runs select an executor."""
     metadata = executor.metadata
-    return required_labels(metadata.labels, metadata.name, executor.spec.features)
+    labels = {**metadata.labels, UPGRADED_SERVER_LABEL: "true"}
+    return required_labels(labels, metadata.name, executor.spec.features)
 
 
 def required_labels(

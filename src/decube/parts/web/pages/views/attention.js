@@ -1,4 +1,4 @@
-// Problems that need attention: pods, nodes, peers, etcd clusters and runs, each with the reason.
+// Problems that need attention: pods, nodes, peers, etcd clusters, schedules and runs, each with the reason.
 import { html, useMemo } from "../core/html.js";
 import { NODES, PODS, table } from "../core/kubernetes.js";
 import { list, replication } from "../core/lists.js";
@@ -85,11 +85,32 @@ function useNodeProblems() {
     }));
 }
 
-/** @returns {Problem[]} */
-function useRunProblems() {
-  const runs = useSource(list("runs"));
+/** The schedules that missed their last time, or one within a day. @returns {Problem[]} */
+function useScheduleProblems() {
+  const schedules = useSource(list("schedules"));
   const now = useNow(STEP_MS);
-  return failedRuns(runs.items, now).map((run) => ({
+  return schedules.items
+    .filter(
+      ({ paused, last_time: last, last_missed_time: missed }) =>
+        missed && !paused && (missed === last || now - Date.parse(missed) < DAY_MS),
+    )
+    .map((schedule) => ({
+      id: schedule.name,
+      kind: "Schedule",
+      name: schedule.name,
+      href: to(["schedules"]),
+      state: `${count(schedule.missed_count)} missed`,
+      why: html`${schedule.last_missed_reason},
+      ${" "}<${Age} of=${schedule.last_missed_time} /> ago`,
+    }));
+}
+
+/** @param {Problem[]} schedules Their rows stand for their missed times. @returns {Problem[]} */
+function useRunProblems(schedules) {
+  const isShown = (run) => !run.started_at && schedules.some(({ name }) => name === run.schedule);
+  const runs = useSource(list("runs")).items.filter((run) => !isShown(run));
+  const now = useNow(STEP_MS);
+  return failedRuns(runs, now).map((run) => ({
     id: run.id,
     kind: "Run",
     name: run.job,
@@ -168,7 +189,9 @@ function OfPeers() {
 }
 
 function OfJobs() {
-  return html`<${Rows} problems=${useRunProblems()} more=${to(["runs"], { q: "failed" })} />`;
+  const schedules = useScheduleProblems();
+  return html`<${Rows} problems=${schedules} more=${to(["schedules"])} />
+    <${Rows} problems=${useRunProblems(schedules)} more=${to(["runs"], { q: "failed" })} />`;
 }
 
 /** @param {{problems: Problem[], more: string}} props */

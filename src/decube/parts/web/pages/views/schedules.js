@@ -40,6 +40,8 @@ export function Schedules() {
       value: (schedule) => Date.parse(schedule.next[0]),
       cell: (schedule) => html`<${Age} of=${schedule.next[0]} />`,
     },
+    { name: "Missed", value: (schedule) => schedule.missed_count },
+    { name: "Skipped", value: (schedule) => schedule.skipped_count },
     {
       name: "Actions",
       value: () => "",
@@ -55,7 +57,7 @@ export function Schedules() {
     <${Waiting} source=${schedules}>
       <${DataTable} name="schedules" columns=${columns} rows=${schedules.items} isCut=${schedules.isCut}
         keyOf=${(schedule) => schedule.name}
-        empty=${html`There are no schedules. <code>decube jobs schedule create</code> makes schedule.`} />
+        empty=${html`There are no schedules. <code>decube jobs schedule create</code> creates one.`} />
       ${schedules.items.length > 0 && html`<${Calendar} schedules=${schedules.items} />`}
     <//>`;
 }

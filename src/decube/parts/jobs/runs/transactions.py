@@ -1,0 +1,91 @@
+"""Combines the reads and writes of many runs into transactions that etcd accepts.
+
+etcd limits the size of a transaction and its number of operations, and rejects one that puts a key
+twice.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+
+from decube.store.types import (
+    REQUEST_BYTES_MAX,
+    Compare,
+    CompareOperator,
+    CompareTarget,
+    KeyRange,
+    Put,
+    RangeResult,
+    Txn,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Sequence
+
+    from decube.store.protocol import Store
+    from decube.store.types import RangeRequest
+
+T = TypeVar("T")
+BATCH_MAX: Final = 100
+"""Runs per transaction."""
+_OPERATIONS_MAX: Final = 128
+"""etcd's limit for the operations of a transaction plus those of its longest nested one."""
+_BATCH_BYTES_MAX: Final = REQUEST_BYTES_MAX * 2 // 3
+"""Bytes of values per transaction. The rest of a request is for keys and comparisons."""
+
+
+class RunWrite(NamedTuple):
+    """The nested transaction that writes a run, and the job revisions that must exist for it."""
+
+    txn: Txn
+    revisions: tuple[Put, ...] = ()
+
+
+def operations_of(writes: Sequence[RunWrite]) -> tuple[Txn, ...]:
+    """Return the transactions of the writes in order, then those that add missing revisions."""
+    revisions = {put.key: put for write in writes for put in write.revisions}
+    additions = (Txn(compares=(is_absent(key),), success=(put,)) for key, put in revisions.items())
+    return (*(write.txn for write in writes), *additions)
+
+
+def in_batches(items: Iterable[T], write_of: Callable[[T], RunWrite]) -> Iterator[list[T]]:
+    """Split writes into batches that fit a transaction. An oversized write goes alone."""
+    batch: list[T] = []
+    revisions: dict[bytes, int] = {}
+    size_bytes = longest = 0
+    for item in items:
+        txn, puts = write_of(item)
+        own_revisions = {put.key: len(put.value) for put in puts}
+        own_bytes = sum(len(write.value) for write in txn.success if isinstance(write, Put))
+        own_length = max(len(txn.compares), len(txn.success))
+        revisions |= own_revisions
+        size_bytes, longest = size_bytes + own_bytes, max(longest, own_length)
+        if batch and (
+            len(batch) == BATCH_MAX
+            or len(batch) + 1 + len(revisions) + longest > _OPERATIONS_MAX
+            or size_bytes + sum(revisions.values()) > _BATCH_BYTES_MAX
+        ):
+            yield batch
+            batch, revisions, size_bytes, longest = [], own_revisions, own_bytes, own_length
+        batch.append(item)
+    if batch:
+        yield batch
+
+
+async def read_ranges(store: Store, requests: Sequence[RangeRequest]) -> list[RangeResult]:
+    """Read ranges in order. Each `BATCH_MAX` of them are read at one revision."""
+    results: list[RangeResult] = []
+    for start in range(0, len(requests), BATCH_MAX):
+        response = await store.txn(Txn(success=tuple(requests[start : start + BATCH_MAX])))
+        results += [result for result in response.results if isinstance(result, RangeResult)]
+    return results
+
+
+def is_absent(key: bytes) -> Compare:
+    """Return a transaction condition that holds if a key does not exist."""
+    return has_revision(key, 0)
+
+
+def has_revision(key: bytes, mod_revision: int) -> Compare:
+    """Return a transaction condition that holds if a key was last changed at a revision."""
+    return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, mod_revision)
