@@ -149,7 +149,9 @@ class QueueSubmitter:
         """Return why a schedule's run of this definition of a job could not start, or ""."""
         try:
             given = {**arguments.plain, **self._catalog.open(arguments.secret)}
-            await self._catalog.admit(job, user, given)
+            admitted = await self._catalog.admit(job, user, given)
+            if job.spec.steps:
+                await self._catalog.admit_steps(job, user, admitted)
             unset = await self._catalog.unset_secrets(job)
         except (Invalid, Denied, Corrupt) as error:
             return error.message
