@@ -70,6 +70,20 @@ def test_a_deleted_job_names_its_schedules(cli: Cli, tmp_path: Path) -> None:
     schedule(cli, "remove", "weekly")
 
 
+def test_an_update_warns_about_the_schedules_that_it_stops(cli: Cli, tmp_path: Path) -> None:
+    file, definition = tmp_path / "clean.json", {"name": "clean", "command": ["true"]}
+    file.write_text(json.dumps(definition))
+    assert cli("jobs", "create", "-f", str(file)).stderr == ""
+    schedule(cli, "create", "yearly", "clean", "--cron", "@yearly")
+    variables = {"args": [{"name": "scope", "required": True}]}
+    file.write_text(json.dumps({**definition, "env_vars": variables}))
+    warning = "warning: schedule yearly cannot start job clean: parameter scope is required"
+    for command, code in ((("diff",), 1), (("jobs", "update"), 0)):
+        done = cli(*command, "-f", str(file))
+        assert (done.returncode, done.stderr) == (code, f"decube: {warning}\n")
+    schedule(cli, "remove", "yearly")
+
+
 def test_a_mistake_is_explained(cli: Cli, job: str) -> None:
     cron = ("--cron", "0 3 * * mo")
     assert "the day-of-week 'mo' is wrong" in schedule(

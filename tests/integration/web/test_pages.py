@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from contextlib import closing
 from datetime import timedelta
 from typing import TYPE_CHECKING
@@ -246,6 +247,26 @@ def test_a_deployment_has_the_reasons_of_its_unhealthy_pods(
     page.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments/default/broken")
     page.locator(".attention").get_by_text("ended with exit code 1").first.wait_for()
     server.kubectl("delete", "deployment", "broken")
+
+
+def test_the_overview_shows_a_schedule_that_missed_its_time(
+    server: Orchestrator, page: Page
+) -> None:
+    # Written directly, so that its times are in the past.
+    missed = {
+        "metadata": {"name": "moved"},
+        "spec": {"job": "absent", "cron": "@yearly"},
+        "status": {"decided_until": "2020-06-01T00:00:00Z"},
+    }
+    cli = cli_of(server)
+    done = cli("kv", "put", "/decube/schedules/moved", json.dumps(missed))
+    assert done.returncode == 0, done.stderr
+    open_view(page, "Overview")
+    row = page.locator(".attention li").filter(has_text="no server started it")
+    row.get_by_text(re.compile(r"^\d+ missed$")).wait_for()
+    assert row.get_by_role("link").all_inner_texts() == ["moved"]
+    assert "missed " in cli("jobs", "schedule", "describe", "moved").stdout
+    assert cli("jobs", "schedule", "remove", "moved").returncode == 0
 
 
 def test_windows_do_not_wait_for_the_connections_of_others(

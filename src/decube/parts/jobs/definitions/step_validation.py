@@ -32,6 +32,7 @@ from decube.parts.jobs.definitions.validation import (
     VARIABLES_MAX,
     validate_definition,
     validate_job_name,
+    validate_parameter_name,
     validate_variable_name,
 )
 from decube.parts.jobs.file_names import file_name_error
@@ -187,6 +188,10 @@ def _validate_variables(step: Step, spec: JobSpec) -> None:
     secrets |= {parameter.name for parameter in spec.env_vars.args if parameter.secret}
     variables = [("arguments", name) for name in step.arguments]
     variables += [("inputs", name) for name in map(variable_of, step.inputs) if name]
+    unrestricted = {parameter.name for parameter in spec.env_vars.args if not parameter.choices}
+    for taken in step.inputs:
+        if taken.parameter in unrestricted:
+            validate_parameter_name(variable_of(taken), "inputs")
     seen: set[str] = set()
     for field, name in variables:
         validate_variable_name(name, field)
