@@ -593,6 +593,10 @@ class Schedule(_message.Message):
     CREATED_AT_FIELD_NUMBER: _builtins.int
     UPDATED_AT_FIELD_NUMBER: _builtins.int
     RESOURCE_VERSION_FIELD_NUMBER: _builtins.int
+    SKIPPED_COUNT_FIELD_NUMBER: _builtins.int
+    MISSED_COUNT_FIELD_NUMBER: _builtins.int
+    LAST_MISSED_TIME_FIELD_NUMBER: _builtins.int
+    LAST_MISSED_REASON_FIELD_NUMBER: _builtins.int
     name: _builtins.str
     job: _builtins.str
     cron: _builtins.str
@@ -613,6 +617,12 @@ class Schedule(_message.Message):
     created_at: _builtins.str
     updated_at: _builtins.str
     resource_version: _builtins.str
+    skipped_count: _builtins.int
+    """times that `overlap` skipped while an earlier run was executing"""
+    missed_count: _builtins.int
+    """all other times without a run"""
+    last_missed_time: _builtins.str
+    last_missed_reason: _builtins.str
     @_builtins.property
     def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """without secret ones in responses"""
@@ -641,10 +651,14 @@ class Schedule(_message.Message):
         created_at: _builtins.str = ...,
         updated_at: _builtins.str = ...,
         resource_version: _builtins.str = ...,
+        skipped_count: _builtins.int = ...,
+        missed_count: _builtins.int = ...,
+        last_missed_time: _builtins.str = ...,
+        last_missed_reason: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "at", b"at", "catch_up_seconds", b"catch_up_seconds", "created_at", b"created_at", "cron", b"cron", "job", b"job", "last_reason", b"last_reason", "last_run", b"last_run", "last_time", b"last_time", "name", b"name", "next", b"next", "overlap", b"overlap", "paused", b"paused", "resource_version", b"resource_version", "time_zone", b"time_zone", "updated_at", b"updated_at", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["arguments", b"arguments", "at", b"at", "catch_up_seconds", b"catch_up_seconds", "created_at", b"created_at", "cron", b"cron", "job", b"job", "last_missed_reason", b"last_missed_reason", "last_missed_time", b"last_missed_time", "last_reason", b"last_reason", "last_run", b"last_run", "last_time", b"last_time", "missed_count", b"missed_count", "name", b"name", "next", b"next", "overlap", b"overlap", "paused", b"paused", "resource_version", b"resource_version", "skipped_count", b"skipped_count", "time_zone", b"time_zone", "updated_at", b"updated_at", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
