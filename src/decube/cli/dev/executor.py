@@ -8,7 +8,7 @@ from typing import Final
 
 from decube.parts.jobs.executor.main import run
 from decube.parts.jobs.executor.options import ExecutorOptions
-from decube.parts.jobs.executor.supervisor.processes import become_subreaper, find_orphans
+from decube.parts.jobs.executor.supervisor.process_tree import ProcessTree
 
 _UNPRIVILEGED_USER: Final = "nobody"
 
@@ -20,19 +20,19 @@ def job_user() -> str:
 
 def run_executor(server: str, name: str, directory: Path) -> None:
     """Run jobs as processes until SIGTERM. Raises `DecubeError`."""
-    become_subreaper()
+    tree = ProcessTree()
     options = ExecutorOptions(
         server=server, name=name, user=job_user(), data_dir=directory, grace_s=0.0
     )
     try:
         run(options)
     finally:
-        _kill_descendants()
+        _kill_descendants(tree)
 
 
-def _kill_descendants() -> None:
+def _kill_descendants(tree: ProcessTree) -> None:
     """Kill the supervisor, and then the jobs, which become children of this process."""
-    while children := find_orphans({}):
+    while children := tree.adopted():
         for pid in children:
             os.kill(pid, signal.SIGKILL)
             with suppress(ChildProcessError):
