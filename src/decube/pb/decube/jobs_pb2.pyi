@@ -130,6 +130,9 @@ class Run(_message.Message):
     LABELS_FIELD_NUMBER: _builtins.int
     ATTEMPTS_FIELD_NUMBER: _builtins.int
     RESOURCE_VERSION_FIELD_NUMBER: _builtins.int
+    IS_WORKFLOW_FIELD_NUMBER: _builtins.int
+    PARENT_FIELD_NUMBER: _builtins.int
+    STEP_FIELD_NUMBER: _builtins.int
     id: _builtins.str
     job: _builtins.str
     state: _builtins.str
@@ -151,6 +154,11 @@ class Run(_message.Message):
     scheduled_at: _builtins.str
     retry_of: _builtins.str
     resource_version: _builtins.str
+    is_workflow: _builtins.bool
+    """it has steps, and no log of its own"""
+    parent: _builtins.str
+    """the run of the workflow whose step this run executes"""
+    step: _builtins.str
     @_builtins.property
     def arguments(self) -> _containers.ScalarMap[_builtins.str, _builtins.str]:
         """without secret ones"""
@@ -184,10 +192,13 @@ class Run(_message.Message):
         labels: _abc.Mapping[_builtins.str, _builtins.str] | None = ...,
         attempts: _abc.Iterable[Global___Attempt] | None = ...,
         resource_version: _builtins.str = ...,
+        is_workflow: _builtins.bool = ...,
+        parent: _builtins.str = ...,
+        step: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "cancelled_by", b"cancelled_by", "created_at", b"created_at", "executor", b"executor", "exit_code", b"exit_code", "finished_at", b"finished_at", "id", b"id", "job", b"job", "labels", b"labels", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "started_at", b"started_at", "state", b"state", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "arguments", b"arguments", "attempt", b"attempt", "attempts", b"attempts", "cancelled_by", b"cancelled_by", "created_at", b"created_at", "executor", b"executor", "exit_code", b"exit_code", "finished_at", b"finished_at", "id", b"id", "is_workflow", b"is_workflow", "job", b"job", "labels", b"labels", "parent", b"parent", "priority", b"priority", "reason", b"reason", "resource_version", b"resource_version", "retry_of", b"retry_of", "schedule", b"schedule", "scheduled_at", b"scheduled_at", "started_at", b"started_at", "state", b"state", "step", b"step", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
     _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015
@@ -381,7 +392,184 @@ class RetryRunRequest(_message.Message):
     DESCRIPTOR: _descriptor.Descriptor
 
     ID_FIELD_NUMBER: _builtins.int
+    FROM_FAILED_FIELD_NUMBER: _builtins.int
     id: _builtins.str
+    from_failed: _builtins.bool
+    """reuse the results of the steps that have succeeded"""
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        from_failed: _builtins.bool = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["from_failed", b"from_failed", "id", b"id"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RetryRunRequest: _TypeAlias = RetryRunRequest  # noqa: Y015
+
+@_typing.final
+class StepRun(_message.Message):
+    """One execution of a step."""
+
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    EXECUTOR_FIELD_NUMBER: _builtins.int
+    ATTEMPT_FIELD_NUMBER: _builtins.int
+    STARTED_AT_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_FIELD_NUMBER: _builtins.int
+    EXIT_CODE_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """of a run with its own log; empty: none was created"""
+    state: _builtins.str
+    """that of the run, WAITING or SKIPPED"""
+    executor: _builtins.str
+    attempt: _builtins.int
+    started_at: _builtins.str
+    finished_at: _builtins.str
+    exit_code: _builtins.int
+    reason: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        state: _builtins.str = ...,
+        executor: _builtins.str = ...,
+        attempt: _builtins.int = ...,
+        started_at: _builtins.str = ...,
+        finished_at: _builtins.str = ...,
+        exit_code: _builtins.int | None = ...,
+        reason: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "exit_code", b"exit_code"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code", "attempt", b"attempt", "executor", b"executor", "exit_code", b"exit_code", "finished_at", b"finished_at", "id", b"id", "reason", b"reason", "started_at", b"started_at", "state", b"state"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    _WhichOneofReturnType__exit_code: _TypeAlias = _typing.Literal["exit_code"]  # noqa: Y015
+    _WhichOneofArgType__exit_code: _TypeAlias = _typing.Literal["_exit_code", b"_exit_code"]  # noqa: Y015
+    def WhichOneof(self, oneof_group: _WhichOneofArgType__exit_code) -> _WhichOneofReturnType__exit_code | None: ...
+
+Global___StepRun: _TypeAlias = StepRun  # noqa: Y015
+
+@_typing.final
+class StepApproval(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    GROUPS_FIELD_NUMBER: _builtins.int
+    MESSAGE_FIELD_NUMBER: _builtins.int
+    ALLOW_REQUESTER_FIELD_NUMBER: _builtins.int
+    EXPIRES_AT_FIELD_NUMBER: _builtins.int
+    DECIDED_BY_FIELD_NUMBER: _builtins.int
+    COMMENT_FIELD_NUMBER: _builtins.int
+    message: _builtins.str
+    allow_requester: _builtins.bool
+    expires_at: _builtins.str
+    """empty: no deadline"""
+    decided_by: _builtins.str
+    comment: _builtins.str
+    @_builtins.property
+    def groups(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    def __init__(
+        self,
+        *,
+        groups: _abc.Iterable[_builtins.str] | None = ...,
+        message: _builtins.str = ...,
+        allow_requester: _builtins.bool = ...,
+        expires_at: _builtins.str = ...,
+        decided_by: _builtins.str = ...,
+        comment: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_requester", b"allow_requester", "comment", b"comment", "decided_by", b"decided_by", "expires_at", b"expires_at", "groups", b"groups", "message", b"message"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___StepApproval: _TypeAlias = StepApproval  # noqa: Y015
+
+@_typing.final
+class Step(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    NAME_FIELD_NUMBER: _builtins.int
+    DESCRIPTION_FIELD_NUMBER: _builtins.int
+    KIND_FIELD_NUMBER: _builtins.int
+    JOB_FIELD_NUMBER: _builtins.int
+    NEEDS_FIELD_NUMBER: _builtins.int
+    WHEN_FIELD_NUMBER: _builtins.int
+    ALLOW_FAILURE_FIELD_NUMBER: _builtins.int
+    IS_FAN_OUT_FIELD_NUMBER: _builtins.int
+    STATE_FIELD_NUMBER: _builtins.int
+    STARTED_AT_FIELD_NUMBER: _builtins.int
+    FINISHED_AT_FIELD_NUMBER: _builtins.int
+    REASON_FIELD_NUMBER: _builtins.int
+    REUSED_FROM_FIELD_NUMBER: _builtins.int
+    APPROVAL_FIELD_NUMBER: _builtins.int
+    RUNS_FIELD_NUMBER: _builtins.int
+    name: _builtins.str
+    description: _builtins.str
+    kind: _builtins.str
+    """command, job, workflow, approval"""
+    job: _builtins.str
+    """the job that it names"""
+    when: _builtins.str
+    """success, failure, always"""
+    allow_failure: _builtins.bool
+    is_fan_out: _builtins.bool
+    state: _builtins.str
+    """WAITING, AWAITING_APPROVAL, RUNNING, SUCCEEDED, FAILED, CANCELLED, TIMED_OUT, LOST, SKIPPED"""
+    started_at: _builtins.str
+    finished_at: _builtins.str
+    reason: _builtins.str
+    reused_from: _builtins.str
+    """the earlier run that executed it"""
+    @_builtins.property
+    def needs(self) -> _containers.RepeatedScalarFieldContainer[_builtins.str]: ...
+    @_builtins.property
+    def approval(self) -> Global___StepApproval: ...
+    @_builtins.property
+    def runs(self) -> _containers.RepeatedCompositeFieldContainer[Global___StepRun]:
+        """one for each machine"""
+
+    def __init__(
+        self,
+        *,
+        name: _builtins.str = ...,
+        description: _builtins.str = ...,
+        kind: _builtins.str = ...,
+        job: _builtins.str = ...,
+        needs: _abc.Iterable[_builtins.str] | None = ...,
+        when: _builtins.str = ...,
+        allow_failure: _builtins.bool = ...,
+        is_fan_out: _builtins.bool = ...,
+        state: _builtins.str = ...,
+        started_at: _builtins.str = ...,
+        finished_at: _builtins.str = ...,
+        reason: _builtins.str = ...,
+        reused_from: _builtins.str = ...,
+        approval: Global___StepApproval | None = ...,
+        runs: _abc.Iterable[Global___StepRun] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["approval", b"approval"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["allow_failure", b"allow_failure", "approval", b"approval", "description", b"description", "finished_at", b"finished_at", "is_fan_out", b"is_fan_out", "job", b"job", "kind", b"kind", "name", b"name", "needs", b"needs", "reason", b"reason", "reused_from", b"reused_from", "runs", b"runs", "started_at", b"started_at", "state", b"state", "when", b"when"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___Step: _TypeAlias = Step  # noqa: Y015
+
+@_typing.final
+class ListRunStepsRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """of the run"""
     def __init__(
         self,
         *,
@@ -393,7 +581,59 @@ class RetryRunRequest(_message.Message):
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 
-Global___RetryRunRequest: _TypeAlias = RetryRunRequest  # noqa: Y015
+Global___ListRunStepsRequest: _TypeAlias = ListRunStepsRequest  # noqa: Y015
+
+@_typing.final
+class RunStepsResponse(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    RUN_FIELD_NUMBER: _builtins.int
+    STEPS_FIELD_NUMBER: _builtins.int
+    @_builtins.property
+    def run(self) -> Global___Run: ...
+    @_builtins.property
+    def steps(self) -> _containers.RepeatedCompositeFieldContainer[Global___Step]:
+        """each after those that it needs"""
+
+    def __init__(
+        self,
+        *,
+        run: Global___Run | None = ...,
+        steps: _abc.Iterable[Global___Step] | None = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _typing.Literal["run", b"run"]  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["run", b"run", "steps", b"steps"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___RunStepsResponse: _TypeAlias = RunStepsResponse  # noqa: Y015
+
+@_typing.final
+class DecideStepRequest(_message.Message):
+    DESCRIPTOR: _descriptor.Descriptor
+
+    ID_FIELD_NUMBER: _builtins.int
+    STEP_FIELD_NUMBER: _builtins.int
+    COMMENT_FIELD_NUMBER: _builtins.int
+    id: _builtins.str
+    """of the run"""
+    step: _builtins.str
+    comment: _builtins.str
+    def __init__(
+        self,
+        *,
+        id: _builtins.str = ...,
+        step: _builtins.str = ...,
+        comment: _builtins.str = ...,
+    ) -> None: ...
+    _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
+    def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["comment", b"comment", "id", b"id", "step", b"step"]  # noqa: Y015
+    def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
+    def WhichOneof(self, oneof_group: _Never) -> None: ...
+
+Global___DecideStepRequest: _TypeAlias = DecideStepRequest  # noqa: Y015
 
 @_typing.final
 class ReadLogRequest(_message.Message):

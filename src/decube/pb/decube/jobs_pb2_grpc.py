@@ -65,6 +65,21 @@ class DeCubeJobServiceStub:
                 request_serializer=decube_dot_jobs__pb2.ReadLogRequest.SerializeToString,
                 response_deserializer=decube_dot_jobs__pb2.LogPiece.FromString,
                 _registered_method=True)
+        self.ListRunSteps = channel.unary_unary(
+                '/proto.DeCubeJobService/ListRunSteps',
+                request_serializer=decube_dot_jobs__pb2.ListRunStepsRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.RunStepsResponse.FromString,
+                _registered_method=True)
+        self.ApproveStep = channel.unary_unary(
+                '/proto.DeCubeJobService/ApproveStep',
+                request_serializer=decube_dot_jobs__pb2.DecideStepRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.RunStepsResponse.FromString,
+                _registered_method=True)
+        self.RejectStep = channel.unary_unary(
+                '/proto.DeCubeJobService/RejectStep',
+                request_serializer=decube_dot_jobs__pb2.DecideStepRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.RunStepsResponse.FromString,
+                _registered_method=True)
         self.ListExecutors = channel.unary_unary(
                 '/proto.DeCubeJobService/ListExecutors',
                 request_serializer=decube_dot_jobs__pb2.ListExecutorsRequest.SerializeToString,
@@ -146,6 +161,24 @@ class DeCubeJobServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def ReadLog(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListRunSteps(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ApproveStep(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RejectStep(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -237,6 +270,21 @@ def add_DeCubeJobServiceServicer_to_server(servicer, server):
                     servicer.ReadLog,
                     request_deserializer=decube_dot_jobs__pb2.ReadLogRequest.FromString,
                     response_serializer=decube_dot_jobs__pb2.LogPiece.SerializeToString,
+            ),
+            'ListRunSteps': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListRunSteps,
+                    request_deserializer=decube_dot_jobs__pb2.ListRunStepsRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.RunStepsResponse.SerializeToString,
+            ),
+            'ApproveStep': grpc.unary_unary_rpc_method_handler(
+                    servicer.ApproveStep,
+                    request_deserializer=decube_dot_jobs__pb2.DecideStepRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.RunStepsResponse.SerializeToString,
+            ),
+            'RejectStep': grpc.unary_unary_rpc_method_handler(
+                    servicer.RejectStep,
+                    request_deserializer=decube_dot_jobs__pb2.DecideStepRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.RunStepsResponse.SerializeToString,
             ),
             'ListExecutors': grpc.unary_unary_rpc_method_handler(
                     servicer.ListExecutors,
@@ -446,6 +494,87 @@ class DeCubeJobService:
             '/proto.DeCubeJobService/ReadLog',
             decube_dot_jobs__pb2.ReadLogRequest.SerializeToString,
             decube_dot_jobs__pb2.LogPiece.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListRunSteps(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/ListRunSteps',
+            decube_dot_jobs__pb2.ListRunStepsRequest.SerializeToString,
+            decube_dot_jobs__pb2.RunStepsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ApproveStep(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/ApproveStep',
+            decube_dot_jobs__pb2.DecideStepRequest.SerializeToString,
+            decube_dot_jobs__pb2.RunStepsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RejectStep(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/RejectStep',
+            decube_dot_jobs__pb2.DecideStepRequest.SerializeToString,
+            decube_dot_jobs__pb2.RunStepsResponse.FromString,
             options,
             channel_credentials,
             insecure,

@@ -43,6 +43,9 @@ class DeCubeJobServiceStub:
     CancelRun: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.CancelRunRequest, _jobs_pb2.RunResponse]
     RetryRun: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.RetryRunRequest, _jobs_pb2.RunResponse]
     ReadLog: _grpc.UnaryStreamMultiCallable[_jobs_pb2.ReadLogRequest, _jobs_pb2.LogPiece]
+    ListRunSteps: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.ListRunStepsRequest, _jobs_pb2.RunStepsResponse]
+    ApproveStep: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.DecideStepRequest, _jobs_pb2.RunStepsResponse]
+    RejectStep: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.DecideStepRequest, _jobs_pb2.RunStepsResponse]
     ListExecutors: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.ListExecutorsRequest, _jobs_pb2.ListExecutorsResponse]
     CreateSchedule: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.CreateScheduleRequest, _jobs_pb2.ScheduleResponse]
     GetSchedule: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.GetScheduleRequest, _jobs_pb2.ScheduleResponse]
@@ -62,6 +65,9 @@ class DeCubeJobServiceAsyncStub(DeCubeJobServiceStub):
     CancelRun: _aio.UnaryUnaryMultiCallable[_jobs_pb2.CancelRunRequest, _jobs_pb2.RunResponse]  # type: ignore[assignment]
     RetryRun: _aio.UnaryUnaryMultiCallable[_jobs_pb2.RetryRunRequest, _jobs_pb2.RunResponse]  # type: ignore[assignment]
     ReadLog: _aio.UnaryStreamMultiCallable[_jobs_pb2.ReadLogRequest, _jobs_pb2.LogPiece]  # type: ignore[assignment]
+    ListRunSteps: _aio.UnaryUnaryMultiCallable[_jobs_pb2.ListRunStepsRequest, _jobs_pb2.RunStepsResponse]  # type: ignore[assignment]
+    ApproveStep: _aio.UnaryUnaryMultiCallable[_jobs_pb2.DecideStepRequest, _jobs_pb2.RunStepsResponse]  # type: ignore[assignment]
+    RejectStep: _aio.UnaryUnaryMultiCallable[_jobs_pb2.DecideStepRequest, _jobs_pb2.RunStepsResponse]  # type: ignore[assignment]
     ListExecutors: _aio.UnaryUnaryMultiCallable[_jobs_pb2.ListExecutorsRequest, _jobs_pb2.ListExecutorsResponse]  # type: ignore[assignment]
     CreateSchedule: _aio.UnaryUnaryMultiCallable[_jobs_pb2.CreateScheduleRequest, _jobs_pb2.ScheduleResponse]  # type: ignore[assignment]
     GetSchedule: _aio.UnaryUnaryMultiCallable[_jobs_pb2.GetScheduleRequest, _jobs_pb2.ScheduleResponse]  # type: ignore[assignment]
@@ -114,6 +120,27 @@ class DeCubeJobServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _jobs_pb2.ReadLogRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_abc.Iterator[_jobs_pb2.LogPiece], _abc.AsyncIterator[_jobs_pb2.LogPiece]]: ...
+
+    @_abc_1.abstractmethod
+    def ListRunSteps(
+        self,
+        request: _jobs_pb2.ListRunStepsRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.RunStepsResponse, _abc.Awaitable[_jobs_pb2.RunStepsResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ApproveStep(
+        self,
+        request: _jobs_pb2.DecideStepRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.RunStepsResponse, _abc.Awaitable[_jobs_pb2.RunStepsResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def RejectStep(
+        self,
+        request: _jobs_pb2.DecideStepRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.RunStepsResponse, _abc.Awaitable[_jobs_pb2.RunStepsResponse]]: ...
 
     @_abc_1.abstractmethod
     def ListExecutors(

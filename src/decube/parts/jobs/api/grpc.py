@@ -18,8 +18,10 @@ from decube.model.names import quoted
 from decube.parts.jobs.api.rest.executors import executor_view_of
 from decube.parts.jobs.api.rest.runs import WAIT_S_MAX, RunCreation, run_view_of
 from decube.parts.jobs.api.rest.schedules import NEXT_TIMES, schedule_view_of
+from decube.parts.jobs.api.rest.steps import run_steps_of
 from decube.parts.jobs.runs.history import RunQuery
 from decube.parts.jobs.schedules.service import ScheduleChange
+from decube.parts.jobs.workflows.approvals import Decision
 from decube.pb.decube import jobs_pb2 as pb
 from decube.serving.part import GrpcCall
 
@@ -53,6 +55,9 @@ def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
         "ListRuns": call(runs.list_runs, "list", "runs"),
         "CancelRun": call(runs.cancel_run, "update", "runs", "id"),
         "RetryRun": call(runs.retry_run, "create", "runs"),
+        "ListRunSteps": call(runs.list_run_steps, "get", "runs", "id"),
+        "ApproveStep": call(runs.approve_step, "create", "runs/approve", "id"),
+        "RejectStep": call(runs.reject_step, "create", "runs/reject", "id"),
         "ReadLog": call(runs.read_log, "get", "runs/log", "id"),
         "ListExecutors": call(runs.list_executors, "list", "executors"),
         "CreateSchedule": call(schedules.create_schedule, "create", "schedules"),
@@ -117,7 +122,38 @@ class RunRpcHandlers:
     async def retry_run(self, request: pb.RetryRunRequest, caller: Caller) -> pb.RunResponse:
         """Queue a finished run again."""
         user, workflows = self._user_of(caller), self._services.workflows
-        return self._to_response(await workflows.retry(request.id, user))
+        run = await workflows.retry(request.id, user, is_from_failed=request.from_failed)
+        return self._to_response(run)
+
+    async def list_run_steps(
+        self, request: pb.ListRunStepsRequest, caller: Caller
+    ) -> pb.RunStepsResponse:
+        """Read a run with its steps."""
+        self._user_of(caller)
+        return await self._to_steps_response(await self._runs.get(request.id))
+
+    async def approve_step(
+        self, request: pb.DecideStepRequest, caller: Caller
+    ) -> pb.RunStepsResponse:
+        """Approve a step."""
+        return await self._decide(request, caller, is_approved=True)
+
+    async def reject_step(
+        self, request: pb.DecideStepRequest, caller: Caller
+    ) -> pb.RunStepsResponse:
+        """Reject a step."""
+        return await self._decide(request, caller, is_approved=False)
+
+    async def _decide(
+        self, request: pb.DecideStepRequest, caller: Caller, *, is_approved: bool
+    ) -> pb.RunStepsResponse:
+        decision = Decision(request.step, self._user_of(caller), is_approved, request.comment)
+        return await self._to_steps_response(
+            await self._services.workflows.decide(request.id, decision)
+        )
+
+    async def _to_steps_response(self, run: Run) -> pb.RunStepsResponse:
+        return _to_proto(await run_steps_of(self._services, run), pb.RunStepsResponse)
 
     async def read_log(
         self, request: pb.ReadLogRequest, caller: Caller

@@ -71,7 +71,8 @@ class RunBatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=
 class RunView(msgspec.Struct, frozen=True, kw_only=True):
     """A run as the API returns it, without its secret arguments.
 
-    `attempt` is the number of the current attempt; `attempts` lists the earlier ones.
+    `attempt` is the number of the current attempt; `attempts` lists the earlier ones. A run that
+    `is_workflow` has steps instead of a log; the run of a `step` has it as its `parent`.
     """
 
     id: str
@@ -94,6 +95,9 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     labels: dict[str, str]
     attempts: tuple[Attempt, ...]
     resource_version: str
+    is_workflow: bool
+    parent: str
+    step: str
 
 
 class RunFound(msgspec.Struct, frozen=True):
@@ -140,6 +144,9 @@ def run_view_of(run: Run) -> RunView:
         labels=meta.labels,
         attempts=status.attempts,
         resource_version=str(meta.resource_version),
+        is_workflow=spec.is_workflow,
+        parent=spec.parent,
+        step=spec.step,
     )
 
 

@@ -1,0 +1,194 @@
+"""Workflows on a real store, with two servers that both believe that they are the leader."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import AsyncExitStack
+from typing import TYPE_CHECKING, NamedTuple
+
+import msgspec
+import pytest
+from tests.support.access.keyring import keyring_of
+from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.workflows import ANN, step, workflow
+from tests.support.store.backends import embedded
+
+from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
+from decube.kit.clock import SystemClock
+from decube.kit.errors import Conflict, Denied, Invalid
+from decube.kit.tasks import cancel_and_wait
+from decube.model.recovery import Rollback
+from decube.objects.codec import UnreadableRows
+from decube.parts.jobs.definitions.catalog import JobCatalog
+from decube.parts.jobs.definitions.secrets import SecretCipher, SecretService
+from decube.parts.jobs.definitions.service import DefinitionService
+from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
+from decube.parts.jobs.runs.service import RunService
+from decube.parts.jobs.runs.storage import RunStorage
+from decube.parts.jobs.runs.types import RunRequest
+from decube.parts.jobs.types import JobSpec
+from decube.parts.jobs.workflows.service import WorkflowService
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable
+    from pathlib import Path
+
+    from decube.parts.jobs.protocol import Assignment
+    from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
+    from decube.parts.jobs.runs.types import Run
+    from decube.store.protocol import Store
+
+WAIT_S = 30
+
+
+class Server(NamedTuple):
+    store: Store
+    jobs: DefinitionService
+    runs: RunService
+    dispatcher: Dispatcher
+    workflows: WorkflowService
+
+    async def start(self, spec: JobSpec, **arguments: str) -> str:
+        await self.jobs.create("flow", spec, {"database": "orders"})
+        return await self.queue(**arguments)
+
+    async def queue(self, **arguments: str) -> str:
+        run = await self.runs.queue(ANN, RunRequest(job="flow", arguments=arguments))
+        return run.metadata.name
+
+    async def publish(self, name: str, **fields: object) -> None:
+        spec = msgspec.convert({"command": [name], **fields}, JobSpec)
+        await self.jobs.create(name, spec, {"database": "orders"})
+
+    async def until(self, run_id: str, holds: Callable[[Run], object]) -> Run:
+        async with asyncio.timeout(WAIT_S):
+            changes = self.dispatcher.runs.watch(self.dispatcher.runs.revision)
+            while not holds(run := await self.runs.get(run_id)):
+                await anext(changes)
+            return run
+
+    async def ended(self, run_id: str) -> Run:
+        return await self.until(run_id, lambda run: run.status.finished_at)
+
+    async def connect(self, name: str) -> FakeExecutor:
+        executor = await FakeExecutor.connect(self.dispatcher, name)
+        await self.dispatcher.sessions.cache.wait_until((await self.store.status()).revision)
+        return executor
+
+
+@pytest.fixture
+async def server(tmp_path: Path) -> AsyncIterator[Server]:
+    unreadable, clock = UnreadableRows(), SystemClock()
+    async with embedded() as store, AsyncExitStack() as stack:
+        jobs = DefinitionService(store, unreadable)
+        secrets = SecretService(store, SecretCipher(keyring_of(store, tmp_path)), unreadable)
+        catalog = JobCatalog(jobs, secrets)
+        for _ in range(2):
+            storage = RunStorage(store, unreadable)
+            runs = RunService(store, storage, catalog, clock)
+            environment = EnvironmentBuilder(catalog).build
+            dispatcher = await stack.enter_async_context(dispatching(store, environment))
+            workflows = WorkflowService(storage, runs, dispatcher, clock, lambda: True)
+            stack.push_async_callback(cancel_and_wait, asyncio.create_task(workflows.engine.run()))
+        yield Server(store, jobs, runs, dispatcher, workflows)
+
+
+async def take(executor: FakeExecutor) -> Assignment:
+    (assignment,) = (await executor.work(wait_s=WAIT_S)).assignments
+    await executor.report(assignment, "RUNNING")
+    return assignment
+
+
+async def succeed(executor: FakeExecutor) -> Assignment:
+    assignment = await take(executor)
+    await executor.report(assignment, "SUCCEEDED", 0)
+    return assignment
+
+
+async def test_each_step_starts_once_and_on_its_machine(server: Server) -> None:
+    one, two = await server.connect("one"), await server.connect("two")
+    chain = [step(f"s{index}", *([f"s{index - 1}"] if index else [])) for index in range(10)]
+    run_id = await server.start(workflow(*chain, step("all", "s9", fan_out={})))
+    for index in range(10):
+        assert (await succeed(one)).task.command == (f"s{index}",)
+    for executor in (two, one):
+        variables = (await succeed(executor)).environment
+        assert (variables["EXECUTOR_NAME"], variables["STEP_NAME"]) == (executor.name, "all")
+        assert variables["WORKFLOW_EXECUTION_ID"] == run_id
+    assert (await server.ended(run_id)).status.state == "SUCCEEDED"
+    assert not (await one.work()).assignments
+
+
+async def test_a_machine_that_left_fails_its_step(server: Server) -> None:
+    executor = await server.connect("one")
+    run_id = await server.start(workflow(step("a"), step("b", "a", fan_out={"wait_seconds": 0})))
+    await succeed(executor)
+    await take(executor)
+    await server.dispatcher.end(executor.name, executor.session)
+    assert "executor one is not connected" in (await server.ended(run_id)).status.reason
+
+
+async def test_a_step_runs_a_job_as_it_was_published_with_the_secrets_that_it_declares(
+    server: Server,
+) -> None:
+    key, other = {"name": "key", "secret": True, "pattern": "h.*"}, {"name": "b", "secret": True}
+    await server.publish("inner", env_vars={"args": [key, {"name": "n", "default": "1"}]})
+    parameters = {"args": [{"name": "key", "secret": True}, other, {"name": "plain"}]}
+    spec = workflow(step("a"), step("b", "a", job="inner"), env_vars=parameters)
+    await server.start(spec, key="horse", b="battery", plain="x")
+    with pytest.raises(Invalid, match="step b: parameter key of job inner must match"):
+        await server.queue(key="staple")
+    closed = JobSpec(command=("changed",), authorized_groups=("others",))
+    await server.jobs.update("inner", closed, {})
+    with pytest.raises(Denied, match="may not run job inner"):
+        await server.queue()
+    executor = await server.connect("one")
+    assert (await succeed(executor)).environment["b"] == "battery"
+    inner = await succeed(executor)
+    assert (inner.job, inner.task.command, inner.secret_names) == ("inner", ("inner",), ("key",))
+    assert (inner.environment["key"], inner.environment["n"]) == ("horse", "1")
+    assert {"b", "plain"}.isdisjoint(inner.environment)
+    with pytest.raises(Conflict, match="is step b of run"):
+        await server.workflows.retry(inner.run, ANN)
+
+
+async def test_a_workflow_holds_its_limits_without_blocking_its_own_steps(server: Server) -> None:
+    limit = {"max_running_by_label": {"database": 1}}
+    await server.publish("inner", **limit)
+    first = await server.start(workflow(step("a", job="inner"), step("b", job="inner"), **limit))
+    await server.until(first, lambda run: run.status.steps)
+    second, executor = await server.queue(), await server.connect("one")
+    for run_id in (first, first, second, second):
+        assert (await succeed(executor)).environment["WORKFLOW_EXECUTION_ID"] == run_id
+
+
+async def test_cancelling_reaches_the_steps_of_a_nested_workflow(server: Server) -> None:
+    await server.jobs.create("inner", workflow(step("a"), step("clean", when="always")), {})
+    run_id, executor = (
+        await server.start(workflow(step("n", job="inner"))),
+        await server.connect("one"),
+    )
+    for name in ("a", "clean"):
+        assignment = await take(executor)
+        assert assignment.task.command == (name,)
+        await server.runs.cancel(run_id, ANN)
+        assert [stop.run for stop in (await executor.work(wait_s=WAIT_S)).stop] == [assignment.run]
+        await executor.report(assignment, "CANCELLED")
+    assert (await server.ended(run_id)).status.state == "CANCELLED"
+
+
+async def test_after_a_rollback_a_retry_continues_with_the_step_in_doubt(server: Server) -> None:
+    run_id = await server.start(workflow(step("a"), step("b", "a")))
+    await succeed(await server.connect("one"))
+    await server.until(run_id, lambda run: run.status.steps[1].runs)
+    rows = await RowCollector().read_store(server.store)
+    rollback = Rollback(restored=rows, now=SystemClock().now())
+    await apply_plan(plan_recovery(rollback), server.store.txn)
+    run = await server.until(run_id, lambda run: "went back in time" in run.status.reason)
+    executor = await server.connect("one")
+    assert not (await executor.work()).assignments
+    retry = await server.workflows.retry(run_id, ANN, is_from_failed=True)
+    assert (await succeed(executor)).task.command == ("b",)
+    assert (await server.ended(retry.metadata.name)).status.state == "SUCCEEDED"
+    assert (await server.runs.get(run_id)).status.state == "LOST"
+    assert (await server.runs.get(run.status.steps[1].runs[0].id)).status.state == "CANCELLED"
