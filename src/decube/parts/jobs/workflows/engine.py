@@ -43,8 +43,9 @@ if TYPE_CHECKING:
 
 _WORKERS: Final = 8
 _RETRIES: Final = BackoffPolicy(initial_s=0.1, max_s=5.0)
-_POLL_INTERVAL_S: Final = 1.0
-"""How often a workflow checks, in memory, for the leadership or for room under its limits."""
+_LEADER_POLL_S: Final = 1.0
+_LIMIT_POLL_S: Final = 5.0
+"""Covers room under a concurrency limit that no event announces: an unused reservation."""
 _CONFLICT_DELAY_S: Final = 0.05
 _RESYNC_INTERVAL_S: Final = 60.0
 """Covers what the cache does not report: children that ended while it was listed again."""
@@ -71,13 +72,15 @@ class WorkflowEngine:
         self._loop: ReconcileLoop[str] = ReconcileLoop(
             "workflows", self._reconcile, workers=_WORKERS, retries=_RETRIES, clock=clock
         )
-        # The priorities of the workflows that wait for room under a concurrency limit, by id.
-        self._limited: dict[str, int] = {}
+        # The workflows that wait for room under a concurrency limit, and for the leadership.
+        self._limited: dict[str, RunSummary] = {}
+        self._deferred: set[str] = set()
 
     async def run(self) -> None:
         """Drive workflows until cancelled."""
         await self._executors.wait_until_loaded()
-        await run_all(list_and_watch(self._runs, self._enqueue), self._loop.run())
+        changes = list_and_watch(self._runs, self._enqueue)
+        await run_all(changes, self._loop.run(), self._enqueue_deferred())
 
     def awaiting_approval(self) -> dict[str, int]:
         """Return the number of steps that await approval, by job."""
@@ -89,17 +92,38 @@ class WorkflowEngine:
         )
 
     def _enqueue(self, changes: Iterable[EntryChange[RunSummary]]) -> None:
-        has_freed_slots = False
+        freed: set[str] = set()
         for old, new in changes:
             if new is not None and new.view.spec.is_workflow:
                 self._loop.add(run_id_of(new))
             if old is not None and new is None and old.view.spec.parent:
                 self._loop.add(old.view.spec.parent)
-            if old is not None and old.view.status.slots:
-                has_freed_slots |= new is None or not new.view.status.slots
-        if has_freed_slots:
-            for run_id in sorted(self._limited, key=lambda name: (-self._limited[name], name)):
-                self._loop.add(run_id)
+            if old is not None and new is None and old.view.spec.is_workflow:
+                self._limited.pop(run_id_of(old), None)
+                self._deferred.discard(run_id_of(old))
+            if old is not None and old.view.status.slots and not (new and new.view.status.slots):
+                freed.update(old.view.spec.limits)
+        if freed:
+            self._enqueue_limited(freed)
+
+    def _enqueue_limited(self, freed: set[str]) -> None:
+        """Wake the workflows that wait for one of these limits, by priority and then by age."""
+        waiting = (
+            (-summary.spec.priority, run_id)
+            for run_id, summary in self._limited.items()
+            if not freed.isdisjoint(summary.spec.limits)
+        )
+        for _, run_id in sorted(waiting):
+            self._loop.add(run_id)
+
+    async def _enqueue_deferred(self) -> None:
+        """Wake the workflows that had news while another server was the leader."""
+        while True:
+            await self._clock.sleep(_LEADER_POLL_S)
+            if self._deferred and self._is_leader():
+                deferred, self._deferred = sorted(self._deferred), set()
+                for run_id in deferred:
+                    self._loop.add(run_id)
 
     async def _reconcile(self, run_id: str) -> float | None:
         self._limited.pop(run_id, None)
@@ -107,7 +131,8 @@ class WorkflowEngine:
         if entry is None:
             return None
         if not self._is_leader():
-            return _POLL_INTERVAL_S
+            self._deferred.add(run_id)
+            return None
         spec, status = entry.view.spec, entry.view.status
         if status.state != "PENDING":
             return await self._advance(run_id, ())
@@ -117,8 +142,8 @@ class WorkflowEngine:
         claim = RunClaim(run_id, self._queue.reserve(run_id, spec.limits))
         try:
             if len(claim.slots) < len(spec.limits):
-                self._limited[run_id] = spec.priority
-                return _POLL_INTERVAL_S
+                self._limited[run_id] = entry.view
+                return _LIMIT_POLL_S
             return await self._advance(run_id, claim.slots)
         finally:
             self._queue.release(claim)
@@ -133,7 +158,7 @@ class WorkflowEngine:
         if is_finished(run) or (is_pending and run.status.is_in_doubt):
             return None
         if is_pending and len(slots) < len(run.spec.limits):
-            return _POLL_INTERVAL_S  # the store went back in time, and the cache has not yet
+            return _LIMIT_POLL_S  # the store went back in time, and the cache has not yet
         snapshot = await self._take_snapshot(run)
         current = replace(run, status=replace(run.status, slots=slots)) if is_pending else run
         try:

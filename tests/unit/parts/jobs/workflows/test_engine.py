@@ -47,6 +47,7 @@ class Server(NamedTuple):
     runs: RunService
     dispatcher: Dispatcher
     workflows: WorkflowService
+    is_leader: asyncio.Event
 
     async def start(self, spec: JobSpec, **arguments: str) -> str:
         await self.jobs.create("flow", spec, {"database": "orders"})
@@ -78,7 +79,8 @@ class Server(NamedTuple):
 
 @pytest.fixture
 async def server(tmp_path: Path) -> AsyncIterator[Server]:
-    unreadable, clock = UnreadableRows(), SystemClock()
+    unreadable, clock, is_leader = UnreadableRows(), SystemClock(), asyncio.Event()
+    is_leader.set()
     async with embedded() as store, AsyncExitStack() as stack:
         jobs = DefinitionService(store, unreadable)
         secrets = SecretService(store, SecretCipher(keyring_of(store, tmp_path)), unreadable)
@@ -88,9 +90,9 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
             runs = RunService(store, storage, catalog, clock)
             environment = EnvironmentBuilder(catalog).build
             dispatcher = await stack.enter_async_context(dispatching(store, environment))
-            workflows = WorkflowService(storage, runs, dispatcher, clock, lambda: True)
+            workflows = WorkflowService(storage, runs, dispatcher, clock, is_leader.is_set)
             stack.push_async_callback(cancel_and_wait, asyncio.create_task(workflows.engine.run()))
-        yield Server(store, jobs, runs, dispatcher, workflows)
+        yield Server(store, jobs, runs, dispatcher, workflows, is_leader)
 
 
 async def take(executor: FakeExecutor) -> Assignment:
@@ -117,6 +119,17 @@ async def test_each_step_starts_once_and_on_its_machine(server: Server) -> None:
         assert variables["WORKFLOW_EXECUTION_ID"] == run_id
     assert (await server.ended(run_id)).status.state == "SUCCEEDED"
     assert not (await one.work()).assignments
+
+
+async def test_a_new_leader_continues_with_what_ended_meanwhile(server: Server) -> None:
+    await server.start(workflow(step("a"), step("b", "a")))
+    executor = await server.connect("one")
+    first = await take(executor)
+    server.is_leader.clear()
+    await executor.report(first, "SUCCEEDED", 0)
+    await executor.work(wait_s=0.05)
+    server.is_leader.set()
+    assert (await take(executor)).task.command == ("b",)
 
 
 async def test_a_machine_that_left_fails_its_step(server: Server) -> None:
