@@ -47,8 +47,9 @@ def wait_for(client: RestClient, run: str, *states: str) -> Any:  # noqa: ANN401
 
 def test_steps_are_approved_rejected_and_retried(node: NodeProcess) -> None:
     node.ensure_started()
-    owner_of(node).call("POST", f"{ACCESS}/init", body={"user": "ada"})
-    owner_of(node).call("PUT", ACCESS, body={"is_on": True})
+    admin = RestClient(node.rest_address, 30)
+    admin.token = owner_of(node).call("POST", f"{ACCESS}/init", body={"user": "ada"})["token"]
+    admin.call("PUT", ACCESS, body={"is_on": True})
     with pytest.raises(Invalid, match="parallel"):
         owner_of(node).call(
             "POST", JOBS, body={**GATES, "steps": [step("a", fan_out={"parallel": 1})]}

@@ -316,6 +316,7 @@ class ListRunsRequest(_message.Message):
     SCHEDULE_FIELD_NUMBER: _builtins.int
     LIMIT_FIELD_NUMBER: _builtins.int
     CONTINUATION_TOKEN_FIELD_NUMBER: _builtins.int
+    PARENT_FIELD_NUMBER: _builtins.int
     job: _builtins.str
     """empty fields want all"""
     user: _builtins.str
@@ -324,6 +325,8 @@ class ListRunsRequest(_message.Message):
     limit: _builtins.int
     """0: the server's default"""
     continuation_token: _builtins.str
+    parent: _builtins.str
+    """the runs of a workflow's own commands are listed only with this"""
     def __init__(
         self,
         *,
@@ -333,10 +336,11 @@ class ListRunsRequest(_message.Message):
         schedule: _builtins.str = ...,
         limit: _builtins.int = ...,
         continuation_token: _builtins.str = ...,
+        parent: _builtins.str = ...,
     ) -> None: ...
     _HasFieldArgType: _TypeAlias = _Never  # noqa: Y015
     def HasField(self, field_name: _HasFieldArgType) -> _builtins.bool: ...
-    _ClearFieldArgType: _TypeAlias = _typing.Literal["continuation_token", b"continuation_token", "job", b"job", "limit", b"limit", "schedule", b"schedule", "state", b"state", "user", b"user"]  # noqa: Y015
+    _ClearFieldArgType: _TypeAlias = _typing.Literal["continuation_token", b"continuation_token", "job", b"job", "limit", b"limit", "parent", b"parent", "schedule", b"schedule", "state", b"state", "user", b"user"]  # noqa: Y015
     def ClearField(self, field_name: _ClearFieldArgType) -> None: ...
     def WhichOneof(self, oneof_group: _Never) -> None: ...
 

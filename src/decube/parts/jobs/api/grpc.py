@@ -106,6 +106,7 @@ class RunRpcHandlers:
             user=request.user,
             state=request.state.upper(),
             schedule=request.schedule,
+            parent=request.parent,
             limit=request.limit,
             before=request.continuation_token,
         )

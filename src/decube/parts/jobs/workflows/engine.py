@@ -162,8 +162,6 @@ class WorkflowEngine:
         snapshot = await self._take_snapshot(run)
         current = replace(run, status=replace(run.status, slots=slots)) if is_pending else run
         try:
-            if not run.spec.steps and not run.status.cancelled_by:
-                raise Invalid(f"its job revision {run.spec.revision} is missing or damaged")  # noqa: TRY301 - reported below
             planned = plan(current, snapshot, self._new_id)
             await self._write(run, planned)
         except Conflict:

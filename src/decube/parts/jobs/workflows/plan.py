@@ -24,7 +24,7 @@ from decube.parts.jobs.definitions.steps import task_of_step
 from decube.parts.jobs.file_names import selects
 from decube.parts.jobs.runs.dispatch.matching import no_executor_reason, required_labels
 from decube.parts.jobs.runs.types import StepRun, StepStatus
-from decube.parts.jobs.types import FanOut
+from decube.parts.jobs.types import Approval, FanOut, Step
 from decube.parts.jobs.workflows.approvals import deadline_of
 from decube.parts.jobs.workflows.children import build_child
 from decube.parts.jobs.workflows.conditions import (
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
 
     from decube.model.names import Name
     from decube.parts.jobs.runs.types import Run, RunStatus, StepState
-    from decube.parts.jobs.types import Approval, Step
 
 CHILDREN_PER_WRITE_MAX: Final = 10
 _CHILD_BYTES_PER_WRITE_MAX: Final = 256 << 10
@@ -85,7 +84,12 @@ class Plan(NamedTuple):
 
 
 def plan(run: Run, snapshot: Snapshot, new_id: Callable[[], Name]) -> Plan:
-    """Plan the next write of an unfinished workflow. A pending one starts."""
+    """Plan the next write of an unfinished workflow. A pending one starts.
+
+    Raises `Invalid` if the store has lost its steps; it can still be cancelled then.
+    """
+    if not run.spec.steps and not run.status.cancelled_by:
+        raise Invalid(f"its job revision {run.spec.revision} is missing or damaged")
     return _Planner(run, snapshot, new_id).plan()
 
 
@@ -102,7 +106,8 @@ class _Planner:
         self._snapshot = snapshot
         self._new_id = new_id
         self._timestamp = rfc3339_micro(snapshot.now)
-        self._steps = {step.name: step for step in run.spec.steps}
+        steps = run.spec.steps or [Step(status.name) for status in run.status.steps]
+        self._steps = {step.name: step for step in steps}
         self._statuses = {name: StepStatus(name) for name in self._steps}
         self._statuses |= {status.name: status for status in run.status.steps}
         self._passed_bytes = sum(
@@ -119,8 +124,8 @@ class _Planner:
             status = self._statuses[name]
             if status.state == "WAITING":
                 status = self._begin(step, status)
-            if status.state == "AWAITING_APPROVAL" and step.approval is not None:
-                status = self._await_approval(step.approval, status)
+            if status.state == "AWAITING_APPROVAL":
+                status = self._await_approval(step.approval or Approval(), status)
             if status.state == "RUNNING":
                 status = self._advance(step, status)
             self._statuses[name] = status

@@ -110,7 +110,9 @@ async def succeed(executor: FakeExecutor) -> Assignment:
 async def test_each_step_starts_once_and_on_its_machine(server: Server) -> None:
     one, two = await server.connect("one"), await server.connect("two")
     chain = [step(f"s{index}", *([f"s{index - 1}"] if index else [])) for index in range(10)]
-    run_id = await server.start(workflow(*chain, step("all", "s9", fan_out={})))
+    # A long command is stored apart from its runs.
+    last = step("all", "s9", fan_out={"wait_seconds": 0}, command=["x" * 500])
+    run_id = await server.start(workflow(*chain, last))
     for index in range(10):
         assert (await succeed(one)).task.command == (f"s{index}",)
     for executor in (two, one):

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from tests.support.jobs.workflows import ANN, BOB, PlannedRun, release, step, workflow
 
 from decube.access.users import OWNER
-from decube.kit.errors import Conflict, Denied
+from decube.kit.errors import Conflict, Denied, Invalid
 from decube.parts.jobs.runs.states import awaits_decision, mark_in_doubt
 from decube.parts.jobs.types import StoredFile
 from decube.parts.jobs.workflows.approvals import Decision, decide
@@ -198,6 +198,15 @@ def test_a_workflow_in_doubt_records_results_but_starts_nothing() -> None:
     assert awaits_decision(flow.run)
     assert "went back in time" in flow.run.status.reason
     flow.cancel()
+    assert flow.run.status.state == "CANCELLED"
+
+
+def test_a_workflow_whose_steps_the_store_lost_can_only_be_cancelled() -> None:
+    flow = deploying()
+    flow.run = replace(flow.run, spec=replace(flow.run.spec, steps=()))
+    with pytest.raises(Invalid, match="missing or damaged"):
+        flow.settle()
+    flow.end(*flow.cancel(), state="CANCELLED")
     assert flow.run.status.state == "CANCELLED"
 
 

@@ -168,18 +168,21 @@ class RunRoutes:
         user: Annotated[str, Query("Only runs of this user.")] = "",
         state: StateFilter = "",
         schedule: Annotated[str, Query("Only runs of this schedule.")] = "",
+        parent: Annotated[str, Query("Only the runs of the steps of this run.")] = "",
         limit: Limit = 0,
         continue_token: ContinueToken = "",
     ) -> RunList:
         """List runs.
 
-        The newest first. A page with fewer than `limit` runs can still have a successor.
+        The newest first. A page with fewer than `limit` runs can still have a successor. The
+        runs of a workflow's own commands are listed only with `parent`.
         """
         query = RunQuery(
             job=job,
             user=user,
             state=state.upper(),
             schedule=schedule,
+            parent=parent,
             limit=limit,
             before=continue_token,
         )
