@@ -66,6 +66,8 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
     "jobs list": ("list jobs.decube",),
     "jobs describe": ("get jobs.decube",),
     "jobs template": ("get jobs.decube",),
+    "jobs files": ("get runs/files.decube",),
+    "jobs download": ("get runs/files.decube",),
     "jobs logs": ("get runs/log.decube",),
     "jobs getlogs": ("get runs/log.decube",),
     "jobs secrets set": ("update jobs/secrets.decube",),

@@ -47,7 +47,7 @@ _OPEN_RESOURCES: Final = frozenset(
         # In every mode these are only for the owner; see `parts.jobs.api.local_access`.
         *((GROUP, name) for name in ("jobs", "jobs/secrets", "runs", "runs/log", "schedules")),
         *((GROUP, name) for name in ("executors", "executors/work")),
-        *((GROUP, name) for name in ("runs/approve", "runs/reject")),
+        *((GROUP, name) for name in ("runs/approve", "runs/files", "runs/reject")),
     }
 )
 _OPEN_PERMISSIONS: Final = frozenset(

@@ -37,6 +37,10 @@ CLIENT_VARIABLES: Final = {
     "DECUBE_TOKEN": "the token of client commands (`--token-file`)",
     "DECUBE_LEASE_ID": "the lease of a command that `decube leases run` started",
     "DECUBE_FENCING_TOKEN": "the fencing token of that lease",
+    "DECUBE_ATTEMPT": "the run and attempt that a job's process belongs to",
+    "DECUBE_INPUTS": "the directory with the files that a job gets",
+    "DECUBE_OUTPUTS": "the file to which a job writes its `outputs`",
+    "DECUBE_RESULTS": "the directory in which a job leaves its `results`",
 }
 _YAML_TAG: Final = "tag:yaml.org,2002:"
 _URL: Final = re.compile(r"(tcp|udp|sctp)://\S+:\d+")

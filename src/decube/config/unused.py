@@ -167,6 +167,7 @@ _CONDITIONS: Final = (
         (
             "jobs.insecure",
             "jobs.executor_ttl",
+            "jobs.file_",
             "jobs.history",
             "jobs.log_",
             "jobs.notifications",

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.fake_server import JobServer, job_server
+from tests.support.jobs.real_server import RealJobServer
 from tests.support.nodes.containerd import IMAGE
 from tests.support.orchestrator.kubernetes import Kubernetes, kubernetes_on
 from tests.support.waiting import wait_until
@@ -15,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
+    from tests.support.node import NodeProcess
     from tests.support.nodes.containerd import Containerd
 
 pytestmark = pytest.mark.slow
@@ -91,3 +94,22 @@ def test_a_job_continues_without_its_executor_until_the_lease_ends(
     assert [resumed.run for resumed in server.registrations[-1].resumed] == [run.id]
     executor.kill()
     wait_until(lambda: not cluster.items("pods"), "the pod is removed")
+
+
+def test_outputs_are_the_termination_message(
+    node: NodeProcess, cluster: Kubernetes, tmp_path: Path
+) -> None:
+    executor = ExecutorProcess(tmp_path / "executor", node.rest_address)
+    with cluster.containerd.network.entered(), closing(executor):
+        node.ensure_started()
+        server = RealJobServer(node)
+        executor.start("--runtime", "kubernetes", "--kubeconfig", str(cluster.kubeconfig))
+        small, large = (
+            server.submit("sh", "-c", f"{script} >$DECUBE_OUTPUTS", image_name=IMAGE, outputs=["A"])
+            for script in ("echo A=1", "yes A=1 | head -n 2000")
+        )
+        with_files = server.submit("true", image_name=IMAGE, results=["app"])
+        server.wait(small)
+        assert server.client.call("GET", f"/api/v1/runs/{small.id}")["run"]["outputs"] == {"A": "1"}
+        assert server.wait(large).reason.endswith("must be below 4096 bytes")
+        assert with_files.reason.startswith("no matching executor supports files")

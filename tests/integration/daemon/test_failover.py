@@ -35,6 +35,12 @@ name: wait
 command: [sh, -c, 'echo begun; until [ -e "$file" ]; do sleep 0.2; done; echo ended']
 env_vars: {args: [{name: file, required: true}]}
 """
+SORT_JOB = """
+name: sort
+command: [sh, -c, 'sort "$text" > "$DECUBE_RESULTS/sorted"']
+env_vars: {args: [{name: text, type: file}]}
+results: [sorted]
+"""
 
 
 class Cluster(NamedTuple):
@@ -170,6 +176,17 @@ def test_every_server_has_all_snapshots(cluster: Cluster, tmp_path: Path) -> Non
     assert "lost with its machine" in succeed(second, "status")
     succeed(second, "kv", "put", "greeting", "hello")
     succeed(second, "cluster", "status")
+
+
+def test_files_of_runs_pass_between_servers(cluster: Cluster, tmp_path: Path) -> None:
+    """The upload is on the second server, the executor on the first, the download on the third."""
+    _, second, third = map(owner_of, cluster.servers)
+    succeed(second, "jobs", "create", "-f", "-", typed=SORT_JOB)
+    (tmp_path / "text").write_text("b\na\n")
+    with executor(cluster, "sorter") as arguments, Cli().start(*arguments):
+        upload = ("--upload", f"text={tmp_path}/text", "--wait", "-o", "name")
+        run = succeed(second, "jobs", "run", "sort", *upload).strip()
+    assert succeed(third, "jobs", "download", run, "sorted", "--to", "-") == "a\nb\n"
 
 
 def test_clients_continue_when_their_server_loses_power(cluster: Cluster) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import os
 from typing import TYPE_CHECKING
 
@@ -12,10 +13,11 @@ from tests.support.jobs.logs import LOG, logs_in, running, text_of
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.factory import open_location
-from decube.kit.errors import Conflict, Unavailable
+from decube.kit.errors import Conflict, Invalid, Unavailable
+from decube.parts.jobs.artifacts.storage import FileStorage
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import AsyncIterator, Iterator
 
     from decube.parts.jobs.logs.service import LogService
 
@@ -63,3 +65,19 @@ async def test_a_rejection_by_the_bucket_is_not_one_of_the_executor(bucket: S3Se
     bucket.require_keys(required=True)
     with pytest.raises(Unavailable, match="cannot continue the log"):
         await server_of().writer.append(LOG, 5, b"text")
+
+
+async def test_the_files_of_runs_are_shared_and_verified_too(bucket: S3Server) -> None:
+    a, b = (FileStorage(server_of().storage.location, 1 << 30) for _ in range(2))
+    content = bytes(range(256)) * 10_000
+    sha256 = hashlib.sha256(content).hexdigest()
+
+    async def chunks() -> AsyncIterator[bytes]:
+        yield content
+
+    with pytest.raises(Invalid, match="has the SHA-256"):
+        await a.write("", "0" * 64, chunks())
+    await a.write("", sha256, chunks())
+    assert bucket.object_keys() == [f"prefix/job-files/uploads/{sha256}"]
+    size = await b.size("", sha256)
+    assert b"".join([chunk async for chunk in b.read("", sha256, 0, size)]) == content

@@ -55,6 +55,16 @@ def test_jobs(tmp_path: Path) -> None:
         assert '"name":"deploy"' in guide.run("curl -H", terminal)
 
 
+def test_job_files(tmp_path: Path) -> None:
+    with Guide("job-files.md", tmp_path) as guide:
+        terminal = guide.add_machine().terminal
+        terminal.run("decube up --data-dir .decube")
+        terminal.run("decube executor start --user nobody")
+        printed = guide.run("cat > count.yaml", terminal)
+        assert "LINES=2" in printed
+        assert printed.endswith("apple\npear")
+
+
 def test_executors(tmp_path: Path) -> None:
     with Guide("executors.md", tmp_path) as guide:
         server, other = guide.add_machine(), guide.add_machine()

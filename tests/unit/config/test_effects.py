@@ -94,6 +94,10 @@ KEY_TESTS = {
     "jobs.enabled": "integration/jobs/test_settings.py::test_disabled_jobs_cost_nothing",
     "jobs.executor_ttl": "integration/jobs/test_lost_executors.py::"
     "test_a_job_without_its_server_follows_its_policy",
+    "jobs.file_history": "unit/parts/jobs/artifacts/test_retention.py::"
+    "test_files_expire_unless_an_unfinished_run_needs_them",
+    "jobs.file_max_bytes": "integration/jobs/test_files.py::"
+    "test_files_above_the_limit_are_rejected",
     "jobs.history": f"{JOB_LOGS}::test_logs_are_removed_after_the_history_of_the_settings",
     "jobs.log_location": f"{JOB_LOGS}::test_logs_are_in_the_location_of_the_settings",
     "jobs.log_max_bytes": f"{JOB_LOGS}::test_the_settings_limit_each_log",

@@ -63,7 +63,7 @@ class DistributedLocation:
     files = None
 
     def __init__(self, local: Location, peers: Peers) -> None:
-        self._local = local
+        self.local = local
         self._peers = peers
         self.url = local.url
         self.range_bytes = local.range_bytes
@@ -82,7 +82,7 @@ class DistributedLocation:
 
     async def write(self, key: str, pieces: AsyncIterator[bytes]) -> None:
         """Write an object on this server; see `Location.write`."""
-        await self._local.write(key, pieces)
+        await self.local.write(key, pieces)
 
     async def list_folders(self, prefix: str) -> Sequence[str]:
         """List the folders of all servers that respond; see `Location.list_folders`."""
@@ -101,7 +101,7 @@ class DistributedLocation:
     async def _ask_holder(self, ask: Callable[[Location | PeerDirectory], Awaitable[T]]) -> T:
         """Return the response of the first server that has an object."""
         try:
-            return await ask(self._local)
+            return await ask(self.local)
         except NotFound as error:
             failure: DecubeError = error
         requests = [asyncio.ensure_future(ask(peer)) for peer in self._peers()]
@@ -126,6 +126,6 @@ class DistributedLocation:
             except Unavailable:
                 return []
 
-        own = await ask(self._local)
+        own = await ask(self.local)
         others = await asyncio.gather(*map(ask_peer, self._peers()))
         return [own, *(response for responses in others for response in responses)]

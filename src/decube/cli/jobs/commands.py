@@ -10,6 +10,8 @@ _COMMANDS: Final = {
         "runs": "runs:runs",
         "status": "runs:status",
         "logs": "logs:logs",
+        "files": "files:files",
+        "download": "files:download",
         "cancel": "runs:cancel",
         "retry": "runs:retry",
         "schedule": "schedules",

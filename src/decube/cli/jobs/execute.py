@@ -3,6 +3,7 @@
 import contextlib
 import sys
 import threading
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Annotated, Final, TextIO
 
@@ -38,6 +39,10 @@ def run(
     /,
     *arguments: str,
     file: ParameterFile = None,
+    upload: Annotated[
+        tuple[str, ...],
+        Parameter(negative=(), help="A parameter of the type file, as NAME=PATH; can be repeated."),
+    ] = (),
     wait: Annotated[
         bool,
         Parameter(
@@ -67,11 +72,12 @@ def run(
 
         decube jobs run hello name=Ann
         decube jobs run backup -f parameters.yaml --wait
+        decube jobs run import --upload orders=orders.csv
     """
     client = job_client(server)
     body = {
         "job": job,
-        "arguments": {**read_argument_file(file), **parse_arguments(arguments)},
+        "arguments": _collect_arguments(client, job, file, arguments, upload),
         "priority": priority,
         "idempotency_key": idempotency_key,
         "callback_url": callback_url,
@@ -132,6 +138,19 @@ def execute(
     report(f"You can see the execution logs using getlogs --job-id {queued['id']}")
     print_line(queued["id"])
     _report_pending_reason(queued)
+
+
+def _collect_arguments(
+    client: RestClient, job: str, file: Path | None, words: Sequence[str], uploads: Sequence[str]
+) -> dict[str, str]:
+    """Return the arguments of a run from all sources, and upload its files."""
+    arguments = {**read_argument_file(file), **parse_arguments(words)}
+    if not uploads:
+        return arguments
+    from decube.cli.jobs.files import upload_files
+
+    parse_arguments((*words, *uploads))  # rejects a name that both have
+    return arguments | upload_files(client, job, uploads)
 
 
 def _report_pending_reason(queued: Object) -> None:

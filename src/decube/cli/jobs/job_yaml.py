@@ -12,7 +12,7 @@ from decube.kit.errors import Invalid
 _STRING_FIELDS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}
     | {"authorized_groups", "author", "contributors", "organization"}
-    | {"choices", "default", "pattern"}
+    | {"choices", "default", "pattern", "outputs", "results"}
     | {"job", "needs", "arguments", "groups", "message", "machines_of"}
     | {"step", "value", "file", "parameter", "equals", "not_equals"}
 )

@@ -8,7 +8,7 @@ from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report, report_error
-from decube.cli.terminal.output import print_line
+from decube.cli.terminal.output import format_size, print_line
 from decube.cli.terminal.table import Columns, escape_controls
 from decube.client.rest import RestClient
 from decube.client.routes import USER
@@ -112,8 +112,16 @@ def status(run: str, /, *, server: Server = Server(), output: Output = "table") 
         RUN.print_item(details, output)
         return
     for name, value in details.items():
-        if value not in ("", None, {}, []) and name not in ("attempts", "resource_version"):
+        if value not in ("", None, {}, []) and name not in (
+            "attempts",
+            "files",
+            "resource_version",
+        ):
             print_line(f"{name.replace('_', ' ') + ':':<15} {_format_value(value)}")
+    for file in details.get("files", ()):
+        print_line(
+            f"{'file:':<15} {escape_controls(file['name'])} ({format_size(file['size_bytes'])})"
+        )
     for attempt in details["attempts"]:
         print_line(f"{'attempt ' + str(attempt['number']) + ':':<15} {_format_value(attempt)}")
 

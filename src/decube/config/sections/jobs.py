@@ -97,9 +97,9 @@ class JobsSettings(Section, frozen=True, kw_only=True):
     log_location: Annotated[
         str,
         string_setting(
-            "Directory or bucket of the logs of runs, written like `snapshot.location`. Servers of "
-            "one store need a common one, so that each can show all logs. Empty: `job-logs` in "
-            "`node.data_dir`.",
+            "Directory or bucket of the logs and files of runs, written like `snapshot.location`. "
+            "Servers of one store need a common one, so that each can show all logs. Empty: "
+            "`job-logs` and `job-files` in `node.data_dir`.",
             parsers.read_location,
         ),
     ] = ""
@@ -107,4 +107,17 @@ class JobsSettings(Section, frozen=True, kw_only=True):
         int,
         integer_setting("Size limit of the log of one attempt, in bytes. The rest is not kept."),
     ] = 100 << 20
+    file_max_bytes: Annotated[
+        int,
+        integer_setting(
+            "Size limit of a file parameter, and of all result files of one attempt, in bytes."
+        ),
+    ] = 1 << 30
+    file_history: Annotated[
+        Duration,
+        Meta(
+            description="Time for which file parameters and result files are kept, at most "
+            "`jobs.history`. Files that an unfinished run needs are kept longer."
+        ),
+    ] = parse_duration("7d")
     notifications: NotificationSettings = NotificationSettings()

@@ -11,9 +11,12 @@ READ_BYTES_MAX: Final = 32 << 20
 KEYS_MAX: Final = 500
 
 Key = Annotated[
-    str, msgspec.Meta(pattern=r"\A(snapshots|job-logs)(/[A-Za-z0-9][A-Za-z0-9._-]{0,200}){0,3}\Z")
+    str,
+    msgspec.Meta(
+        pattern=r"\A(snapshots|job-logs|job-files)(/[A-Za-z0-9][A-Za-z0-9._-]{0,200}){0,3}\Z"
+    ),
 ]
-"""A path below the two folders that servers share. No other file of a server can be named."""
+"""A path below the folders that servers share. No other file of a server can be named."""
 
 
 class Read(msgspec.Struct, frozen=True, tag=True):

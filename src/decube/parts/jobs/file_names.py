@@ -13,14 +13,16 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 NAME_BYTES_MAX: Final = 255
+PATH_BYTES_MAX: Final = 1024
+"""The limit for a name below the directories of its step and its machine."""
 
 
-def file_name_error(name: str) -> str:
+def file_name_error(name: str, bytes_max: int = NAME_BYTES_MAX) -> str:
     """Return why a string is not the name of a run's file, or "" if it is one."""
     if not name.isprintable():
         return "has a character that is not printable"
-    if len(name.encode()) > NAME_BYTES_MAX:
-        return f"has more than {NAME_BYTES_MAX} bytes"
+    if len(name.encode()) > bytes_max:
+        return f"has more than {bytes_max} bytes"
     if any(part in ("", ".", "..") for part in name.split("/")):
         return "is not a relative path like reports/unit.xml"
     return ""

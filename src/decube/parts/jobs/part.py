@@ -12,6 +12,7 @@ from decube.objects.objects import Objects
 from decube.parts.jobs.api.local_access import LocalAccess
 from decube.parts.jobs.api.rest.authentication import authenticated
 from decube.parts.jobs.api.rest.executors import ExecutorRoutes
+from decube.parts.jobs.api.rest.files import STREAMED_SUFFIX, FileRoutes
 from decube.parts.jobs.api.rest.jobs import JobRoutes, refine_job_schemas
 from decube.parts.jobs.api.rest.logs import LogRoutes
 from decube.parts.jobs.api.rest.runs import RunRoutes
@@ -19,6 +20,9 @@ from decube.parts.jobs.api.rest.schedules import ScheduleRoutes
 from decube.parts.jobs.api.rest.secrets import SecretRoutes
 from decube.parts.jobs.api.rest.steps import StepRoutes
 from decube.parts.jobs.api.services import JobServices
+from decube.parts.jobs.artifacts.retention import FileRetention
+from decube.parts.jobs.artifacts.service import ArtifactService
+from decube.parts.jobs.artifacts.storage import FileStorage
 from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations
 from decube.parts.jobs.definitions.catalog import JobCatalog
 from decube.parts.jobs.definitions.secrets import SecretCipher, SecretService
@@ -103,6 +107,13 @@ class JobsPart(Part):
         dispatcher = Dispatcher(storage, sessions, environment, clock, settings.node.id)
         dispatcher.reconciler.limits_of = runs.limits_of
 
+        logs = open_logs(settings, needs.data_directory, StoredRunLookup(storage), needs.peers)
+        files = FileStorage(logs.storage.location, settings.jobs.file_max_bytes)
+        artifacts = ArtifactService(files, storage, environment)
+        runs.inputs_of, dispatcher.assigner.result_bytes_max = artifacts.inputs_of, files.bytes_max
+        file_history_s = min(settings.jobs.file_history.seconds, settings.jobs.history.seconds)
+        self._file_retention = FileRetention(files.own_location, store, file_history_s, clock)
+
         stored_schedules = Objects(store, SCHEDULES, unreadable, clock=clock, ids=ids)
         submitter = QueueSubmitter(runs, catalog, dispatcher)
         launcher = ScheduleLauncher(stored_schedules, submitter)
@@ -117,7 +128,8 @@ class JobsPart(Part):
             dispatcher=dispatcher,
             schedules=ScheduleService(stored_schedules, submitter, launcher, clock),
             workflows=WorkflowService(storage, runs, dispatcher, clock, needs.is_leader),
-            logs=open_logs(settings, needs.data_directory, StoredRunLookup(storage), needs.peers),
+            logs=logs,
+            artifacts=artifacts,
             environment=environment,
             unreadable=unreadable,
             rotate_keys=KeyRotation(store, secrets, unreadable).run,
@@ -138,12 +150,15 @@ class JobsPart(Part):
             JobRoutes(services.jobs, services.schedules, services.dispatcher.unblock),
             SecretRoutes(services),
             LogRoutes(services.logs, streams, self.cors),
+            FileRoutes(services.artifacts),
             RunRoutes(services, streams.recheck),
             StepRoutes(services),
             ExecutorRoutes(services.dispatcher, streams.recheck),
             ScheduleRoutes(services.schedules),
         )
-        return RestRoutes(*endpoints, refine_schemas=refine_job_schemas)
+        return RestRoutes(
+            *endpoints, refine_schemas=refine_job_schemas, streamed_suffixes=(STREAMED_SUFFIX,)
+        )
 
     def grpc_methods(self) -> Mapping[str, GrpcCall]:
         """Return DeCube's and Octavius' RPCs. Their modules import protobuf, which is slow."""
@@ -158,6 +173,7 @@ class JobsPart(Part):
         return (
             Task("job-logs", logs.writer.run),
             Task("job-log-upkeep", logs.maintenance.run),
+            Task("old-job-files", self._file_retention.run),
             Task("runs", self.services.dispatcher.run),
             Task("lost-executors", self._detect_lost_executors),
             Task("old-runs", self._collect_garbage),

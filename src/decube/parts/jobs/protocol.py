@@ -5,6 +5,9 @@
     POST /api/v1/executors/NAME/reports     Reports      -> Verdicts
     POST /api/v1/executors/NAME/logs        LogAppends   -> LogOutcomes    chunks of many logs
     PUT  /api/v1/runs/ID/log?attempt=N&offset=N[&end=true]                 a chunk of one log
+    GET /api/v1/executors/NAME/runs/ID/files/SHA256/content                an input file
+    PUT /api/v1/executors/NAME/runs/ID/files/SHA256/content                a result file
+    PUT /api/v1/executors/NAME/runs/ID/artifacts   Artifacts               before the final report
     DELETE /api/v1/executors/NAME/sessions/ID                              after all reports
 
 Every successful request is a heartbeat: it renews the session for `lease_seconds`, counted from
@@ -23,7 +26,7 @@ from typing import Final, Literal
 
 import msgspec
 
-from decube.parts.jobs.types import Task
+from decube.parts.jobs.types import InputFile, StoredFile, Task
 
 Runtime = Literal["process", "container", "kubernetes", "simulated"]
 ReportedState = Literal[
@@ -90,7 +93,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `environment` holds the parameters, the secrets and the run's metadata; the values of the
     variables in `secret_names` are masked in the log. The server resends an assignment until the
-    executor reports on it.
+    executor reports on it. `result_bytes_max` limits all result files together.
     """
 
     run: str
@@ -99,6 +102,16 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     task: Task
     environment: dict[str, str] = {}
     secret_names: tuple[str, ...] = ()
+    inputs: tuple[InputFile, ...] = ()
+    result_bytes_max: int = 0
+
+
+class Artifacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """The outputs of an attempt, and its result files, which the executor has uploaded."""
+
+    attempt: int
+    outputs: dict[str, str] = {}
+    files: tuple[StoredFile, ...] = ()
 
 
 class Stop(msgspec.Struct, frozen=True):

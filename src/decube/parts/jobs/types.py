@@ -24,6 +24,7 @@ OUTPUTS_MAX: Final = 100
 OUTPUTS_BYTES_MAX: Final = 32 << 10
 FILES_MAX: Final = 100
 """The limits of what one run produces: its status holds the values, and lists the files."""
+UPLOAD_PREFIX: Final = "sha256:"
 OUTPUT_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]{0,127}")
 
 

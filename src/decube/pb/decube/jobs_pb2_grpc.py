@@ -80,6 +80,21 @@ class DeCubeJobServiceStub:
                 request_serializer=decube_dot_jobs__pb2.DecideStepRequest.SerializeToString,
                 response_deserializer=decube_dot_jobs__pb2.RunStepsResponse.FromString,
                 _registered_method=True)
+        self.UploadFile = channel.unary_unary(
+                '/proto.DeCubeJobService/UploadFile',
+                request_serializer=decube_dot_jobs__pb2.UploadFileRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.UploadFileResponse.FromString,
+                _registered_method=True)
+        self.ListFiles = channel.unary_unary(
+                '/proto.DeCubeJobService/ListFiles',
+                request_serializer=decube_dot_jobs__pb2.ListFilesRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.ListFilesResponse.FromString,
+                _registered_method=True)
+        self.ReadFile = channel.unary_stream(
+                '/proto.DeCubeJobService/ReadFile',
+                request_serializer=decube_dot_jobs__pb2.ReadFileRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.FilePiece.FromString,
+                _registered_method=True)
         self.ListExecutors = channel.unary_unary(
                 '/proto.DeCubeJobService/ListExecutors',
                 request_serializer=decube_dot_jobs__pb2.ListExecutorsRequest.SerializeToString,
@@ -179,6 +194,24 @@ class DeCubeJobServiceServicer:
         raise NotImplementedError('Method not implemented!')
 
     def RejectStep(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UploadFile(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListFiles(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ReadFile(self, request, context):
         """Missing associated documentation comment in .proto file."""
         context.set_code(grpc.StatusCode.UNIMPLEMENTED)
         context.set_details('Method not implemented!')
@@ -285,6 +318,21 @@ def add_DeCubeJobServiceServicer_to_server(servicer, server):
                     servicer.RejectStep,
                     request_deserializer=decube_dot_jobs__pb2.DecideStepRequest.FromString,
                     response_serializer=decube_dot_jobs__pb2.RunStepsResponse.SerializeToString,
+            ),
+            'UploadFile': grpc.unary_unary_rpc_method_handler(
+                    servicer.UploadFile,
+                    request_deserializer=decube_dot_jobs__pb2.UploadFileRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.UploadFileResponse.SerializeToString,
+            ),
+            'ListFiles': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListFiles,
+                    request_deserializer=decube_dot_jobs__pb2.ListFilesRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.ListFilesResponse.SerializeToString,
+            ),
+            'ReadFile': grpc.unary_stream_rpc_method_handler(
+                    servicer.ReadFile,
+                    request_deserializer=decube_dot_jobs__pb2.ReadFileRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.FilePiece.SerializeToString,
             ),
             'ListExecutors': grpc.unary_unary_rpc_method_handler(
                     servicer.ListExecutors,
@@ -575,6 +623,87 @@ class DeCubeJobService:
             '/proto.DeCubeJobService/RejectStep',
             decube_dot_jobs__pb2.DecideStepRequest.SerializeToString,
             decube_dot_jobs__pb2.RunStepsResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UploadFile(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/UploadFile',
+            decube_dot_jobs__pb2.UploadFileRequest.SerializeToString,
+            decube_dot_jobs__pb2.UploadFileResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListFiles(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/ListFiles',
+            decube_dot_jobs__pb2.ListFilesRequest.SerializeToString,
+            decube_dot_jobs__pb2.ListFilesResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ReadFile(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_stream(
+            request,
+            target,
+            '/proto.DeCubeJobService/ReadFile',
+            decube_dot_jobs__pb2.ReadFileRequest.SerializeToString,
+            decube_dot_jobs__pb2.FilePiece.FromString,
             options,
             channel_credentials,
             insecure,

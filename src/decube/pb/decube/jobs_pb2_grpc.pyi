@@ -46,6 +46,9 @@ class DeCubeJobServiceStub:
     ListRunSteps: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.ListRunStepsRequest, _jobs_pb2.RunStepsResponse]
     ApproveStep: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.DecideStepRequest, _jobs_pb2.RunStepsResponse]
     RejectStep: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.DecideStepRequest, _jobs_pb2.RunStepsResponse]
+    UploadFile: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.UploadFileRequest, _jobs_pb2.UploadFileResponse]
+    ListFiles: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.ListFilesRequest, _jobs_pb2.ListFilesResponse]
+    ReadFile: _grpc.UnaryStreamMultiCallable[_jobs_pb2.ReadFileRequest, _jobs_pb2.FilePiece]
     ListExecutors: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.ListExecutorsRequest, _jobs_pb2.ListExecutorsResponse]
     CreateSchedule: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.CreateScheduleRequest, _jobs_pb2.ScheduleResponse]
     GetSchedule: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.GetScheduleRequest, _jobs_pb2.ScheduleResponse]
@@ -68,6 +71,9 @@ class DeCubeJobServiceAsyncStub(DeCubeJobServiceStub):
     ListRunSteps: _aio.UnaryUnaryMultiCallable[_jobs_pb2.ListRunStepsRequest, _jobs_pb2.RunStepsResponse]  # type: ignore[assignment]
     ApproveStep: _aio.UnaryUnaryMultiCallable[_jobs_pb2.DecideStepRequest, _jobs_pb2.RunStepsResponse]  # type: ignore[assignment]
     RejectStep: _aio.UnaryUnaryMultiCallable[_jobs_pb2.DecideStepRequest, _jobs_pb2.RunStepsResponse]  # type: ignore[assignment]
+    UploadFile: _aio.UnaryUnaryMultiCallable[_jobs_pb2.UploadFileRequest, _jobs_pb2.UploadFileResponse]  # type: ignore[assignment]
+    ListFiles: _aio.UnaryUnaryMultiCallable[_jobs_pb2.ListFilesRequest, _jobs_pb2.ListFilesResponse]  # type: ignore[assignment]
+    ReadFile: _aio.UnaryStreamMultiCallable[_jobs_pb2.ReadFileRequest, _jobs_pb2.FilePiece]  # type: ignore[assignment]
     ListExecutors: _aio.UnaryUnaryMultiCallable[_jobs_pb2.ListExecutorsRequest, _jobs_pb2.ListExecutorsResponse]  # type: ignore[assignment]
     CreateSchedule: _aio.UnaryUnaryMultiCallable[_jobs_pb2.CreateScheduleRequest, _jobs_pb2.ScheduleResponse]  # type: ignore[assignment]
     GetSchedule: _aio.UnaryUnaryMultiCallable[_jobs_pb2.GetScheduleRequest, _jobs_pb2.ScheduleResponse]  # type: ignore[assignment]
@@ -141,6 +147,27 @@ class DeCubeJobServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _jobs_pb2.DecideStepRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_jobs_pb2.RunStepsResponse, _abc.Awaitable[_jobs_pb2.RunStepsResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def UploadFile(
+        self,
+        request: _jobs_pb2.UploadFileRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.UploadFileResponse, _abc.Awaitable[_jobs_pb2.UploadFileResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ListFiles(
+        self,
+        request: _jobs_pb2.ListFilesRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.ListFilesResponse, _abc.Awaitable[_jobs_pb2.ListFilesResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ReadFile(
+        self,
+        request: _jobs_pb2.ReadFileRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_abc.Iterator[_jobs_pb2.FilePiece], _abc.AsyncIterator[_jobs_pb2.FilePiece]]: ...
 
     @_abc_1.abstractmethod
     def ListExecutors(

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.errors import Unavailable
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 
 if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
     from decube.serving.rest.asgi import Receive, Scope
 
 _BAD_REQUEST: Final = 400
@@ -50,3 +53,15 @@ class Request:
         if size > (limit := self._body_bytes_max):
             message = f"the body has more than {limit} bytes"
             raise HttpError(_TOO_LARGE, "too_large", message, limit_bytes=limit)
+
+
+async def body_chunks(receive: Receive, content: str) -> AsyncIterator[bytes]:
+    """Yield a body of any size as it arrives. `content` names it if the client disconnects."""
+    while True:
+        message = await receive()
+        if message["type"] == "http.disconnect":
+            raise Unavailable(f"the client disconnected before the end of the {content}")
+        if message["type"] == "http.request":
+            yield message["body"]
+            if not message.get("more_body"):
+                return

@@ -6,6 +6,7 @@ Its messages have the field names of the REST bodies, so the two are converted g
 from __future__ import annotations
 
 import asyncio
+import hashlib
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
@@ -21,6 +22,7 @@ from decube.parts.jobs.api.rest.schedules import NEXT_TIMES, schedule_view_of
 from decube.parts.jobs.api.rest.steps import run_steps_of
 from decube.parts.jobs.runs.history import RunQuery
 from decube.parts.jobs.schedules.service import ScheduleChange
+from decube.parts.jobs.types import UPLOAD_PREFIX
 from decube.parts.jobs.workflows.approvals import Decision
 from decube.pb.decube import jobs_pb2 as pb
 from decube.serving.part import GrpcCall
@@ -49,6 +51,7 @@ def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
         return GrpcCall(run=run, permission=Permission(verb, resource), name=name, gets_caller=True)
 
     runs, schedules = RunRpcHandlers(services), ScheduleRpcHandlers(services)
+    files = FileRpcHandlers(services)
     calls = {
         "CreateRun": call(runs.create_run, "create", "runs"),
         "GetRun": call(runs.get_run, "get", "runs", "id"),
@@ -59,6 +62,9 @@ def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
         "ApproveStep": call(runs.approve_step, "create", "runs/approve", "id"),
         "RejectStep": call(runs.reject_step, "create", "runs/reject", "id"),
         "ReadLog": call(runs.read_log, "get", "runs/log", "id"),
+        "UploadFile": call(files.upload_file, "create", "runs/files"),
+        "ListFiles": call(files.list_files, "get", "runs/files", "id"),
+        "ReadFile": call(files.read_file, "get", "runs/files", "id"),
         "ListExecutors": call(runs.list_executors, "list", "executors"),
         "CreateSchedule": call(schedules.create_schedule, "create", "schedules"),
         "GetSchedule": call(schedules.get_schedule, "get", "schedules", "name"),
@@ -199,6 +205,48 @@ class RunRpcHandlers:
 def _validate_count(field: str, value: int) -> None:
     if not 0 <= value <= _COUNT_MAX:
         raise Invalid(f"{field} is not between 0 and {_COUNT_MAX}", field=field)
+
+
+class FileRpcHandlers:
+    """The gRPC handlers for the files of runs."""
+
+    def __init__(self, services: JobServices) -> None:
+        self._user_of = services.access.caller_of
+        self._artifacts = services.artifacts
+
+    async def upload_file(
+        self, request: pb.UploadFileRequest, caller: Caller
+    ) -> pb.UploadFileResponse:
+        """Store a file for a parameter."""
+        self._user_of(caller)
+        content = request.content
+
+        async def chunks() -> AsyncIterator[bytes]:
+            yield content
+
+        sha256 = hashlib.sha256(content).hexdigest()
+        await self._artifacts.upload(sha256, chunks(), len(content))
+        return pb.UploadFileResponse(argument=UPLOAD_PREFIX + sha256)
+
+    async def list_files(
+        self, request: pb.ListFilesRequest, caller: Caller
+    ) -> pb.ListFilesResponse:
+        """List the result files of a run."""
+        self._user_of(caller)
+        entries = await self._artifacts.list_files(request.id)
+        return pb.ListFilesResponse(files=[_to_proto(entry.file, pb.RunFile) for entry in entries])
+
+    async def read_file(
+        self, request: pb.ReadFileRequest, caller: Caller
+    ) -> AsyncIterator[pb.FilePiece]:
+        """Stream a result file of a run."""
+        self._user_of(caller)
+        offset = request.offset
+        _validate_count("offset", offset)
+        entry = await self._artifacts.find_file(request.id, request.name)
+        async for chunk in self._artifacts.read(entry, offset, entry.file.size_bytes):
+            yield pb.FilePiece(content=chunk, offset=offset)
+            offset += len(chunk)
 
 
 class ScheduleRpcHandlers:

@@ -10,6 +10,7 @@ if TYPE_CHECKING:
 
     from decube.objects.codec import UnreadableRows
     from decube.parts.jobs.api.local_access import LocalAccess
+    from decube.parts.jobs.artifacts.service import ArtifactService
     from decube.parts.jobs.definitions.secrets import SecretService
     from decube.parts.jobs.definitions.service import DefinitionService
     from decube.parts.jobs.logs.service import LogService
@@ -36,6 +37,7 @@ class JobServices:
     schedules: ScheduleService
     workflows: WorkflowService
     logs: LogService
+    artifacts: ArtifactService
     environment: Environment
     unreadable: UnreadableRows
     rotate_keys: Callable[[], Awaitable[int]]

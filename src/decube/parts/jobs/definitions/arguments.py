@@ -30,8 +30,14 @@ _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,100}")
 _NUMBER: Final = re.compile(
     r"[+-]?([0-9]{1,100}(\.[0-9]{0,100})?|\.[0-9]{1,100})([eE][+-]?[0-9]{1,3})?"
 )
+_UPLOAD: Final = re.compile(r"sha256:[0-9a-f]{64}")
 _INVALID_ENV_CHARACTERS: Final = re.compile("[\0\ud800-\udfff]")
-_TYPE_NAMES: Final = {"boolean": "true or false", "integer": "an integer", "number": "a number"}
+_TYPE_NAMES: Final = {
+    "boolean": "true or false",
+    "integer": "an integer",
+    "number": "a number",
+    "file": "an uploaded file (`decube jobs run --upload NAME=PATH`)",
+}
 _NAMES_SHOWN_MAX: Final = 10
 PATTERN_LENGTH_MAX: Final = 1000
 _MEMORY_BYTES_MAX: Final = 1 << 20
@@ -113,6 +119,8 @@ def _matches_parameter_type(parameter: Parameter, value: str) -> bool:
             return _INTEGER.fullmatch(value) is not None
         case "number":
             return _NUMBER.fullmatch(value) is not None and math.isfinite(float(value))
+        case "file":
+            return _UPLOAD.fullmatch(value) is not None
         case "boolean":
             return value in ("true", "false")
         case _:

@@ -27,6 +27,9 @@ from decube.parts.jobs.executor.runtimes.supervised import (
 )
 from decube.parts.jobs.executor.servers import ServerTracker
 from decube.parts.jobs.executor.session import ExecutorInfo, is_session_over
+from decube.parts.jobs.executor.transfers.runtime import TransferOptions, TransferringRuntime
+from decube.parts.jobs.executor.transfers.transfer import FileServer
+from decube.parts.jobs.protocol import FILES_FEATURE, OUTPUTS_FEATURE
 
 if TYPE_CHECKING:
     from decube.parts.jobs.executor.options import ExecutorOptions
@@ -34,6 +37,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
+_ALL_FEATURES: Final = (OUTPUTS_FEATURE, FILES_FEATURE)
 _log = structlog.get_logger("decube.executor")
 
 
@@ -56,13 +60,21 @@ def run(options: ExecutorOptions) -> int:
 
 async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser | None) -> None:
     servers = await _wait_for_servers(options)
-    http, token = servers.http, TokenSource(SignedToken(servers.connect))
+    signed = SignedToken(servers.connect)
+    http, token = servers.http, TokenSource(signed)
+    transfers = TransferOptions(
+        directory=options.directory(),
+        owner=None if user is None else (user.uid, user.gid),
+        is_in_pod=options.runtime in ("container", "kubernetes"),
+    )
+    features = (OUTPUTS_FEATURE,) if options.runtime == "kubernetes" else _ALL_FEATURES
     executors = []
     for number in range(options.count):
         suffix = f"-{number + 1}" if options.count > 1 else ""
-        runtime = _create_runtime(options, instance, user)
+        files = FileServer(options.name + suffix, servers.connect, signed)
+        runtime = TransferringRuntime(_create_runtime(options, instance, user), files, transfers)
         labels = {"runtime": options.runtime, **options.labels}
-        info = ExecutorInfo(instance + suffix, labels, options.capacity, options.runtime)
+        info = ExecutorInfo(instance + suffix, labels, options.capacity, options.runtime, features)
         client = ExecutorClient(http, token, options.name + suffix)
         executors.append(Executor(client, runtime, info))
     signals = 0
@@ -110,7 +122,7 @@ def _create_runtime(options: ExecutorOptions, instance: str, user: JobUser | Non
         )
     if options.runtime == "kubernetes":
         return kubernetes_runtime(options.directory(), instance, options.cluster)
-    return SimulatedJobRuntime()
+    return SimulatedJobRuntime(options.directory())
 
 
 def check_access(options: ExecutorOptions) -> None:

@@ -42,12 +42,13 @@ _log = structlog.get_logger("decube.executor")
 
 
 class ExecutorInfo(NamedTuple):
-    """The instance id, labels, capacity and runtime with which an executor registers."""
+    """The instance id, labels, capacity, runtime and features with which an executor registers."""
 
     instance: str
     labels: dict[str, str]
     capacity: int
     runtime: RuntimeName
+    features: tuple[str, ...] = ()
 
 
 class LeaseTiming(NamedTuple):
@@ -138,6 +139,7 @@ class SessionKeeper:
             labels=info.labels,
             capacity=info.capacity,
             runtime=info.runtime,
+            features=info.features,
             version=product_version(),
             resumed=tuple(self.attempts.held()),
             results=tuple(self.attempts.results()),

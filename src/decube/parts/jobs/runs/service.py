@@ -16,6 +16,7 @@ from decube.objects.objects import NO_COMPANIONS, Companions
 from decube.parts.jobs.definitions.steps import in_execution_order
 from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
+from decube.parts.jobs.runs.dispatch.matching import required_features
 from decube.parts.jobs.runs.ids import RunIdGenerator
 from decube.parts.jobs.runs.states import awaits_decision, cancel, is_finished, supersede
 from decube.parts.jobs.runs.storage import RunUpdate, idempotency_key
@@ -27,11 +28,11 @@ from decube.parts.jobs.runs.transactions import (
     operations_of,
 )
 from decube.parts.jobs.runs.types import Run, RunRequest, RunSpec
-from decube.parts.jobs.types import PRIORITY_MAX, Job, Task
+from decube.parts.jobs.types import PRIORITY_MAX, InputFile, Job, Task
 from decube.store.types import KeyRange, Put, RangeRequest, RangeResult, Txn, TxnResult
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from decube.access.users import User
     from decube.kit.clock import Clock
@@ -48,8 +49,15 @@ BATCH_RUNS_MAX: Final = 1000
 _RUNS_PER_YIELD: Final = 20
 
 
+async def _no_inputs(_job: Job, _arguments: Mapping[str, str]) -> tuple[InputFile, ...]:
+    return ()
+
+
 class RunService:
-    """Queues, reads, cancels and retries runs."""
+    """Queues, reads, cancels and retries runs.
+
+    `inputs_of` looks up the uploads that the arguments of a job name.
+    """
 
     def __init__(
         self, store: Store, storage: RunStorage, catalog: JobCatalog, clock: Clock
@@ -59,6 +67,9 @@ class RunService:
         self._catalog = catalog
         self._clock = clock
         self.new_id = RunIdGenerator(clock).new
+        self.inputs_of: Callable[[Job, Mapping[str, str]], Awaitable[tuple[InputFile, ...]]] = (
+            _no_inputs
+        )
 
     async def queue(
         self,
@@ -181,7 +192,7 @@ class RunService:
             )
         if request.callback_url:
             parse_webhook_url(request.callback_url, "callback_url")
-        secret = arguments.secret
+        secret, inputs = arguments.secret, await self.inputs_of(job, arguments.plain)
         spec = RunSpec(
             job=request.job,
             task=_task_from_job(job),
@@ -197,6 +208,8 @@ class RunService:
             schedule=request.schedule,
             scheduled_at=request.scheduled_at,
             retry_of=request.retry_of,
+            inputs=inputs,
+            features=required_features(job.spec, inputs),
         )
         if job.spec.steps:
             spec = msgspec.structs.replace(

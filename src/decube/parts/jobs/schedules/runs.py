@@ -110,6 +110,12 @@ class QueueSubmitter:
         """Authorize a user to run a job, and validate new arguments merged with stored ones."""
         definition = await self._catalog.get(job)
         given = {**kept.plain, **self._catalog.open(kept.secret), **arguments}
+        for parameter in definition.spec.env_vars.args:
+            if parameter.type == "file" and parameter.name in given:
+                raise Invalid(
+                    f"a schedule cannot have the file parameter {parameter.name}: uploads expire",
+                    field=parameter.name,
+                )
         secret = (await self._catalog.admit(definition, user, given)).secret
         # Defaults are not stored: each run gets the job's defaults at its launch.
         plain = {name: value for name, value in given.items() if name not in secret}

@@ -6,7 +6,7 @@ import asyncio
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Annotated, Final
 
-from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.errors import DecubeError
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.snapshots.api.bodies import (
     SnapshotCreated,
@@ -25,14 +25,13 @@ from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.schemas import ANNOTATIONS, BINARY, NON_EMPTY_STRING, PRINTABLE
 from decube.serving.rest.parameters import ContinueToken, Path, Query, Schema
 from decube.serving.rest.permissions import needs
+from decube.serving.rest.request import body_chunks
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
 from decube.serving.rest.streams import wait_for_disconnect
 from decube.serving.rest.transport.connection import abort_connection
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
-
     from decube.model.recovery import Consequence
     from decube.parts.snapshots.service import Download, Snapshots
     from decube.serving.rest.asgi import Receive, Send
@@ -195,7 +194,7 @@ class SnapshotRoutes:
         _validate_archive_type(scope)
 
         async def store_while_receiving(scope: Scope, receive: Receive, send: Send) -> None:
-            snapshot = await self._snapshots.upload(snapshot_id, _request_body_chunks(receive))
+            snapshot = await self._snapshots.upload(snapshot_id, body_chunks(receive, "archive"))
             await json_response(201, SnapshotCreated(snapshot))(scope, receive, send)
 
         return store_while_receiving
@@ -244,17 +243,6 @@ class _ArchiveResponse:
                     break
                 await send({"type": "http.response.body", "body": chunk, "more_body": True})
         await send({"type": "http.response.body", "body": b"", "more_body": False})
-
-
-async def _request_body_chunks(receive: Receive) -> AsyncIterator[bytes]:
-    while True:
-        message = await receive()
-        if message["type"] == "http.disconnect":
-            raise Unavailable("the client disconnected before the end of the archive")
-        if message["type"] == "http.request":
-            yield message["body"]
-            if not message.get("more_body"):
-                return
 
 
 def _validate_archive_type(scope: Scope) -> None:

@@ -11,6 +11,8 @@ from decube.parts.jobs.protocol import Assignment
 from decube.parts.jobs.types import Task
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from decube.parts.jobs.executor.supervisor.protocol import AttemptResult
 
 
@@ -35,8 +37,8 @@ def assignment(**environment: str) -> Assignment:
     return Assignment(run="1", attempt=2, job="a", task=Task(), environment=environment)
 
 
-async def test_jobs_end_as_their_variables_say() -> None:
-    runtime, events = SimulatedJobRuntime(), Events()
+async def test_jobs_end_as_their_variables_say(tmp_path: Path) -> None:
+    runtime, events = SimulatedJobRuntime(tmp_path), Events()
     await runtime.open(events)
     runtime.renew(seconds_since_boot() + 1000, seconds_since_boot() + 1000)
     runtime.start(assignment(SIMULATED_EXIT_CODE="3"))

@@ -27,15 +27,15 @@ from decube.kit.errors import DecubeError, Denied, Internal, Unauthenticated
 from decube.kit.tasks import cancel_and_wait
 from decube.serving.rest import websocket
 from decube.serving.rest.errors import error_detail
-from decube.serving.rest.responses import STREAMED, Header
+from decube.serving.rest.responses import STREAMED, Header, Response
 from decube.serving.rest.streams import wait_for_disconnect
 from decube.serving.rest.transport.connection import abort_connection
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Callable
 
     from decube.parts.jobs.logs.blocks import LogId
-    from decube.serving.rest.asgi import Receive, Scope, Send
+    from decube.serving.rest.asgi import ASGIApp, Receive, Scope, Send
     from decube.serving.rest.cors import Cors
     from decube.serving.rest.routing import RestStreams
     from decube.serving.rest.websocket import WebSocket
@@ -287,8 +287,25 @@ def parse_range(header: bytes, size: int) -> ByteRange | None:
     return ByteRange(int(first), end)
 
 
-class LogRangeResponse:
-    """Sends a byte range of a log. An error after the headers aborts the connection."""
+def range_response(
+    read: Callable[[int, int], AsyncIterator[bytes]],
+    size: int,
+    header: bytes,
+    headers: tuple[Header, ...],
+) -> ASGIApp:
+    """Respond with the bytes that a `Range` header selects, or with all `size` bytes."""
+    byte_range = parse_range(header, size)
+    if byte_range is None:
+        return RangeResponse(read(0, size), ByteRange(0, size), _OK, headers)
+    if byte_range.start >= byte_range.end:
+        return Response(416, b"", ((b"content-range", b"bytes */%d" % size),))
+    content_range = b"bytes %d-%d/%d" % (byte_range.start, byte_range.end - 1, size)
+    headers = (*headers, (b"content-range", content_range))
+    return RangeResponse(read(*byte_range), byte_range, 206, headers)
+
+
+class RangeResponse:
+    """Sends a byte range of a log or a file. An error after the headers aborts the connection."""
 
     def __init__(
         self,
@@ -305,7 +322,6 @@ class LogRangeResponse:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Send the headers and all chunks."""
         headers = [
-            *PLAIN_TEXT_HEADERS,
             *self._headers,
             (b"accept-ranges", b"bytes"),
             (b"content-length", b"%d" % self._length),

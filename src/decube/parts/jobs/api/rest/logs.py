@@ -14,13 +14,14 @@ from decube.kit.errors import DecubeError, Invalid
 from decube.model.names import quoted
 from decube.parts.jobs.api.rest.executors import EXECUTOR_WORK, ExecutorName
 from decube.parts.jobs.api.rest.log_responses import (
+    PLAIN_TEXT_HEADERS,
     AsgiExchange,
     ByteRange,
-    LogRangeResponse,
     PlainTextSink,
+    RangeResponse,
     ServerSentEventSink,
     WebSocketSink,
-    parse_range,
+    range_response,
     send_log,
 )
 from decube.parts.jobs.api.rest.runs import RUN_ID_SCHEMA
@@ -142,10 +143,12 @@ class LogRoutes:
                 raise Invalid("limit cannot be combined with follow", field="limit")
             return await self._stream_log(log, start, has_events=has_events)
         info = await self._read_log_info(log, start)
+        read, described = partial(self._reader.chunks, log.id), (*PLAIN_TEXT_HEADERS, *info.headers)
         if offset is None and limit is None and tail is None:
-            return self._serve_range_header(log, headers.get(b"range", b""), info)
+            return range_response(read, info.size, headers.get(b"range", b""), described)
         end = info.size if limit is None else min(start + limit, info.size)
-        return self._range_response(log, ByteRange(min(start, info.size), end), 200, info.headers)
+        byte_range = ByteRange(min(start, info.size), end)
+        return RangeResponse(read(*byte_range), byte_range, 200, described)
 
     @put(
         "/api/v1/runs/{id}/log",
@@ -199,24 +202,6 @@ class LogRoutes:
             offset = error.details.get("offset", chunk.offset)
             return LogOutcome(cast("int", offset), error.code, error.message)
         return LogOutcome(next_offset)
-
-    def _serve_range_header(self, log: SelectedLog, header: bytes, info: _LogInfo) -> ASGIApp:
-        """Respond with the bytes that a `Range` header selects, or with the whole log."""
-        byte_range = parse_range(header, info.size)
-        if byte_range is None:
-            return self._range_response(log, ByteRange(0, info.size), 200, info.headers)
-        if byte_range.start >= byte_range.end:
-            return Response(416, b"", ((b"content-range", b"bytes */%d" % info.size),))
-        content_range = b"bytes %d-%d/%d" % (byte_range.start, byte_range.end - 1, info.size)
-        headers = (*info.headers, (b"content-range", content_range))
-        return self._range_response(log, byte_range, 206, headers)
-
-    def _range_response(
-        self, log: SelectedLog, byte_range: ByteRange, status: int, headers: tuple[Header, ...]
-    ) -> ASGIApp:
-        return LogRangeResponse(
-            self._reader.chunks(log.id, *byte_range), byte_range, status, headers
-        )
 
     async def _read_log_info(self, log: SelectedLog, offset: int) -> _LogInfo:
         size, is_complete = await self._reader.state(log.id)

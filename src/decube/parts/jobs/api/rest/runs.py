@@ -10,6 +10,7 @@ from decube.kit.errors import Invalid
 from decube.model.names import quoted
 from decube.parts.jobs.runs.history import RunQuery
 from decube.parts.jobs.runs.types import Attempt, Run, RunRequest, State
+from decube.parts.jobs.types import StoredFile
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.asgi import Scope
 from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
@@ -94,6 +95,8 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     retry_of: str
     labels: dict[str, str]
     attempts: tuple[Attempt, ...]
+    outputs: dict[str, str]
+    files: tuple[StoredFile, ...]
     resource_version: str
     is_workflow: bool
     parent: str
@@ -143,6 +146,8 @@ def run_view_of(run: Run) -> RunView:
         retry_of=spec.retry_of,
         labels=meta.labels,
         attempts=status.attempts,
+        outputs=status.outputs,
+        files=status.files,
         resource_version=str(meta.resource_version),
         is_workflow=spec.is_workflow,
         parent=spec.parent,

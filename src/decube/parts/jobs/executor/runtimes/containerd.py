@@ -10,9 +10,10 @@ from decube.containers.client import ContainerRuntime
 from decube.containers.image_names import pull_failure_reason
 from decube.containers.logs import LogFile, LogWatch, LogWatcher
 from decube.containers.registries.puller import ImagePuller
-from decube.containers.types import ContainerConfig, ContainerExit, Resources, SandboxConfig
+from decube.containers.types import ContainerConfig, ContainerExit, Mount, Resources, SandboxConfig
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented
+from decube.parts.jobs.executor.runtimes.interface import EXCHANGE, POD_EXCHANGE_PATH
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -124,12 +125,15 @@ class ContainerdPod:
             labels=self._labels,
             uses_host_network=self._backend.uses_host_network,
         )
+        exchange = self._directory.with_name(EXCHANGE)
+        mount = Mount(POD_EXCHANGE_PATH, str(exchange), needs_relabel=True)
         container = ContainerConfig(
             name="job",
             image=request["image"],
             log_name=_LOG,
             command=tuple(request["command"]),
             environment=request["environment"],
+            mounts=(mount,) if exchange.is_dir() else (),
             resources=Resources(memory_bytes=request["memory_bytes"], cpus=request["cpus"]),
         )
         # Watch the log before starting the container, which can exit at once.

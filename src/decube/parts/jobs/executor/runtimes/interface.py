@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
+
+from decube.kit.boot_clock import timestamp
 
 if TYPE_CHECKING:
     from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, EndCause
     from decube.parts.jobs.protocol import Assignment
+
+EXCHANGE: Final = "exchange"
+"""The directory next to a job's working directory that has its inputs, outputs and results."""
+INPUTS, OUTPUTS, RESULTS = "inputs", "outputs", "results"
+POD_EXCHANGE_PATH: Final = "/run/decube-job"
+"""Where a job in a pod sees that directory."""
 
 
 class RuntimeEvents(Protocol):
@@ -51,6 +59,21 @@ class JobRuntime(Protocol):
     async def close(self) -> None:
         """Disconnect, leaving running jobs to the next executor process."""
         ...
+
+
+def result_without_job(attempt: str, reason: str, cause: EndCause = "exit") -> AttemptResult:
+    """Return the result of an attempt that ends before its job was started."""
+    now = timestamp()
+    return {
+        "id": attempt,
+        "cause": cause,
+        "exit_code": None,
+        "reason": reason,
+        "started_at": now,
+        "finished_at": now,
+        "log_bytes": 0,
+        "keep": False,
+    }
 
 
 def attempt_key(run: str, number: int) -> str:

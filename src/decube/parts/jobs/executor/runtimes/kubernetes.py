@@ -2,6 +2,9 @@
 
 The environment is in a Secret, so users who may read pods do not see it. If no supervisor removes
 the Job and the Secret, the cluster does: by `ttlSecondsAfterFinished` and an owner reference.
+
+A pod shares no directory with its executor. So it has no files, and its outputs are its termination
+message.
 """
 
 from __future__ import annotations
@@ -11,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, DecubeError, Denied, Internal, NotFound, Unavailable
+from decube.parts.jobs.executor.runtimes.interface import EXCHANGE, OUTPUTS
 from decube.parts.jobs.executor.runtimes.kubernetes_api import NamespaceClient, PodLogFollower
 
 if TYPE_CHECKING:
@@ -25,6 +29,8 @@ _TTL_AFTER_FINISHED_S: Final = 3600
 _DEADLINE_MARGIN_S: Final = 300
 _CONTAINER: Final = "job"
 _GRACE_S: Final = 10
+_MESSAGE_BYTES_MAX: Final = 4096
+"""The kubelet cuts a termination message to this size."""
 _REMOVE_TRIES_MAX: Final = 20
 _LOG_TRIES_MAX: Final = 8
 # A pod in these states never starts. The first failure of a pull can be temporary.
@@ -70,9 +76,9 @@ class KubernetesBackend:
         except DecubeError as error:
             raise Unavailable(error.message, hint="check --kubeconfig and --context") from error
 
-    def create(self, request: StartRequest, directory: Path) -> KubernetesJob:  # noqa: ARG002 - of the protocol
+    def create(self, request: StartRequest, directory: Path) -> KubernetesJob:
         """Return an object that will run an attempt as a Kubernetes Job, without creating it."""
-        return KubernetesJob(self, request)
+        return KubernetesJob(self, request, directory.with_name(EXCHANGE) / OUTPUTS)
 
     async def close(self) -> None:
         """Close the connections to the API server."""
@@ -82,7 +88,9 @@ class KubernetesBackend:
 class KubernetesJob:
     """The Kubernetes Job and Secret of one attempt."""
 
-    def __init__(self, backend: KubernetesBackend, request: StartRequest) -> None:
+    def __init__(self, backend: KubernetesBackend, request: StartRequest, outputs: Path) -> None:
+        self._outputs = outputs
+        self._message_path = request["environment"].get("DECUBE_OUTPUTS")
         self._backend = backend
         self._cluster = backend.cluster
         self._request = request
@@ -122,6 +130,8 @@ class KubernetesJob:
         }
         if request["command"]:
             container["command"] = request["command"]
+        if self._message_path:
+            container["terminationMessagePath"] = self._message_path
         pod: Json = {
             "restartPolicy": "Never",
             "terminationGracePeriodSeconds": _GRACE_S,
@@ -213,7 +223,15 @@ class KubernetesJob:
         if terminated.get("reason") == "OOMKilled":
             limit = self._request["memory_bytes"]
             return terminated["exitCode"], f"it used more than its limit of {limit} bytes of memory"
-        return terminated["exitCode"], terminated.get("message", "")
+        message = terminated.get("message", "")
+        # With another reason the container has not run, and the message is the kubelet's.
+        if not self._message_path or terminated.get("reason") not in ("Completed", "Error"):
+            return terminated["exitCode"], message
+        if len(message.encode()) >= _MESSAGE_BYTES_MAX:
+            reason = f"on Kubernetes, $DECUBE_OUTPUTS must be below {_MESSAGE_BYTES_MAX} bytes"
+            return terminated["exitCode"] or None, reason
+        self._outputs.write_bytes(message.encode())
+        return terminated["exitCode"], ""
 
     async def stop(self, grace_s: float) -> None:
         """Stop the pod: by `activeDeadlineSeconds`, which keeps the exit code, or by deletion."""

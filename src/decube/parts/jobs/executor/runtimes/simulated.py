@@ -4,16 +4,22 @@
 |---|---|---|
 | `SIMULATED_SECONDS` | how long the job runs | 0 |
 | `SIMULATED_EXIT_CODE` | its exit code | 0 |
+
+Each declared output gets the value `simulated`, and each declared result is an empty file.
 """
 
 from __future__ import annotations
 
 import asyncio
+import contextlib
+import shutil
 import signal
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.boot_clock import seconds_since_boot, timestamp
 from decube.parts.jobs.executor.runtimes.interface import RuntimeEvents, attempt_key
+from decube.parts.jobs.executor.supervisor.directories import RunDirectory
 
 if TYPE_CHECKING:
     from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, EndCause
@@ -27,7 +33,8 @@ _STOPPED: Final = 128 + signal.SIGTERM
 class SimulatedJobRuntime:
     """A runtime that only pretends to run jobs. They produce no logs."""
 
-    def __init__(self) -> None:
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         self._events: RuntimeEvents | None = None
         self._running: dict[str, tuple[AttemptResult, asyncio.TimerHandle]] = {}
         self._stop_at_s = 0.0
@@ -53,6 +60,8 @@ class SimulatedJobRuntime:
             "log_bytes": 0,
             "keep": assignment.task.on_lost == "keep",
         }
+        with contextlib.suppress(OSError):  # then the run fails for what it lacks
+            _write_artifacts(assignment)
         seconds = _parse_number(variables.get(SECONDS, ""))
         if not seconds:
             self._emit_job_result(result)
@@ -82,12 +91,24 @@ class SimulatedJobRuntime:
             self._emit_job_result(result)
 
     def forget(self, attempt: str) -> None:
-        """Do nothing: simulated jobs leave no files."""
+        """Delete the inputs and results of an attempt, if it has any."""
+        shutil.rmtree(RunDirectory(self._directory, attempt).path, ignore_errors=True)
 
     async def close(self) -> None:
         """Cancel the timers of all simulated jobs."""
         for _, timer in self._running.values():
             timer.cancel()
+
+
+def _write_artifacts(assignment: Assignment) -> None:
+    task, variables = assignment.task, assignment.environment
+    if task.outputs:
+        lines = "".join(f"{name}=simulated\n" for name in task.outputs)
+        Path(variables["DECUBE_OUTPUTS"]).write_text(lines, encoding="utf-8")
+    for pattern in task.results:
+        path = Path(variables["DECUBE_RESULTS"], pattern)
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.touch()
 
 
 def _parse_number(text: str) -> float:

@@ -22,12 +22,15 @@ import structlog
 
 import decube
 from decube.kit.backoff import Backoff
-from decube.kit.boot_clock import timestamp
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kit.net.unix_sockets import bind_private_socket, short_socket_path
 from decube.kit.release import user_environment
 from decube.kit.tasks import wait_at_most
-from decube.parts.jobs.executor.runtimes.interface import RuntimeEvents, attempt_key
+from decube.parts.jobs.executor.runtimes.interface import (
+    RuntimeEvents,
+    attempt_key,
+    result_without_job,
+)
 from decube.parts.jobs.executor.secret_forms import secret_encodings
 from decube.parts.jobs.executor.supervisor.protocol import MessageDecoder, encode_messages
 from decube.parts.jobs.executor.supervisor.spawn import PATH_DEFAULT, JobUser
@@ -198,19 +201,8 @@ class SupervisedRuntime:
         self._send_command(attempt, {"do": "start", "with": request})
 
     def _fail_attempt(self, attempt: str, reason: str) -> None:
-        now = timestamp()
-        result: AttemptResult = {
-            "id": attempt,
-            "cause": "exit",
-            "exit_code": None,
-            "reason": reason,
-            "started_at": now,
-            "finished_at": now,
-            "log_bytes": 0,
-            "keep": False,
-        }
         if self._events is not None:
-            self._events.ended(result, os.devnull)
+            self._events.ended(result_without_job(attempt, reason), os.devnull)
 
     def stop(self, attempt: str, cause: EndCause, grace_s: float) -> None:
         """Tell the supervisor to stop a job."""

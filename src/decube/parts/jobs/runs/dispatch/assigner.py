@@ -39,6 +39,7 @@ class RunAssigner:
     """Assigns pending runs to executors in the store, and builds their start and stop messages.
 
     `environment` builds a run's environment variables. `server` is this server's `node.id`.
+    `result_bytes_max` is the limit of result files that executors are told.
     """
 
     def __init__(
@@ -55,6 +56,7 @@ class RunAssigner:
         self._environment = environment
         self._clock = clock
         self._server = server
+        self.result_bytes_max = 0
         self._sent_at: dict[str, float] = {}
 
     async def assign(self, executor: Executor, claims: Sequence[RunClaim]) -> list[Assignment]:
@@ -117,6 +119,8 @@ class RunAssigner:
             task=run.spec.task,
             environment=environment,
             secret_names=run.spec.secret_names,
+            inputs=run.spec.inputs,
+            result_bytes_max=self.result_bytes_max if run.spec.task.results else 0,
         )
 
     async def unacknowledged(self, session: str) -> list[Assignment]:

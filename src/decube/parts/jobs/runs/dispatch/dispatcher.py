@@ -110,7 +110,7 @@ class Dispatcher:
         self.queue = RunQueue(self.runs, clock)
         self._storage = storage
         self.sessions = sessions
-        self._assigner = RunAssigner(storage, self.queue, environment, clock, server)
+        self.assigner = RunAssigner(storage, self.queue, environment, clock, server)
         self.reconciler = RollbackReconciler(storage, self.queue, clock, server)
         self._clock = clock
         # For each session that a rollback ended: when its runs count as lost.
@@ -231,11 +231,11 @@ class Dispatcher:
         try:
             while not poll.is_replaced:
                 self.queue.mark_idle(poll)
-                assignments = [*await self._assigner.unacknowledged(request.session)]
+                assignments = [*await self.assigner.unacknowledged(request.session)]
                 if free > len(assignments):
                     claims = self.queue.take(poll, free - len(assignments))
-                    assignments += await self._assigner.assign(executor, claims)
-                stops = tuple(self._assigner.stops(request.session))
+                    assignments += await self.assigner.assign(executor, claims)
+                stops = tuple(self.assigner.stops(request.session))
                 remaining_s = deadline_s - self._clock.monotonic_s()
                 if assignments or stops or remaining_s <= 0:
                     return Work(tuple(assignments), stops, verdicts)
@@ -332,5 +332,5 @@ class Dispatcher:
 
     def forget(self) -> None:
         """Drop the in-memory state of finished runs and expired sessions."""
-        self._assigner.forget()
+        self.assigner.forget()
         self.sessions.forget_ended()

@@ -1,0 +1,193 @@
+"""`decube jobs files` and `download`, and the upload of files for `decube jobs run`."""
+
+import hashlib
+import os
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
+from typing import Annotated, BinaryIO, Final
+from urllib.parse import quote
+
+from decube.cli.jobs.arguments import parse_arguments
+from decube.cli.jobs.client import job_client
+from decube.cli.jobs.output import JOB
+from decube.cli.jobs.runs import RUN
+from decube.cli.options import Output, Server
+from decube.cli.parsing.declarations import Parameter
+from decube.cli.resources import Object
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import format_size, print_line, print_object, write_bytes
+from decube.cli.terminal.table import print_table
+from decube.client.rest import RestClient, Upload
+from decube.kit.errors import AlreadyExists, Corrupt, Invalid, NotFound, system_reason
+
+_CHUNK_BYTES: Final = 1 << 20
+
+
+def files(run: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+    """List the result files of a run, or of all steps of a workflow.
+
+    For example:
+
+        decube jobs files 1851234567890123456
+    """
+    entries = _list_files(job_client(server), run)
+    if output != "table":
+        _print_files(entries, output)
+    elif entries:
+        rows = [(file["name"], format_size(file["size_bytes"]), file["sha256"]) for file in entries]
+        print_table(("NAME", "SIZE", "SHA256"), rows)
+    else:
+        report(f"run {RUN.parse(run)} has no files")
+
+
+def download(
+    run: str,
+    /,
+    *names: str,
+    to: Annotated[
+        Path,
+        Parameter(
+            allow_leading_hyphen=True, help="The directory; - prints one file to standard output."
+        ),
+    ] = Path(),
+    force: Annotated[bool, Parameter(negative=(), help="Replace files that exist.")] = False,
+    server: Server = Server(),
+    output: Output = "table",
+) -> None:
+    """Download the result files of a run: all, or those with these names.
+
+    A name can be a directory or a pattern. Each file is verified by its SHA-256.
+
+    For example:
+
+        decube jobs download 1851234567890123456 --to results
+        decube jobs download 1851234567890123456 'reports/*.xml'
+        decube jobs download 1851234567890123456 summary.txt --to -
+    """
+    client = job_client(server)
+    entries = _select_files(_list_files(client, run), names, RUN.parse(run))
+    if str(to) == "-":
+        if len(entries) != 1 or output != "table":
+            raise Invalid("--to - needs the name of one file, and no -o", field="to")
+        _copy_file(client, run, entries[0], write_bytes)
+        return
+    for file in entries:
+        if not force and os.path.lexists(to / file["name"]):
+            raise AlreadyExists(f"{to / file['name']} exists", hint="--force replaces it")
+    for file in entries:
+        _save_file(client, run, file, to / file["name"])
+        if output == "table":
+            print_line(str(to / file["name"]))
+    if output != "table":
+        _print_files([file | {"path": str(to / file["name"])} for file in entries], output)
+
+
+def _list_files(client: RestClient, run: str) -> list[Object]:
+    from decube.parts.jobs.file_names import PATH_BYTES_MAX, file_name_error
+
+    entries: list[Object] = client.call("GET", f"{RUN.path(run)}/files")["files"]
+    for file in entries:
+        if reason := file_name_error(file["name"], PATH_BYTES_MAX):
+            raise Corrupt(f"the server lists the file {file['name']!a}, which {reason}")
+    return entries
+
+
+def _print_files(entries: Sequence[Object], output: str) -> None:
+    if output == "name":
+        for file in entries:
+            print_line(file["name"])
+    else:
+        print_object({"files": entries, "count": len(entries)}, output)
+
+
+def _select_files(entries: list[Object], patterns: Sequence[str], run: str) -> list[Object]:
+    from decube.parts.jobs.file_names import selects
+
+    if not entries:
+        raise NotFound(f"run {run} has no files", hint=f"`decube jobs status {run}` shows the run")
+    patterns = [pattern.rstrip("/") for pattern in patterns] or ["*"]
+    for pattern in patterns:
+        if not any(selects(pattern, file["name"]) for file in entries):
+            raise NotFound(
+                f'run {run} has no file "{pattern}"',
+                hint=f"`decube jobs files {run}` lists its files",
+            )
+    return [file for file in entries if any(selects(pattern, file["name"]) for pattern in patterns)]
+
+
+def _save_file(client: RestClient, run: str, file: Object, path: Path) -> None:
+    """Download a file under another name, so that `path` never has a part of it."""
+    partial = path.with_name(f".decube-download-{os.getpid()}")
+    try:
+        path.parent.mkdir(parents=True, exist_ok=True)
+        partial.touch(0o777 if file["is_executable"] else 0o666, exist_ok=False)
+        try:
+            with partial.open("wb") as target:
+                _copy_file(client, run, file, target.write)
+            partial.replace(path)
+        finally:
+            partial.unlink(missing_ok=True)
+    except OSError as error:
+        raise Invalid(f"cannot write {path}: {system_reason(error)}", field="to") from error
+
+
+def _copy_file(
+    client: RestClient, run: str, file: Object, write: Callable[[bytes], object]
+) -> None:
+    digest = hashlib.sha256()
+    with client.download(f"{RUN.path(run)}/files/{quote(file['name'])}") as (_, chunks):
+        for chunk in chunks:
+            digest.update(chunk)
+            write(chunk)
+    if digest.hexdigest() != file["sha256"]:
+        raise Corrupt(f"the stored file {file['name']} is damaged: it has another SHA-256")
+
+
+def upload_files(client: RestClient, job: str, words: Sequence[str]) -> dict[str, str]:
+    """Upload the files of `NAME=PATH` words, and return the arguments that refer to them."""
+    paths = parse_arguments(words)
+    _require_file_parameters(client, job, list(paths))
+    arguments = {}
+    for name, path in paths.items():
+        try:
+            # A shell does not expand `~` after `--upload=NAME=`.
+            with Path(path).expanduser().open("rb") as file:
+                arguments[name] = _upload_file(client, file)
+        except OSError as error:
+            raise Invalid(f"cannot read {path}: {system_reason(error)}", field=name) from error
+    return arguments
+
+
+def _require_file_parameters(client: RestClient, job: str, names: Sequence[str]) -> None:
+    """Reject a wrong name before the upload, and before it could pass a digest as a string."""
+    parameters = client.call("GET", JOB.path(job))["job"]["env_vars"].get("args", ())
+    known = [parameter["name"] for parameter in parameters if parameter.get("type") == "file"]
+    for name in names:
+        if name not in known:
+            raise Invalid(
+                f"job {job} has no parameter {name} of the type file",
+                field=name,
+                hint=f"`decube jobs describe {job}` lists the parameters",
+            )
+
+
+def _upload_file(client: RestClient, file: BinaryIO) -> str:
+    if not file.seekable():  # a pipe: the digest must be known before the upload
+        import shutil
+        import tempfile
+
+        with tempfile.TemporaryFile() as copy:
+            shutil.copyfileobj(file, copy)
+            return _upload_file(client, copy)
+    digest = hashlib.sha256()
+    for chunk in _read_chunks(file):
+        digest.update(chunk)
+    size = file.tell()
+    upload = Upload(_read_chunks(file), size, "application/octet-stream")
+    return str(client.upload(f"/api/v1/uploads/{digest.hexdigest()}/content", upload)["argument"])
+
+
+def _read_chunks(file: BinaryIO) -> Iterator[bytes]:
+    file.seek(0)
+    while chunk := file.read(_CHUNK_BYTES):
+        yield chunk

@@ -1,0 +1,1 @@
+"""Moves the inputs, outputs and result files of attempts between the server and their jobs."""

@@ -1,0 +1,43 @@
+"""Jobs in containers exchange values and files with a real server."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.real_server import RealJobServer
+from tests.support.nodes.containerd import IMAGE
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from tests.support.node import NodeProcess
+    from tests.support.nodes.containerd import Containerd
+
+BUILD = "echo A=1 >$DECUBE_OUTPUTS; cd $DECUBE_RESULTS; echo 'echo built' >app; chmod +x app"
+USE = 'echo "B=$A $(sh $DECUBE_INPUTS/app)" >$DECUBE_OUTPUTS; test -x $DECUBE_INPUTS/app'
+
+
+def test_a_step_passes_a_value_and_a_file_to_the_next_container(
+    node: NodeProcess, containerd: Containerd, tmp_path: Path
+) -> None:
+    node.ensure_started()
+    server, executor = RealJobServer(node), ExecutorProcess(tmp_path / "e", node.rest_address)
+    executor.start("--runtime", "container", "--containerd", str(containerd.socket))
+    inputs = [{"step": "build", "value": "A"}, {"step": "build", "file": "app"}]
+    steps = [
+        {"name": "build", "command": ["sh", "-ec", BUILD], "outputs": ["A"], "results": ["app"]},
+        {"name": "use", "command": ["sh", "-ec", USE], "outputs": ["B"]}
+        | {"needs": ["build"], "inputs": inputs},
+    ]
+    try:
+        run = server.wait(server.submit(image_name=IMAGE, steps=steps), "SUCCEEDED", "FAILED")
+    finally:
+        executor.close()
+    assert run.state == "SUCCEEDED", run.reason
+    path, call = f"/api/v1/runs/{run.id}", server.client.call
+    last = call("GET", f"{path}/steps")["steps"][-1]["runs"][0]["id"]
+    assert call("GET", f"/api/v1/runs/{last}")["run"]["outputs"] == {"B": "1 built"}
+    assert [file["name"] for file in call("GET", f"{path}/files")["files"]] == ["build/app"]
+    with server.client.download(f"{path}/files/build/app") as (_, chunks):
+        assert b"".join(chunks) == b"echo built\n"
