@@ -22,8 +22,8 @@ from decube.access.permissions import GROUP, PUBLIC, Permission
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unauthenticated, Unavailable
 from decube.model.reserved_keys import (
-    FINISHED_RUNS_PREFIX,
     JOB_PREFIXES,
+    JOB_REMNANT_PREFIXES,
     JOBS_SECRET_KEY,
     KUBERNETES_SECRET_KEY,
     NAMESPACES_PREFIX,
@@ -46,7 +46,7 @@ _OPEN_RESOURCES: Final = frozenset(
         *((GROUP, name) for name in ("signedtokens", "signedtokens/verify")),
         # In every mode these are only for the owner; see `parts.jobs.api.local_access`.
         *((GROUP, name) for name in ("jobs", "jobs/secrets", "runs", "runs/log", "schedules")),
-        *((GROUP, name) for name in ("executors", "executors/work")),
+        *((GROUP, name) for name in ("executors", "executors/work", "triggers")),
         *((GROUP, name) for name in ("runs/approve", "runs/files", "runs/reject")),
     }
 )
@@ -72,7 +72,7 @@ _TRUSTED_KEYS: Final = (
     KeyRange(KUBERNETES_SECRET_KEY),
     KeyRange(JOBS_SECRET_KEY),
     _NAMESPACE_KEYS,
-    *map(KeyRange.prefix, (*JOB_PREFIXES, FINISHED_RUNS_PREFIX)),
+    *map(KeyRange.prefix, (*JOB_PREFIXES, *JOB_REMNANT_PREFIXES)),
 )
 _READ_S_MAX: Final = 2.0
 _ROLES_S_MAX: Final = 5.0

@@ -17,8 +17,8 @@ from decube.access.state import KEY, new_secret, new_secrets, read_state
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Closed, DecubeError
 from decube.model.reserved_keys import (
-    FINISHED_RUNS_PREFIX,
     JOB_PREFIXES,
+    JOB_REMNANT_PREFIXES,
     JOBS_SECRET_KEY,
     KUBERNETES_SECRET_KEY,
     NAMESPACES_PREFIX,
@@ -140,9 +140,9 @@ class ServerSecrets:
         if self._is_standby():
             return
         has_secret = await has_key(self._store, JOBS_SECRET_KEY)
-        # Finished runs alone begin nothing, or a migration that copies them would lock itself out.
-        finished = (FINISHED_RUNS_PREFIX,) if has_secret or renew else ()
-        has_jobs = await _has_keys_below(self._store, *JOB_PREFIXES, *finished)
+        # Remnants alone begin nothing, or a migration that copies them would lock itself out.
+        remnants = JOB_REMNANT_PREFIXES if has_secret or renew else ()
+        has_jobs = await _has_keys_below(self._store, *JOB_PREFIXES, *remnants)
         if has_jobs and (renew or not has_secret):
             await self._write(Txn(success=(new_secret(JOBS_SECRET_KEY),)))
         elif has_secret and not has_jobs:

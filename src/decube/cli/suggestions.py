@@ -17,6 +17,7 @@ _SYNONYMS: Final = {
     **dict.fromkeys(("info", "cluster-info"), "status"),
     **dict.fromkeys(("shell", "ssh"), "exec -it POD -- sh"),
     **dict.fromkeys(("schedule", "schedules", "cron"), "jobs schedule"),
+    **dict.fromkeys(("trigger", "triggers", "webhook", "webhooks"), "jobs triggers"),
     **dict.fromkeys(("token", "tokens"), "access tokens"),
     "backup": "snapshots create",
     "restore": "snapshots restore",

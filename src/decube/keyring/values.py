@@ -65,6 +65,7 @@ LOCATIONS: Final = (
         JOBS,
         "secret parameters of schedule",
     ),
+    EncryptedFieldLocation(b"/decube/triggers/", ("spec", "secrets"), JOBS, "secret of trigger"),
     EncryptedFieldLocation(b"/decube/runs/", *_OF_RUN),
     EncryptedFieldLocation(b"/decube/finished-runs/", *_OF_RUN),
 )

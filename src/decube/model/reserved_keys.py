@@ -32,7 +32,8 @@ JOB_PREFIXES: Final = tuple(
     b"/decube/%s/" % kind for kind in (b"jobs", b"executors", b"runs", b"schedules", b"job-secrets")
 )
 """Without access control, the etcd port lets only administrators put keys with these prefixes."""
-FINISHED_RUNS_PREFIX: Final = b"/decube/finished-runs/"
+JOB_REMNANT_PREFIXES: Final = (b"/decube/finished-runs/", b"/decube/triggers/")
+"""Keys that outlast their job. A store stays guarded while it has them."""
 NAMESPACES_PREFIX: Final = b"/decube/kubernetes/core/namespaces/"
 """The orchestrator's namespaces: if such keys exist, the store is guarded."""
 LEADER_KEY: Final = b"/decube/leader"

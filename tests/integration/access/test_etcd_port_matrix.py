@@ -75,6 +75,8 @@ PREFIXES: Final = {
     "tables": "open",
     "servers": "guarded",
     "timeline": "guarded",
+    "trigger-deliveries": "guarded",
+    "triggers": "guarded",
 }
 """What follows `/decube/`. A prefix that the port does not know is guarded."""
 

@@ -88,6 +88,17 @@ def test_schedules(tmp_path: Path) -> None:
         assert "backup" in terminal.run("decube jobs runs")
 
 
+def test_triggers(tmp_path: Path) -> None:
+    with Guide("triggers.md", tmp_path) as guide:
+        terminal = guide.add_machine().terminal
+        terminal.run("decube up")
+        publish(terminal, "deploy", "true", "version")
+        assert "secret: whsec_" in guide.run("decube jobs triggers create on-push", terminal)
+        assert '"result":"started"' in guide.run("openssl rand", terminal)
+        guide.run("decube jobs triggers list", terminal)
+        assert '"1.10"' in terminal.run("decube jobs runs -o json")
+
+
 def test_notifications(tmp_path: Path) -> None:
     with Guide("notifications.md", tmp_path) as guide:
         machine = guide.add_machine()

@@ -70,6 +70,7 @@ _SECRET_CONTENT: Final = frozenset(
         # A run can have secret parameters, which schedules store and executors receive.
         (GROUP, "runs"),
         (GROUP, "schedules"),
+        (GROUP, "triggers"),
         (GROUP, "executors"),
         (GROUP, "signedtokens"),
         (GROUP, "signingkeys"),

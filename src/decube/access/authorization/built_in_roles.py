@@ -45,13 +45,13 @@ def _rule(verbs: tuple[str, ...], groups: str | tuple[str, ...], *resources: str
 
 _DECUBE_VIEW: Final = (
     _rule(READ, DECUBE, "clusters", "executors", "jobs", "leases", "replication", "runs"),
-    _rule(READ, DECUBE, "runs/files", "runs/log", "schedules", "snapshots"),
+    _rule(READ, DECUBE, "runs/files", "runs/log", "schedules", "snapshots", "triggers"),
     _rule(("get",), DECUBE, "metrics", "nodeinfo"),
     # In Kubernetes, metrics-server adds these to `view`.
     _rule(READ, "metrics.k8s.io", "nodes", "pods"),
 )
 _DECUBE_EDIT: Final = (
-    _rule(WRITE, DECUBE, "leases", "runs", "schedules"),
+    _rule(WRITE, DECUBE, "leases", "runs", "schedules", "triggers"),
     _rule(("create",), DECUBE, "runs/approve", "runs/files", "runs/reject"),
     _rule(("create",), DECUBE, "snapshots"),
     _rule(("get",), DECUBE, "snapshots/verify"),

@@ -15,6 +15,7 @@ _COMMANDS: Final = {
         "cancel": "runs:cancel",
         "retry": "runs:retry",
         "schedule": "schedules",
+        "triggers": "triggers",
     },
     "Define jobs": {
         "list": "definitions:list_jobs",

@@ -1,7 +1,8 @@
 """Re-encrypts all secrets of jobs with the current key, so that older keys can be removed.
 
-It covers job secrets, the tokens of Octavius' executors, and the secret arguments of schedules and
-runs, including finished runs, which can be retried. It is safe to interrupt and to repeat.
+It covers the secrets of jobs and triggers, the tokens of Octavius' executors, and the secret
+arguments of schedules and runs, including finished runs, which can be retried. It is safe to
+interrupt and to repeat.
 """
 
 from __future__ import annotations
@@ -21,6 +22,7 @@ from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS, 
 from decube.parts.jobs.definitions.secrets import JOB_SECRETS, JobSecrets, SecretService
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.parts.jobs.schedules.types import SCHEDULES, Schedule
+from decube.parts.jobs.triggers.types import TRIGGERS, Trigger
 
 if TYPE_CHECKING:
     from decube.objects.codec import UnreadableRows
@@ -44,6 +46,7 @@ class KeyRotation:
             await self._reencrypt_all(JOB_SECRETS, self._reencrypt_secrets)
             + await self._reencrypt_all(OCTAVIUS_EXECUTORS, self._reencrypt_token)
             + await self._reencrypt_all(SCHEDULES, self._reencrypt_schedule)
+            + await self._reencrypt_all(TRIGGERS, self._reencrypt_trigger)
             + await self._reencrypt_all(RUNS, self._reencrypt_run)
             + await self._reencrypt_all(FINISHED_RUNS, self._reencrypt_run)
         )
@@ -82,6 +85,12 @@ class KeyRotation:
         arguments = replace(arguments, secret=ciphertext)
         spec = replace(schedule.spec, arguments=arguments)
         return replace(schedule, spec=spec)
+
+    def _reencrypt_trigger(self, trigger: Trigger) -> Trigger:
+        ciphertext = self._secrets.reencrypt(trigger.spec.secrets)
+        if ciphertext == trigger.spec.secrets:
+            return trigger
+        return replace(trigger, spec=replace(trigger.spec, secrets=ciphertext))
 
     def _reencrypt_run(self, run: Run) -> Run:
         ciphertext = self._secrets.reencrypt(run.spec.secret_arguments)

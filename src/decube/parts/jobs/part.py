@@ -19,6 +19,7 @@ from decube.parts.jobs.api.rest.runs import RunRoutes
 from decube.parts.jobs.api.rest.schedules import ScheduleRoutes
 from decube.parts.jobs.api.rest.secrets import SecretRoutes
 from decube.parts.jobs.api.rest.steps import StepRoutes
+from decube.parts.jobs.api.rest.triggers import DeliveryRoutes, TriggerRoutes
 from decube.parts.jobs.api.services import JobServices
 from decube.parts.jobs.artifacts.retention import FileRetention
 from decube.parts.jobs.artifacts.service import ArtifactService
@@ -42,6 +43,10 @@ from decube.parts.jobs.schedules.launcher import ScheduleLauncher, ScheduleTimer
 from decube.parts.jobs.schedules.runs import QueueSubmitter
 from decube.parts.jobs.schedules.service import ScheduleService
 from decube.parts.jobs.schedules.types import SCHEDULES
+from decube.parts.jobs.triggers.receiver import DeliveryReceiver
+from decube.parts.jobs.triggers.retention import DeliveryRetention
+from decube.parts.jobs.triggers.service import TriggerService
+from decube.parts.jobs.triggers.types import TRIGGERS
 from decube.parts.jobs.workflows.service import WorkflowService
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.rest.cors import Cors
@@ -118,6 +123,8 @@ class JobsPart(Part):
         submitter = QueueSubmitter(runs, catalog, dispatcher)
         launcher = ScheduleLauncher(stored_schedules, submitter)
         delivery = LazyDelivery(settings.jobs.notifications, catalog.secret)
+        stored_triggers = Objects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
+        triggers = TriggerService(stored_triggers, catalog, access.authorize_runs, clock, ids)
 
         self.services = JobServices(
             access=access,
@@ -127,6 +134,7 @@ class JobsPart(Part):
             history=RunHistory(store, unreadable),
             dispatcher=dispatcher,
             schedules=ScheduleService(stored_schedules, submitter, launcher, clock),
+            triggers=triggers,
             workflows=WorkflowService(storage, runs, dispatcher, clock, needs.is_leader),
             logs=logs,
             artifacts=artifacts,
@@ -141,6 +149,8 @@ class JobsPart(Part):
         self._registrations = OctaviusRegistrations(store, secrets, unreadable)
         self._timer = ScheduleTimer(store, unreadable, launcher, is_leader=needs.is_leader)
         self._sender = NotificationSender(store, runs.get, delivery, is_leader=needs.is_leader)
+        self._receiver = DeliveryReceiver(store, stored_triggers, triggers, runs, clock)
+        self._deliveries = DeliveryRetention(store, stored_triggers, needs.is_leader, clock)
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
         """Return the REST routes of jobs, secrets, logs, runs, executors and schedules."""
@@ -155,9 +165,13 @@ class JobsPart(Part):
             StepRoutes(services),
             ExecutorRoutes(services.dispatcher, streams.recheck),
             ScheduleRoutes(services.schedules),
+            TriggerRoutes(services.triggers),
         )
         return RestRoutes(
-            *endpoints, refine_schemas=refine_job_schemas, streamed_suffixes=(STREAMED_SUFFIX,)
+            *endpoints,
+            DeliveryRoutes(self._receiver),
+            refine_schemas=refine_job_schemas,
+            streamed_suffixes=(STREAMED_SUFFIX,),
         )
 
     def grpc_methods(self) -> Mapping[str, GrpcCall]:
@@ -168,7 +182,7 @@ class JobsPart(Part):
         return job_service_calls(self.services) | octavius_calls(self.services, self._registrations)
 
     def background_tasks(self) -> tuple[Task, ...]:
-        """Return the background tasks of jobs. The last five write only on the leader."""
+        """Return the background tasks. From "lost-executors" on, only the leader writes."""
         logs = self.services.logs
         return (
             Task("job-logs", logs.writer.run),
@@ -180,6 +194,7 @@ class JobsPart(Part):
             Task("workflows", self.services.workflows.engine.run),
             Task("schedules", self._timer.run),
             Task("notifications", self._sender.run),
+            Task("trigger-deliveries", self._deliveries.run),
         )
 
     async def close(self) -> None:

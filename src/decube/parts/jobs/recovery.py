@@ -39,6 +39,7 @@ from decube.parts.jobs.runs.states import (
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS, SLOTS_PREFIX, idempotency_key
 from decube.parts.jobs.runs.types import Run
 from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, due_time
+from decube.parts.jobs.triggers.recovery import TRIGGER_PREFIXES, plan_triggers
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -55,6 +56,7 @@ _REGISTRATIONS: Final = f"{ROOT}octavius-executors/".encode()
 PREFIXES: Final = (
     *(_RUNS, SLOTS_PREFIX, REVISIONS_PREFIX),
     *(_SCHEDULES, _EXECUTORS, _OUTBOX, _REGISTRATIONS),
+    *TRIGGER_PREFIXES,
 )
 """The key prefixes that the plan reads, in addition to the `result_keys` of the later data."""
 
@@ -70,6 +72,7 @@ def plan_jobs(rollback: Rollback, plan: RecoveryPlan) -> None:
     _plan_slots(rollback, unfinished, plan)
     for key, value in rows_with_prefix(_SCHEDULES, rollback.restored).items():
         _plan_schedule_repair(rollback, key, value, plan)
+    plan_triggers(rollback, plan)
     _plan_notification_cleanup(rollback, plan)
     plan.writes |= dict.fromkeys(rows_with_prefix(_EXECUTORS, rollback.restored))
     if rollback.is_complete:

@@ -140,6 +140,46 @@ class DeCubeJobServiceStub:
                 request_serializer=decube_dot_jobs__pb2.TriggerScheduleRequest.SerializeToString,
                 response_deserializer=decube_dot_jobs__pb2.TriggerScheduleResponse.FromString,
                 _registered_method=True)
+        self.CreateTrigger = channel.unary_unary(
+                '/proto.DeCubeJobService/CreateTrigger',
+                request_serializer=decube_dot_jobs__pb2.CreateTriggerRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.TriggerResponse.FromString,
+                _registered_method=True)
+        self.GetTrigger = channel.unary_unary(
+                '/proto.DeCubeJobService/GetTrigger',
+                request_serializer=decube_dot_jobs__pb2.TriggerRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.TriggerResponse.FromString,
+                _registered_method=True)
+        self.ListTriggers = channel.unary_unary(
+                '/proto.DeCubeJobService/ListTriggers',
+                request_serializer=decube_dot_jobs__pb2.ListTriggersRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.ListTriggersResponse.FromString,
+                _registered_method=True)
+        self.UpdateTrigger = channel.unary_unary(
+                '/proto.DeCubeJobService/UpdateTrigger',
+                request_serializer=decube_dot_jobs__pb2.UpdateTriggerRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.TriggerResponse.FromString,
+                _registered_method=True)
+        self.RotateTriggerSecret = channel.unary_unary(
+                '/proto.DeCubeJobService/RotateTriggerSecret',
+                request_serializer=decube_dot_jobs__pb2.RotateTriggerSecretRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.TriggerResponse.FromString,
+                _registered_method=True)
+        self.PauseTrigger = channel.unary_unary(
+                '/proto.DeCubeJobService/PauseTrigger',
+                request_serializer=decube_dot_jobs__pb2.TriggerRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.TriggerResponse.FromString,
+                _registered_method=True)
+        self.ResumeTrigger = channel.unary_unary(
+                '/proto.DeCubeJobService/ResumeTrigger',
+                request_serializer=decube_dot_jobs__pb2.TriggerRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.TriggerResponse.FromString,
+                _registered_method=True)
+        self.DeleteTrigger = channel.unary_unary(
+                '/proto.DeCubeJobService/DeleteTrigger',
+                request_serializer=decube_dot_jobs__pb2.TriggerRequest.SerializeToString,
+                response_deserializer=decube_dot_jobs__pb2.DeleteTriggerResponse.FromString,
+                _registered_method=True)
 
 
 class DeCubeJobServiceServicer:
@@ -271,6 +311,55 @@ class DeCubeJobServiceServicer:
         context.set_details('Method not implemented!')
         raise NotImplementedError('Method not implemented!')
 
+    def CreateTrigger(self, request, context):
+        """Webhooks themselves arrive over REST.
+        """
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def GetTrigger(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ListTriggers(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def UpdateTrigger(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def RotateTriggerSecret(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def PauseTrigger(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def ResumeTrigger(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
+    def DeleteTrigger(self, request, context):
+        """Missing associated documentation comment in .proto file."""
+        context.set_code(grpc.StatusCode.UNIMPLEMENTED)
+        context.set_details('Method not implemented!')
+        raise NotImplementedError('Method not implemented!')
+
 
 def add_DeCubeJobServiceServicer_to_server(servicer, server):
     rpc_method_handlers = {
@@ -378,6 +467,46 @@ def add_DeCubeJobServiceServicer_to_server(servicer, server):
                     servicer.TriggerSchedule,
                     request_deserializer=decube_dot_jobs__pb2.TriggerScheduleRequest.FromString,
                     response_serializer=decube_dot_jobs__pb2.TriggerScheduleResponse.SerializeToString,
+            ),
+            'CreateTrigger': grpc.unary_unary_rpc_method_handler(
+                    servicer.CreateTrigger,
+                    request_deserializer=decube_dot_jobs__pb2.CreateTriggerRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.TriggerResponse.SerializeToString,
+            ),
+            'GetTrigger': grpc.unary_unary_rpc_method_handler(
+                    servicer.GetTrigger,
+                    request_deserializer=decube_dot_jobs__pb2.TriggerRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.TriggerResponse.SerializeToString,
+            ),
+            'ListTriggers': grpc.unary_unary_rpc_method_handler(
+                    servicer.ListTriggers,
+                    request_deserializer=decube_dot_jobs__pb2.ListTriggersRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.ListTriggersResponse.SerializeToString,
+            ),
+            'UpdateTrigger': grpc.unary_unary_rpc_method_handler(
+                    servicer.UpdateTrigger,
+                    request_deserializer=decube_dot_jobs__pb2.UpdateTriggerRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.TriggerResponse.SerializeToString,
+            ),
+            'RotateTriggerSecret': grpc.unary_unary_rpc_method_handler(
+                    servicer.RotateTriggerSecret,
+                    request_deserializer=decube_dot_jobs__pb2.RotateTriggerSecretRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.TriggerResponse.SerializeToString,
+            ),
+            'PauseTrigger': grpc.unary_unary_rpc_method_handler(
+                    servicer.PauseTrigger,
+                    request_deserializer=decube_dot_jobs__pb2.TriggerRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.TriggerResponse.SerializeToString,
+            ),
+            'ResumeTrigger': grpc.unary_unary_rpc_method_handler(
+                    servicer.ResumeTrigger,
+                    request_deserializer=decube_dot_jobs__pb2.TriggerRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.TriggerResponse.SerializeToString,
+            ),
+            'DeleteTrigger': grpc.unary_unary_rpc_method_handler(
+                    servicer.DeleteTrigger,
+                    request_deserializer=decube_dot_jobs__pb2.TriggerRequest.FromString,
+                    response_serializer=decube_dot_jobs__pb2.DeleteTriggerResponse.SerializeToString,
             ),
     }
     generic_handler = grpc.method_handlers_generic_handler(
@@ -947,6 +1076,222 @@ class DeCubeJobService:
             '/proto.DeCubeJobService/TriggerSchedule',
             decube_dot_jobs__pb2.TriggerScheduleRequest.SerializeToString,
             decube_dot_jobs__pb2.TriggerScheduleResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def CreateTrigger(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/CreateTrigger',
+            decube_dot_jobs__pb2.CreateTriggerRequest.SerializeToString,
+            decube_dot_jobs__pb2.TriggerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def GetTrigger(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/GetTrigger',
+            decube_dot_jobs__pb2.TriggerRequest.SerializeToString,
+            decube_dot_jobs__pb2.TriggerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ListTriggers(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/ListTriggers',
+            decube_dot_jobs__pb2.ListTriggersRequest.SerializeToString,
+            decube_dot_jobs__pb2.ListTriggersResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def UpdateTrigger(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/UpdateTrigger',
+            decube_dot_jobs__pb2.UpdateTriggerRequest.SerializeToString,
+            decube_dot_jobs__pb2.TriggerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def RotateTriggerSecret(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/RotateTriggerSecret',
+            decube_dot_jobs__pb2.RotateTriggerSecretRequest.SerializeToString,
+            decube_dot_jobs__pb2.TriggerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def PauseTrigger(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/PauseTrigger',
+            decube_dot_jobs__pb2.TriggerRequest.SerializeToString,
+            decube_dot_jobs__pb2.TriggerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def ResumeTrigger(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/ResumeTrigger',
+            decube_dot_jobs__pb2.TriggerRequest.SerializeToString,
+            decube_dot_jobs__pb2.TriggerResponse.FromString,
+            options,
+            channel_credentials,
+            insecure,
+            call_credentials,
+            compression,
+            wait_for_ready,
+            timeout,
+            metadata,
+            _registered_method=True)
+
+    @staticmethod
+    def DeleteTrigger(request,
+            target,
+            options=(),
+            channel_credentials=None,
+            call_credentials=None,
+            insecure=False,
+            compression=None,
+            wait_for_ready=None,
+            timeout=None,
+            metadata=None):
+        return grpc.experimental.unary_unary(
+            request,
+            target,
+            '/proto.DeCubeJobService/DeleteTrigger',
+            decube_dot_jobs__pb2.TriggerRequest.SerializeToString,
+            decube_dot_jobs__pb2.DeleteTriggerResponse.FromString,
             options,
             channel_credentials,
             insecure,

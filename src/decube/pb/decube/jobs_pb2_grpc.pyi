@@ -58,6 +58,15 @@ class DeCubeJobServiceStub:
     PauseSchedule: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.PauseScheduleRequest, _jobs_pb2.ScheduleResponse]
     ResumeSchedule: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.ResumeScheduleRequest, _jobs_pb2.ScheduleResponse]
     TriggerSchedule: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.TriggerScheduleRequest, _jobs_pb2.TriggerScheduleResponse]
+    CreateTrigger: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.CreateTriggerRequest, _jobs_pb2.TriggerResponse]
+    """Webhooks themselves arrive over REST."""
+    GetTrigger: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.TriggerRequest, _jobs_pb2.TriggerResponse]
+    ListTriggers: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.ListTriggersRequest, _jobs_pb2.ListTriggersResponse]
+    UpdateTrigger: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.UpdateTriggerRequest, _jobs_pb2.TriggerResponse]
+    RotateTriggerSecret: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.RotateTriggerSecretRequest, _jobs_pb2.TriggerResponse]
+    PauseTrigger: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.TriggerRequest, _jobs_pb2.TriggerResponse]
+    ResumeTrigger: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.TriggerRequest, _jobs_pb2.TriggerResponse]
+    DeleteTrigger: _grpc.UnaryUnaryMultiCallable[_jobs_pb2.TriggerRequest, _jobs_pb2.DeleteTriggerResponse]
 
 @_typing.type_check_only
 class DeCubeJobServiceAsyncStub(DeCubeJobServiceStub):
@@ -83,6 +92,15 @@ class DeCubeJobServiceAsyncStub(DeCubeJobServiceStub):
     PauseSchedule: _aio.UnaryUnaryMultiCallable[_jobs_pb2.PauseScheduleRequest, _jobs_pb2.ScheduleResponse]  # type: ignore[assignment]
     ResumeSchedule: _aio.UnaryUnaryMultiCallable[_jobs_pb2.ResumeScheduleRequest, _jobs_pb2.ScheduleResponse]  # type: ignore[assignment]
     TriggerSchedule: _aio.UnaryUnaryMultiCallable[_jobs_pb2.TriggerScheduleRequest, _jobs_pb2.TriggerScheduleResponse]  # type: ignore[assignment]
+    CreateTrigger: _aio.UnaryUnaryMultiCallable[_jobs_pb2.CreateTriggerRequest, _jobs_pb2.TriggerResponse]  # type: ignore[assignment]
+    """Webhooks themselves arrive over REST."""
+    GetTrigger: _aio.UnaryUnaryMultiCallable[_jobs_pb2.TriggerRequest, _jobs_pb2.TriggerResponse]  # type: ignore[assignment]
+    ListTriggers: _aio.UnaryUnaryMultiCallable[_jobs_pb2.ListTriggersRequest, _jobs_pb2.ListTriggersResponse]  # type: ignore[assignment]
+    UpdateTrigger: _aio.UnaryUnaryMultiCallable[_jobs_pb2.UpdateTriggerRequest, _jobs_pb2.TriggerResponse]  # type: ignore[assignment]
+    RotateTriggerSecret: _aio.UnaryUnaryMultiCallable[_jobs_pb2.RotateTriggerSecretRequest, _jobs_pb2.TriggerResponse]  # type: ignore[assignment]
+    PauseTrigger: _aio.UnaryUnaryMultiCallable[_jobs_pb2.TriggerRequest, _jobs_pb2.TriggerResponse]  # type: ignore[assignment]
+    ResumeTrigger: _aio.UnaryUnaryMultiCallable[_jobs_pb2.TriggerRequest, _jobs_pb2.TriggerResponse]  # type: ignore[assignment]
+    DeleteTrigger: _aio.UnaryUnaryMultiCallable[_jobs_pb2.TriggerRequest, _jobs_pb2.DeleteTriggerResponse]  # type: ignore[assignment]
 
 class DeCubeJobServiceServicer(metaclass=_abc_1.ABCMeta):
     @_abc_1.abstractmethod
@@ -231,5 +249,62 @@ class DeCubeJobServiceServicer(metaclass=_abc_1.ABCMeta):
         request: _jobs_pb2.TriggerScheduleRequest,
         context: _ServicerContext,
     ) -> _typing.Union[_jobs_pb2.TriggerScheduleResponse, _abc.Awaitable[_jobs_pb2.TriggerScheduleResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def CreateTrigger(
+        self,
+        request: _jobs_pb2.CreateTriggerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.TriggerResponse, _abc.Awaitable[_jobs_pb2.TriggerResponse]]:
+        """Webhooks themselves arrive over REST."""
+
+    @_abc_1.abstractmethod
+    def GetTrigger(
+        self,
+        request: _jobs_pb2.TriggerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.TriggerResponse, _abc.Awaitable[_jobs_pb2.TriggerResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ListTriggers(
+        self,
+        request: _jobs_pb2.ListTriggersRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.ListTriggersResponse, _abc.Awaitable[_jobs_pb2.ListTriggersResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def UpdateTrigger(
+        self,
+        request: _jobs_pb2.UpdateTriggerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.TriggerResponse, _abc.Awaitable[_jobs_pb2.TriggerResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def RotateTriggerSecret(
+        self,
+        request: _jobs_pb2.RotateTriggerSecretRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.TriggerResponse, _abc.Awaitable[_jobs_pb2.TriggerResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def PauseTrigger(
+        self,
+        request: _jobs_pb2.TriggerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.TriggerResponse, _abc.Awaitable[_jobs_pb2.TriggerResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def ResumeTrigger(
+        self,
+        request: _jobs_pb2.TriggerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.TriggerResponse, _abc.Awaitable[_jobs_pb2.TriggerResponse]]: ...
+
+    @_abc_1.abstractmethod
+    def DeleteTrigger(
+        self,
+        request: _jobs_pb2.TriggerRequest,
+        context: _ServicerContext,
+    ) -> _typing.Union[_jobs_pb2.DeleteTriggerResponse, _abc.Awaitable[_jobs_pb2.DeleteTriggerResponse]]: ...
 
 def add_DeCubeJobServiceServicer_to_server(servicer: DeCubeJobServiceServicer, server: _typing.Union[_grpc.Server, _aio.Server]) -> None: ...

@@ -205,6 +205,11 @@ def set_user(scope: Scope, user: User) -> None:
     scope["state"][_USER_KEY] = user
 
 
+def set_action(scope: Scope, action: Attributes) -> None:
+    """Set the audited action of a public route, which the default audit policy would omit."""
+    scope["state"][_ATTRIBUTES_KEY] = action
+
+
 def set_object(scope: Scope, name: str) -> None:
     """Set the audited object name if the path lacks it, as when creating an object."""
     scope["state"][_OBJECT_KEY] = name[:_NAME_LENGTH_MAX]

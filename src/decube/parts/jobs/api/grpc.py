@@ -20,8 +20,10 @@ from decube.parts.jobs.api.rest.executors import executor_view_of
 from decube.parts.jobs.api.rest.runs import WAIT_S_MAX, RunCreation, run_view_of
 from decube.parts.jobs.api.rest.schedules import NEXT_TIMES, schedule_view_of
 from decube.parts.jobs.api.rest.steps import run_steps_of
+from decube.parts.jobs.api.rest.triggers import trigger_response, trigger_view_of
 from decube.parts.jobs.runs.history import RunQuery
 from decube.parts.jobs.schedules.service import ScheduleChange
+from decube.parts.jobs.triggers.service import SecretRotation, TriggerChange, TriggerCreation
 from decube.parts.jobs.types import UPLOAD_PREFIX
 from decube.parts.jobs.workflows.approvals import Decision
 from decube.pb.decube import jobs_pb2 as pb
@@ -35,6 +37,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.schedules.types import Schedule
+    from decube.parts.jobs.triggers.types import Trigger
     from decube.serving.part import Caller, CallWithCaller, Stream
 
 _SERVICE: Final = "proto.DeCubeJobService"
@@ -52,6 +55,7 @@ def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
 
     runs, schedules = RunRpcHandlers(services), ScheduleRpcHandlers(services)
     files = FileRpcHandlers(services)
+    triggers = TriggerRpcHandlers(services)
     calls = {
         "CreateRun": call(runs.create_run, "create", "runs"),
         "GetRun": call(runs.get_run, "get", "runs", "id"),
@@ -74,6 +78,14 @@ def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
         "PauseSchedule": call(schedules.pause_schedule, "update", "schedules", "name"),
         "ResumeSchedule": call(schedules.resume_schedule, "update", "schedules", "name"),
         "TriggerSchedule": call(schedules.trigger_schedule, "create", "runs"),
+        "CreateTrigger": call(triggers.create_trigger, "create", "triggers"),
+        "GetTrigger": call(triggers.get_trigger, "get", "triggers", "name"),
+        "ListTriggers": call(triggers.list_triggers, "list", "triggers"),
+        "UpdateTrigger": call(triggers.update_trigger, "update", "triggers", "trigger.name"),
+        "RotateTriggerSecret": call(triggers.rotate_secret, "update", "triggers", "name"),
+        "PauseTrigger": call(triggers.pause_trigger, "update", "triggers", "name"),
+        "ResumeTrigger": call(triggers.resume_trigger, "update", "triggers", "name"),
+        "DeleteTrigger": call(triggers.delete_trigger, "delete", "triggers", "name"),
     }
     return {f"{_SERVICE}/{name}": declared for name, declared in calls.items()}
 
@@ -329,6 +341,79 @@ class ScheduleRpcHandlers:
     def _to_protobuf(self, schedule: Schedule, times: int) -> pb.Schedule:
         view = schedule_view_of(schedule, self._schedules.next_times(schedule, times))
         return _to_proto(view, pb.Schedule)
+
+
+class TriggerRpcHandlers:
+    """The gRPC handlers for triggers."""
+
+    def __init__(self, services: JobServices) -> None:
+        self._user_of = services.access.caller_of
+        self._triggers = services.triggers
+
+    async def create_trigger(
+        self, request: pb.CreateTriggerRequest, caller: Caller
+    ) -> pb.TriggerResponse:
+        """Create a trigger."""
+        user = self._user_of(caller)
+        creation = await _decode_request(request, TriggerCreation)
+        return _to_trigger_response(*await self._triggers.create(creation, user))
+
+    async def get_trigger(self, request: pb.TriggerRequest, caller: Caller) -> pb.TriggerResponse:
+        """Read a trigger."""
+        self._user_of(caller)
+        return _to_trigger_response(await self._triggers.get(request.name))
+
+    async def list_triggers(
+        self, request: pb.ListTriggersRequest, caller: Caller
+    ) -> pb.ListTriggersResponse:
+        """Read a page of triggers."""
+        self._user_of(caller)
+        _validate_count("limit", request.limit)
+        page = await self._triggers.list(request.limit, request.continuation_token)
+        return pb.ListTriggersResponse(
+            triggers=[_to_proto(trigger_view_of(trigger), pb.Trigger) for trigger in page.items],
+            next_continuation_token=page.continue_token,
+            unreadable=page.unreadable,
+        )
+
+    async def update_trigger(
+        self, request: pb.UpdateTriggerRequest, caller: Caller
+    ) -> pb.TriggerResponse:
+        """Update the fields of a trigger that `update_mask` names."""
+        user = self._user_of(caller)
+        change = await _decode_request(request.trigger, TriggerChange, request.update_mask.paths)
+        return _to_trigger_response(await self._triggers.update(request.trigger.name, change, user))
+
+    async def rotate_secret(
+        self, request: pb.RotateTriggerSecretRequest, caller: Caller
+    ) -> pb.TriggerResponse:
+        """Replace the secret of a trigger."""
+        user = self._user_of(caller)
+        rotation = await _decode_request(request, SecretRotation)
+        return _to_trigger_response(*await self._triggers.rotate(request.name, rotation, user))
+
+    async def pause_trigger(self, request: pb.TriggerRequest, caller: Caller) -> pb.TriggerResponse:
+        """Pause a trigger."""
+        self._user_of(caller)
+        return _to_trigger_response(await self._triggers.set_paused(request.name, paused=True))
+
+    async def resume_trigger(
+        self, request: pb.TriggerRequest, caller: Caller
+    ) -> pb.TriggerResponse:
+        """Resume a paused trigger."""
+        self._user_of(caller)
+        return _to_trigger_response(await self._triggers.set_paused(request.name, paused=False))
+
+    async def delete_trigger(
+        self, request: pb.TriggerRequest, caller: Caller
+    ) -> pb.DeleteTriggerResponse:
+        """Delete a trigger."""
+        self._user_of(caller)
+        return pb.DeleteTriggerResponse(deleted=await self._triggers.delete(request.name))
+
+
+def _to_trigger_response(trigger: Trigger, secret: str = "") -> pb.TriggerResponse:
+    return _to_proto(trigger_response(trigger, secret), pb.TriggerResponse)
 
 
 def _to_proto(body: msgspec.Struct, kind: type[M]) -> M:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from decube.access.permissions import Attributes, Permission
 from decube.access.users import OWNER, User
 from decube.client.local_token import ensure_token
 from decube.config.listeners import configured_addresses
@@ -67,6 +68,13 @@ class LocalAccess:
             self.check_token(caller.authorization)
             caller.user = OWNER
         return caller.user
+
+    def authorize_runs(self, user: User) -> None:
+        """Check that a user may create runs, for what acts on their behalf. Raises `Denied`."""
+        if self._guard.is_on:
+            self._guard.check(user, Attributes(Permission("create", "runs")))
+        else:
+            self._deny_if_server_exposed()
 
     def check_token(self, authorization: str) -> None:
         """Verify the server owner's token (`Bearer` is optional) if access control is off.

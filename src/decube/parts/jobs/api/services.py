@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.schedules.service import ScheduleService
+    from decube.parts.jobs.triggers.service import TriggerService
     from decube.parts.jobs.workflows.service import WorkflowService
 
     Environment = Callable[[Run], Awaitable[Mapping[str, str]]]
@@ -35,6 +36,7 @@ class JobServices:
     history: RunHistory
     dispatcher: Dispatcher
     schedules: ScheduleService
+    triggers: TriggerService
     workflows: WorkflowService
     logs: LogService
     artifacts: ArtifactService

@@ -11,11 +11,11 @@ from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.notifications.mail import MailServer
 from decube.parts.jobs.notifications.messages import (
     mail_message,
-    signature_headers,
     slack_body,
     webhook_body,
 )
 from decube.parts.jobs.notifications.webhooks import WebhookClient
+from decube.parts.jobs.webhook_signatures import signature_headers
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -6,9 +6,6 @@ a link.
 
 from __future__ import annotations
 
-import base64
-import binascii
-import hmac
 import re
 from datetime import datetime
 from email.message import EmailMessage
@@ -19,11 +16,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from decube.parts.jobs.runs.types import Run
 
-_SECRET_PREFIX: Final = "whsec_"  # noqa: S105 - only the form
 _REASON_LENGTH_MAX: Final = 1000
 _DOMAIN: Final = re.compile(r"[A-Za-z0-9-]+(\.[A-Za-z0-9-]+)*")
 _MAIL_POLICY: Final = default.clone(cte_type="7bit")
@@ -77,32 +71,6 @@ def webhook_body(run: Run) -> bytes:
             finished_at=status.finished_at,
         )
     )
-
-
-def signature_headers(
-    secret: str, message_id: str, now: datetime, body: bytes
-) -> Mapping[str, str]:
-    """Return the headers of a webhook, signed as https://www.standardwebhooks.com specifies.
-
-    Retries have the same id. Without a secret there is no signature.
-    """
-    timestamp = str(int(now.timestamp()))
-    headers = {"webhook-id": message_id, "webhook-timestamp": timestamp}
-    if secret:
-        signed = f"{message_id}.{timestamp}.".encode() + body
-        digest = hmac.digest(signing_key(secret), signed, "sha256")
-        headers["webhook-signature"] = f"v1,{base64.b64encode(digest).decode()}"
-    return headers
-
-
-def signing_key(secret: str) -> bytes:
-    """Return the HMAC key of a signing secret: decoded if it is `whsec_` plus base64."""
-    if secret.startswith(_SECRET_PREFIX):
-        try:
-            return base64.b64decode(secret.removeprefix(_SECRET_PREFIX), validate=True)
-        except binascii.Error:
-            pass
-    return secret.encode()
 
 
 def slack_body(run: Run) -> bytes:

@@ -207,6 +207,7 @@ class RunService:
             callback_url=request.callback_url,
             schedule=request.schedule,
             scheduled_at=request.scheduled_at,
+            trigger=request.trigger,
             retry_of=request.retry_of,
             inputs=inputs,
             features=required_features(job.spec, inputs),

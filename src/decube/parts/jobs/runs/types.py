@@ -121,6 +121,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     callback_url: str = ""
     schedule: str = ""
     scheduled_at: str = ""
+    trigger: str = ""
     retry_of: str = ""
     notify: tuple[Notification, ...] = ()
     is_recreated: bool = False
@@ -205,6 +206,7 @@ class RunRequest(msgspec.Struct, frozen=True, kw_only=True):
     callback_url: str = ""
     schedule: str = ""
     scheduled_at: str = ""
+    trigger: str = ""
     is_alone: bool = False
     retry_of: str = ""
     notify: tuple[Notification, ...] = ()

@@ -10,10 +10,10 @@ from tests.unit.parts.jobs.notifications.runs import REASON, ended_run
 
 from decube.parts.jobs.notifications.messages import (
     mail_message,
-    signature_headers,
     slack_body,
     webhook_body,
 )
+from decube.parts.jobs.webhook_signatures import signature_headers
 
 
 def test_a_webhook_has_the_fields_of_proctor_and_the_whole_result() -> None:

@@ -92,6 +92,7 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
     cancelled_by: str
     schedule: str
     scheduled_at: str
+    trigger: str
     retry_of: str
     labels: dict[str, str]
     attempts: tuple[Attempt, ...]
@@ -143,6 +144,7 @@ def run_view_of(run: Run) -> RunView:
         cancelled_by=status.cancelled_by,
         schedule=spec.schedule,
         scheduled_at=spec.scheduled_at,
+        trigger=spec.trigger,
         retry_of=spec.retry_of,
         labels=meta.labels,
         attempts=status.attempts,
