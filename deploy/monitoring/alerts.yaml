@@ -139,6 +139,100 @@ groups:
         annotations:
           summary: "a certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
 
+  # Each server reports the queues and schedules of the whole cluster (max), and counts its own
+  # events (sum). `job` keeps the clusters of one Prometheus apart.
+  - name: decube-jobs
+    rules:
+      - alert: DecubeJobFails
+        # The range bridges the restart of a server, which forgets both times.
+        expr: >-
+          max by (job, job_name) (max_over_time(decube_job_last_failure_timestamp_seconds[1d]))
+          > max by (job, job_name) (max_over_time(decube_job_last_success_timestamp_seconds[1d]))
+          > time() - 86400
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "the last run of {{ $labels.job_name }} has failed"
+
+      - alert: DecubeRunsWithoutExecutor
+        expr: max by (job, job_name) (decube_job_runs_pending{reason="no_executor"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "no connected executor can take the runs of {{ $labels.job_name }}"
+
+      - alert: DecubeRunsBlocked
+        expr: max by (job, job_name) (decube_job_runs_pending{reason="blocked"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "runs of {{ $labels.job_name }} wait for a secret or its key"
+
+      - alert: DecubeQueueSlow
+        expr: >-
+          max by (job, job_name, reason) (decube_job_oldest_pending_seconds{reason="capacity"}) > 900
+          or max by (job, job_name, reason) (decube_job_oldest_pending_seconds{reason="limit"}) > 6 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "a run of {{ $labels.job_name }} was queued {{ $value | humanizeDuration }} ago"
+
+      - alert: DecubeRunsNeedDecision
+        expr: >-
+          max by (job) (decube_job_runs_in_doubt) > 0
+          or max by (job) (decube_job_runs_active{state="LOST"}) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "runs with an unknown result wait for a retry or a cancellation"
+
+      - alert: DecubeExecutorsLost
+        expr: sum by (job) (increase(decube_job_attempts_lost_total[15m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "running jobs have lost their executors"
+
+      - alert: DecubeApprovalWaits
+        expr: max by (job, job_name) (decube_workflow_approvals_pending) > 0
+        for: 4h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job_name }} has awaited approval for four hours"
+
+      - alert: DecubeScheduleMissed
+        expr: >-
+          max by (job, schedule) (decube_schedule_failing) == 1
+          or max by (job, schedule) (increase(decube_schedule_missed_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "schedule {{ $labels.schedule }} has missed a time"
+
+      - alert: DecubeScheduleOverdue
+        expr: time() - max by (job, schedule) (decube_schedule_next_timestamp_seconds) > 120
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "no server has handled the due time of schedule {{ $labels.schedule }}"
+
+      - alert: DecubeTriggerFails
+        # A server has no series for a trigger before its first delivery, and so no increase.
+        expr: >-
+          sum by (job, trigger, result) (
+          (decube_trigger_deliveries_total{result=~"failed|rejected"} unless decube_trigger_deliveries_total offset 1h)
+          or increase(decube_trigger_deliveries_total{result=~"failed|rejected"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "trigger {{ $labels.trigger }} has {{ $labels.result }} deliveries"
+
+      - alert: DecubeNotificationsFail
+        expr: >-
+          max by (job) (min_over_time(decube_job_notifications_pending[30m])) > 0
+          or sum by (job) (increase(decube_job_notifications_dropped_total[1h])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "notifications about runs do not reach their receivers"
+
   # For scrapes of the managers of an etcd cluster (`apiAddr`).
   - name: decube-cluster
     rules:

@@ -1,0 +1,1 @@
+"""The Prometheus metrics of runs, queues, executors, workflows, schedules and triggers."""

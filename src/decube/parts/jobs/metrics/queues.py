@@ -1,0 +1,144 @@
+"""The gauges of unfinished runs and of executors, read from the caches when they are scraped.
+
+Every server reports the whole cluster, so queries take the maximum over servers. A server reports
+nothing until its caches are loaded: an empty cache would look like missing executors.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from operator import attrgetter
+from typing import TYPE_CHECKING
+
+from prometheus_client.metrics_core import GaugeMetricFamily
+from prometheus_client.registry import Collector
+
+from decube.model.timestamps import rfc3339_micro
+from decube.parts.jobs.metrics.transitions import kind_of
+from decube.parts.jobs.runs.dispatch.matching import offered_labels, required_labels
+from decube.parts.jobs.runs.dispatch.queue import run_id_of
+from decube.parts.jobs.runs.ids import created_at, is_run_id
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    from prometheus_client.metrics_core import Metric
+
+    from decube.kit.clock import Clock
+    from decube.objects.cache_storage import Entry
+    from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
+    from decube.parts.jobs.runs.dispatch.queue import RunSummary
+
+
+def gauge(
+    name: str, help_text: str, labels: Sequence[str], values: Mapping[tuple[str, ...], float]
+) -> GaugeMetricFamily:
+    """Return a gauge with one series for each tuple of label values."""
+    family = GaugeMetricFamily(name, help_text, labels=labels)
+    for label_values, value in values.items():
+        family.add_metric(label_values, value)
+    return family
+
+
+class QueueMetrics(Collector):
+    """Reports pending and active runs, approvals and executors."""
+
+    def __init__(
+        self, dispatcher: Dispatcher, approvals: Callable[[], Mapping[str, int]], clock: Clock
+    ) -> None:
+        self._dispatcher = dispatcher
+        self._approvals = approvals
+        self._clock = clock
+
+    def describe(self) -> Iterator[Metric]:
+        """Return nothing: jobs and executors come and go."""
+        return iter(())
+
+    def collect(self) -> Iterator[Metric]:
+        """Return the current values."""
+        if self._dispatcher.runs.revision and self._dispatcher.sessions.cache.revision:
+            yield from self._collect_runs()
+            yield from self._collect_executors()
+            approvals = {(job,): count for job, count in self._approvals().items()}
+            help_text = "Steps that await approval"
+            yield gauge("decube_workflow_approvals_pending", help_text, ("job_name",), approvals)
+
+    def _collect_runs(self) -> Iterator[Metric]:
+        now, in_doubt = self._clock.now(), 0
+        reasons = _PendingReasons(self._dispatcher, rfc3339_micro(now))
+        active: Counter[tuple[str, ...]] = Counter()
+        pending: dict[tuple[str, ...], list[Entry[RunSummary]]] = {}
+        for entry in self._dispatcher.runs.entries():
+            spec, status = entry.view.spec, entry.view.status
+            in_doubt += status.is_in_doubt
+            if status.state == "PENDING":
+                pending.setdefault((spec.job, reasons.of(entry.view)), []).append(entry)
+            else:
+                kind = kind_of(spec.parent, is_workflow=spec.is_workflow)
+                active[spec.job, kind, status.state] += 1
+        oldest = {
+            series: run_id_of(min(entries, key=attrgetter("row.key")))
+            for series, entries in pending.items()
+        }
+        ages = {
+            series: max((now - created_at(run_id)).total_seconds(), 0)
+            for series, run_id in oldest.items()
+            if is_run_id(run_id)
+        }
+        counts, labels = {key: len(runs) for key, runs in pending.items()}, ("job_name", "reason")
+        yield gauge("decube_job_runs_pending", "Runs that wait", labels, counts)
+        yield gauge("decube_job_oldest_pending_seconds", "Age of the oldest of them", labels, ages)
+        help_text = "Unfinished runs that have left the queue"
+        yield gauge("decube_job_runs_active", help_text, ("job_name", "kind", "state"), active)
+        help_text = "Runs whose state is unknown after a rollback of the store"
+        yield GaugeMetricFamily("decube_job_runs_in_doubt", help_text, value=in_doubt)
+
+    def _collect_executors(self) -> Iterator[Metric]:
+        executors = self._dispatcher.executors()
+        yield GaugeMetricFamily("decube_executors", "Connected executors", value=len(executors))
+        capacities, running = {}, {}
+        for executor, count in executors:
+            series: tuple[str, ...] = (executor.metadata.name, executor.spec.runtime)
+            capacities[series], running[series] = executor.spec.capacity, count
+        labels = ("executor", "runtime")
+        yield gauge("decube_executor_capacity", "Runs that it accepts at once", labels, capacities)
+        yield gauge("decube_executor_runs", "Runs that it has", labels, running)
+
+
+class _PendingReasons:
+    """Finds the label `reason` of pending runs during one scrape, cheaply for similar ones."""
+
+    def __init__(self, dispatcher: Dispatcher, now: str) -> None:
+        self._now = now
+        self._is_full = dispatcher.queue.is_full
+        self._offers = [offered_labels(entry.view) for entry in dispatcher.sessions.cache.entries()]
+        self._is_offered: dict[frozenset[tuple[str, str]], bool] = {}
+        self._latest: dict[str, tuple[object, str]] = {}
+
+    def of(self, run: RunSummary) -> str:
+        spec, status = run.spec, run.status
+        if status.is_in_doubt:
+            return "in_doubt"
+        if status.is_blocked:
+            return "blocked"
+        if status.not_before > self._now:
+            return "backoff"
+        latest = self._latest.get(spec.job)
+        if latest is None or latest[0] != spec:
+            latest = self._latest[spec.job] = (spec, self._of_dispatchable(run))
+        return latest[1]
+
+    def _of_dispatchable(self, run: RunSummary) -> str:
+        spec = run.spec
+        if not spec.is_workflow:
+            labels = required_labels(spec.task.requires, spec.executor, spec.features)
+            required = frozenset(labels.items())
+            if required not in self._is_offered:
+                self._is_offered[required] = any(
+                    required <= offer.items() for offer in self._offers
+                )
+            if not self._is_offered[required]:
+                return "no_executor"
+        return (
+            "limit" if any(self._is_full(*limit) for limit in spec.limits.items()) else "capacity"
+        )
