@@ -3,6 +3,7 @@ rule_files: [../../../deploy/monitoring/alerts.yaml]
 evaluation_interval: 1m
 tests:
   - name: a first run that fails alerts until a run succeeds on any server
+    interval: 1m
     input_series:
       - series: 'decube_job_last_failure_timestamp_seconds{instance="a", job_name="backup"}'
         values: _x5 300x60
@@ -23,20 +24,22 @@ tests:
       - {eval_time: 50m, alertname: DecubeJobFails}
 
   - name: a failure is forgotten after a day
+    interval: 1m
     input_series:
       - series: 'decube_job_last_failure_timestamp_seconds{job_name="backup"}'
-        values: 60x1500
+        values: -86000x15
       - series: 'decube_job_last_success_timestamp_seconds{job_name="backup"}'
-        values: 0x1500
+        values: -90000x15
     alert_rule_test:
-      - eval_time: 23h
+      - eval_time: 3m
         alertname: DecubeJobFails
         exp_alerts:
           - exp_labels: {severity: warning, job_name: backup}
             exp_annotations: {summary: the last run of backup has failed}
-      - {eval_time: 25h, alertname: DecubeJobFails}
+      - {eval_time: 10m, alertname: DecubeJobFails}
 
   - name: two servers report one queue
+    interval: 1m
     input_series:
       - series: 'decube_job_runs_pending{instance="a", job_name="gpu", reason="no_executor"}'
         values: 2x10
@@ -60,11 +63,12 @@ tests:
             exp_annotations: {summary: runs of deploy wait for a secret or its key}
 
   - name: a run may wait longer for a limit than for capacity
+    interval: 1m
     input_series:
       - series: 'decube_job_oldest_pending_seconds{job_name="build", reason="capacity"}'
         values: 0+60x30
       - series: 'decube_job_oldest_pending_seconds{job_name="deploy", reason="limit"}'
-        values: 0+60x400
+        values: 19800+60x40
     alert_rule_test:
       - {eval_time: 15m, alertname: DecubeQueueSlow}
       - eval_time: 25m
@@ -72,13 +76,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job_name: build, reason: capacity}
             exp_annotations: {summary: a run of build was queued 25m 0s ago}
-      - eval_time: 370m
+      - eval_time: 40m
         alertname: DecubeQueueSlow
         exp_alerts:
           - exp_labels: {severity: warning, job_name: deploy, reason: limit}
             exp_annotations: {summary: a run of deploy was queued 6h 10m 0s ago}
 
   - name: runs in doubt, then a kept run whose executor was lost
+    interval: 1m
     input_series:
       - series: 'decube_job_runs_in_doubt'
         values: 1x15 0x60
@@ -109,6 +114,7 @@ tests:
       - {eval_time: 50m, alertname: DecubeExecutorsLost}
 
   - name: nobody approves
+    interval: 1m
     input_series:
       - series: 'decube_workflow_approvals_pending{job_name="release"}'
         values: 1x250
@@ -121,6 +127,7 @@ tests:
             exp_annotations: {summary: release has awaited approval for four hours}
 
   - name: one schedule missed a time and recovered, another before the first scrape
+    interval: 1m
     input_series:
       - series: 'decube_schedule_failing{schedule="hourly"}'
         values: 0x100
@@ -144,6 +151,7 @@ tests:
             exp_annotations: {summary: schedule nightly has missed a time}
 
   - name: a schedule is overdue only if no server has seen its run
+    interval: 1m
     input_series:
       - series: 'decube_schedule_next_timestamp_seconds{instance="a", schedule="stuck"}'
         values: 300x20
@@ -160,6 +168,7 @@ tests:
             exp_annotations: {summary: no server has handled the due time of schedule stuck}
 
   - name: the first delivery of a trigger is rejected, and a later one fails
+    interval: 1m
     input_series:
       - series: 'decube_trigger_deliveries_total{trigger="ci", result="rejected"}'
         values: _x5 1x200
@@ -181,6 +190,7 @@ tests:
             exp_annotations: {summary: trigger ci has failed deliveries}
 
   - name: notifications wait, and later one is given up
+    interval: 1m
     input_series:
       - series: 'decube_job_notifications_pending'
         values: 0 1x45 0x100

@@ -12,6 +12,10 @@ import httpx2
 import yaml
 from tests.support.etcd_clusters.metrics import cluster_page
 from tests.support.tools import require
+from tests.support.waiting import wait_until
+
+from decube.client.local_token import with_local_token
+from decube.client.rest import RestClient
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -69,12 +73,39 @@ def metrics_of(node: NodeProcess) -> dict[str, set[str]]:
     return found
 
 
+def use_jobs(node: NodeProcess) -> None:
+    """Give each metric of jobs a series."""
+    client = with_local_token(RestClient(node.rest_address, 30))
+
+    def post(path: str, **body: object) -> Any:  # noqa: ANN401 - what JSON holds
+        return client.call("POST", f"/api/v1/{path}", body=body or None)
+
+    post("jobs", name="plain", command=["true"])
+    post("jobs", name="flow", steps=[{"name": "ask", "approval": {"groups": ["ops"]}}])
+    cancelled, *_ = (post("runs", job=job)["run"]["id"] for job in ("plain", "plain", "flow"))
+    post(f"runs/{cancelled}/cancel")
+    post("executors/e1/sessions", instance="a")
+    post("schedules", name="yearly", job="plain", cron="@yearly")
+    post("triggers", name="ci", job="plain")
+    assert httpx2.post(f"http://{node.rest_address}/api/v1/triggers/ci/deliveries").is_client_error
+    expected = {
+        'decube_job_runs_finished_total{job_name="plain",kind="job",state="CANCELLED"} 1.0',
+        'decube_job_runs_pending{job_name="plain",reason="capacity"} 1.0',
+        'decube_workflow_approvals_pending{job_name="flow"} 1.0',
+        'decube_schedule_missed_total{job_name="plain",schedule="yearly"} 0.0',
+        'decube_trigger_deliveries_total{result="rejected",trigger="ci"} 1.0',
+    }
+    url = f"http://{node.rest_address}/metrics"
+    wait_until(lambda: expected <= set(httpx2.get(url).text.splitlines()), "jobs are reported")
+
+
 def test_alerts_and_dashboard_use_existing_metrics(node: NodeProcess, tmp_path: Path) -> None:
     log = {"DECUBE_LOGGING_OUTPUT": str(tmp_path / "node.log")}
     node.environment = {**node.environment, **REPLICATION, **log}
     node.ensure_started()
     # A metric has series, and so labels, only after a call.
     assert httpx2.get(f"http://{node.rest_address}/health").status_code == 200
+    use_jobs(node)
     reported = metrics_of(node)
     reported["decube_grpc_requests_total"] |= {"method", "code"}
     expressions = [*alert_expressions(), *dashboard_expressions()]
@@ -105,6 +136,12 @@ def test_promtool_accepts_the_alerts() -> None:
     command = [tool, "check", "config", MONITORING / "prometheus.yaml"]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
     assert done.returncode == 0, done.stderr
+
+
+def test_the_alerts_of_jobs_fire_and_end_as_they_should() -> None:
+    command = [require("promtool"), "test", "rules", Path(__file__).with_name("job_alerts.yaml")]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
+    assert done.returncode == 0, done.stdout + done.stderr
 
 
 def test_the_panels_of_the_dashboard_do_not_overlap() -> None:
