@@ -31,6 +31,9 @@ from decube.parts.jobs.definitions.service import DefinitionService
 from decube.parts.jobs.key_rotation import KeyRotation
 from decube.parts.jobs.logs.run_lookup import StoredRunLookup
 from decube.parts.jobs.logs.service import open_logs
+from decube.parts.jobs.metrics.automation import AutomationMetrics
+from decube.parts.jobs.metrics.queues import QueueMetrics
+from decube.parts.jobs.metrics.transitions import TransitionMetrics
 from decube.parts.jobs.notifications.sender import LazyDelivery, NotificationSender
 from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
 from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
@@ -151,6 +154,8 @@ class JobsPart(Part):
         self._sender = NotificationSender(store, runs.get, delivery, is_leader=needs.is_leader)
         self._receiver = DeliveryReceiver(store, stored_triggers, triggers, runs, clock)
         self._deliveries = DeliveryRetention(store, stored_triggers, needs.is_leader, clock)
+        self._metrics = AutomationMetrics(store, unreadable, self._receiver, self._sender)
+        self._register_metrics(needs.metrics)
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
         """Return the REST routes of jobs, secrets, logs, runs, executors and schedules."""
@@ -189,6 +194,7 @@ class JobsPart(Part):
             Task("job-log-upkeep", logs.maintenance.run),
             Task("old-job-files", self._file_retention.run),
             Task("runs", self.services.dispatcher.run),
+            Task("schedule-metrics", self._metrics.run),
             Task("lost-executors", self._detect_lost_executors),
             Task("old-runs", self._collect_garbage),
             Task("workflows", self.services.workflows.engine.run),
@@ -200,6 +206,12 @@ class JobsPart(Part):
     async def close(self) -> None:
         """Flush the buffered logs of runs."""
         await self.services.logs.writer.close()
+
+    def _register_metrics(self, registry: CollectorRegistry) -> None:
+        approvals = self.services.workflows.engine.awaiting_approval
+        registry.register(QueueMetrics(self.services.dispatcher, approvals, self._clock))
+        registry.register(self._metrics)
+        self._storage.on_change = TransitionMetrics(registry, self._clock).observe
 
     async def _detect_lost_executors(self) -> None:
         while True:

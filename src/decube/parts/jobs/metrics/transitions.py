@@ -15,7 +15,7 @@ from prometheus_client import Counter, Histogram
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from decube.parts.jobs.runs.ids import created_at
+from decube.parts.jobs.runs.ids import created_at, is_run_id
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -89,7 +89,7 @@ class TransitionMetrics(Collector):
     def observe(self, old: Run, new: Run) -> None:
         """Count a committed change of a run."""
         before, after = old.status, new.status
-        if after.state == "ASSIGNED" and not before.attempt:
+        if after.state == "ASSIGNED" and not before.attempt and is_run_id(new.metadata.name):
             waited = self._clock.now() - created_at(new.metadata.name)
             self._waits.observe(max(waited.total_seconds(), 0))
         if after.failures > before.failures:

@@ -105,6 +105,9 @@ class NotificationSender:
         self._delivery = delivery
         self._clock = clock
         self._backoffs: dict[str, _DestinationBackoff] = {}
+        self._is_leader = is_leader
+        self.dropped = 0
+        """The number of notifications that this server has given up."""
         self._outbox = Cache(store, OUTBOX_KEYS, view=_decode_outbox_key)
         self._controller = LeaderController(
             name="notifications",
@@ -114,6 +117,11 @@ class NotificationSender:
             workers=_WORKERS,
             clock=clock,
         )
+
+    @property
+    def pending(self) -> int:
+        """The number of notifications in the outbox; 0 unless this server is the leader."""
+        return len(self._outbox) if self._is_leader() else 0
 
     async def run(self) -> None:
         """Send notifications while this server is the leader, until cancelled."""
@@ -154,6 +162,7 @@ class NotificationSender:
         if wait_s and not self._should_give_up(run):
             return wait_s
         if reason:
+            self.dropped += 1
             _log.warning("a notification is given up", reason=reason, **log_fields)
         await self._delete_notification(entry.row)
         return None

@@ -43,9 +43,14 @@ class RunIdGenerator:
         return Name(str(self._last))
 
 
+def is_run_id(text: str) -> bool:
+    """Return whether a text is a well-formed run id."""
+    return _RUN_ID.fullmatch(text) is not None
+
+
 def validate_run_id(run_id: str) -> Name:
     """Return `run_id` if it is a well-formed run id, or raise `Invalid`."""
-    if not _RUN_ID.fullmatch(run_id):
+    if not is_run_id(run_id):
         raise Invalid(f"{quoted(run_id)} is not the id of a run: it has 19 digits", field="run")
     return Name(run_id)
 

@@ -81,14 +81,22 @@ class RunUpdate(NamedTuple):
     children: tuple[Run, ...] = ()
 
 
+class _PendingWrite(NamedTuple):
+    position: int
+    old: Run
+    new: Run
+    write: RunWrite
+
+
 class RunStorage:
-    """Reads and updates runs in the store."""
+    """Reads and updates runs. `on_change` gets both versions after each committed update."""
 
     def __init__(self, store: Store, unreadable: UnreadableRows) -> None:
         self.store = store
         self.codec = Codec(RUNS, unreadable)
         self._finished = Codec(FINISHED_RUNS, unreadable)
         self._revisions = RevisionReader(store, unreadable)
+        self.on_change: Callable[[Run, Run], None] = lambda _old, _new: None
 
     async def get(self, run_id: str) -> Run:
         """Read a run, finished or not. Raises `Invalid`, `NotFound` and `Corrupt`."""
@@ -160,7 +168,7 @@ class RunStorage:
         rows = {index: cached for index, (_, cached) in enumerate(updates)}
         for _ in range(_CONFLICT_RETRIES_MAX):
             await self._read_uncached_runs(updates, rows, results)
-            writes: list[tuple[int, Run, RunWrite]] = []
+            writes: list[_PendingWrite] = []
             for index, row in list(rows.items()):
                 if row is None:
                     continue
@@ -182,7 +190,8 @@ class RunStorage:
                     rows[index] = None
                 else:
                     txn = self._build_update_transaction(row, old, new)
-                    writes.append((index, new, self._with_children(txn, update.children)))
+                    write = self._with_children(txn, update.children)
+                    writes.append(_PendingWrite(index, old, new, write))
             await self._commit(writes, rows, results, () if condition is None else (condition,))
             if not rows:
                 break
@@ -216,22 +225,23 @@ class RunStorage:
 
     async def _commit(
         self,
-        writes: Sequence[tuple[int, Run, RunWrite]],
+        writes: Sequence[_PendingWrite],
         rows: dict[int, KeyValue | None],
         results: list[Run | DecubeError | None],
         conditions: tuple[Compare, ...],
     ) -> None:
-        for batch in in_batches(writes, lambda write: write[2]):
-            nested = operations_of([write for _, _, write in batch])
+        for batch in in_batches(writes, lambda pending: pending.write):
+            nested = operations_of([pending.write for pending in batch])
             response = await self.store.txn(Txn(compares=conditions, success=nested))
             if not response.succeeded:
                 raise ConditionFailed("a condition for these runs does not hold any more")
-            for (index, new, _), result in zip(batch, response.results, strict=False):
+            for (index, before, new, _), result in zip(batch, response.results, strict=False):
                 if not isinstance(result, TxnResult):
                     continue
                 if result.succeeded:
                     results[index] = new
                     del rows[index]
+                    self.on_change(before, new)
                     continue
                 (read,) = result.results
                 current = read.kvs if isinstance(read, RangeResult) else ()

@@ -7,6 +7,7 @@ or reveals a secret, authorizes its user like a run and makes that user the owne
 from __future__ import annotations
 
 import base64
+from contextlib import suppress
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -193,7 +194,9 @@ class TriggerService:
             for name, parameter in parameters.items()
         )
         job = replace(job, spec=replace(job.spec, env_vars=replace(variables, args=others)))
-        await self._catalog.admit(job, spec.owner, spec.arguments)
+        arguments = await self._catalog.admit(job, spec.owner, spec.arguments)
+        with suppress(Invalid):  # whether the arguments of steps are valid depends on the payload
+            await self._catalog.admit_steps(job, spec.owner, arguments)
         for name in (*spec.arguments, *spec.from_payload):
             if name not in parameters:
                 raise Invalid(

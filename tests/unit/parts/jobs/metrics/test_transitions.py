@@ -52,7 +52,9 @@ async def test_a_run_with_three_attempts_waits_and_fails_once() -> None:
     assert scene.value("job_queue_wait_seconds_sum") == 7
     assert (scene.value("job_attempts_lost_total"), scene.value("job_retries_total")) == (1, 1)
     for state, count in (("FAILED", 1), ("SUCCEEDED", 0)):
-        assert scene.value("job_runs_finished_total", job_name="a", kind="job", state=state) == count
+        assert (
+            scene.value("job_runs_finished_total", job_name="a", kind="job", state=state) == count
+        )
     failed_s = scene.value("job_last_failure_timestamp_seconds", job_name="a")
     assert failed_s == scene.clock.now().timestamp()
 
