@@ -123,6 +123,17 @@ async def test_each_step_starts_once_and_on_its_machine(server: Server) -> None:
     assert not (await one.work()).assignments
 
 
+async def test_a_wide_fan_out_starts_in_several_writes(server: Server) -> None:
+    executors = [await server.connect(f"e{number}") for number in range(25)]
+    run_id = await server.start(workflow(step("a"), step("b", "a", fan_out={})))
+    await succeed(executors[0])
+    assignments = [await take(executor) for executor in executors]
+    for executor, assignment in zip(executors, assignments, strict=True):
+        await executor.report(assignment, "SUCCEEDED", 0)
+    runs = (await server.ended(run_id)).status.steps[1].runs
+    assert {entry.id for entry in runs} == {assignment.run for assignment in assignments}
+
+
 async def test_a_new_leader_continues_with_what_ended_meanwhile(server: Server) -> None:
     await server.start(workflow(step("a"), step("b", "a")))
     executor = await server.connect("one")
