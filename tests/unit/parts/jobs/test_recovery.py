@@ -9,6 +9,7 @@ import msgspec
 import pytest
 from tests.support.jobs.executors import FakeExecutor, dispatching
 from tests.support.jobs.queued_runs import queue
+from tests.support.jobs.workflows import PlannedRun, step, workflow
 from tests.support.store.backends import embedded
 
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
@@ -126,3 +127,14 @@ async def test_a_remembered_result_is_neither_retried_nor_announced_again() -> N
         assert (await rows.get(succeeded)).status.state == "SUCCEEDED"
         left = await RowCollector().read_store(store)
         assert not [key for key in left if key.startswith(b"/decube/notifications/")]
+
+
+def test_a_restore_in_place_keeps_the_queued_step_of_a_workflow_that_continues() -> None:
+    flow = PlannedRun(workflow(step("a")))
+    later = {
+        f"/decube/runs/{run.metadata.name}".encode(): msgspec.json.encode(run)
+        for run in (flow.run, flow.children["a"])
+    }
+    plan = plan_of({}, later=later, is_complete=True)
+    assert [item.outcome for item in plan.consequences] == ["continues", "continues"]
+    assert all(plan.writes[key] for key in later)
