@@ -126,7 +126,7 @@ class ContainerdPod:
             uses_host_network=self._backend.uses_host_network,
         )
         exchange = self._directory.with_name(EXCHANGE)
-        mount = Mount(POD_EXCHANGE_PATH, str(exchange), needs_relabel=True)
+        mount = Mount(path=POD_EXCHANGE_PATH, source=str(exchange), needs_relabel=True)
         container = ContainerConfig(
             name="job",
             image=request["image"],
