@@ -116,7 +116,7 @@ def routes(*, optional: bool = False) -> list[tuple[str, str, RoutePermission]]:
     extra = [NodeRegistryRoutes(_NOTHING, _NOTHING, SystemClock())] if optional else []
     all_routes = [part.rest_routes(streams) for part in parts(optional=optional)]
     return [
-        (endpoint.route.method, endpoint.route.path, endpoint.route.permission)
+        (endpoint.route.method, endpoint.route.template, endpoint.route.permission)
         for part_routes in filter(None, (*all_routes, RestRoutes(*extra, DocsRoutes("", ()))))
         for endpoint in part_routes.endpoints
     ]

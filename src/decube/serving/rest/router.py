@@ -131,7 +131,7 @@ class Router:
                 node = node.parameter
             else:
                 node = node.literals.setdefault(segment, _PathNode())
-        template = route.path.replace(":path}", "}")
+        template = route.template
         require(node.template in ("", template), f"{route.path} is spelled like {node.template}")
         require(route.method not in node.endpoints, f"{route.method} {route.path} has one handler")
         node.template, node.parameter_names = template, tuple(names)

@@ -109,6 +109,11 @@ class Route:
     ignores_query: bool = False
     """Whether to skip parsing the query string, so that any parameter is accepted."""
 
+    @property
+    def template(self) -> str:
+        """The path as OpenAPI spells it: `{file}` instead of `{file:path}`."""
+        return self.path.replace(":path}", "}")
+
     def __call__(self, handler: H) -> H:
         """Declare that a method handles this route. Decorators can be stacked."""
         setattr(handler, _ROUTES_ATTRIBUTE, (self, *getattr(handler, _ROUTES_ATTRIBUTE, ())))

@@ -72,7 +72,9 @@ def openapi_json(version: str, parts: Sequence[RestRoutes]) -> bytes:
     for part in parts:
         for endpoint in part.endpoints:
             if (route := endpoint.route).documented:
-                paths.setdefault(route.path, {})[route.method.lower()] = _build_operation(endpoint)
+                paths.setdefault(route.template, {})[route.method.lower()] = _build_operation(
+                    endpoint
+                )
     types: dict[type, None] = {}
     paths = _replace_types_by_refs(paths, types)
     _, schemas = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")

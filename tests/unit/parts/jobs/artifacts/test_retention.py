@@ -30,6 +30,7 @@ STEP, PRODUCER, OTHER = (str(int(lowest_id_at(LONG_AGO)) + number) for number in
 
 
 async def test_files_expire_unless_an_unfinished_run_needs_them(tmp_path: Path) -> None:
+    """`jobs.file_history`."""
     folder = tmp_path / "job-files"
     kept = {f"{STEP}/a", f"{PRODUCER}/b", "uploads/c", "uploads/young", f"{OTHER}/young"}
     for name in kept | {f"{PRODUCER}/d", f"{OTHER}/e", "uploads/f", "uploads/g.partial-1"}:
