@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from contextlib import closing
 from datetime import timedelta
 from typing import TYPE_CHECKING
@@ -15,6 +14,7 @@ from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.orchestrator.server import Orchestrator
 
 from decube.kit.clock import SystemClock
+from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -252,20 +252,17 @@ def test_a_deployment_has_the_reasons_of_its_unhealthy_pods(
 def test_the_overview_shows_a_schedule_that_missed_its_time(
     server: Orchestrator, page: Page
 ) -> None:
-    # Written directly, so that its times are in the past.
-    missed = {
-        "metadata": {"name": "moved"},
-        "spec": {"job": "absent", "cron": "@yearly"},
-        "status": {"decided_until": "2020-06-01T00:00:00Z"},
-    }
-    cli = cli_of(server)
-    done = cli("kv", "put", "/decube/schedules/moved", json.dumps(missed))
-    assert done.returncode == 0, done.stderr
+    cli, file = cli_of(server), server.directory / "move.json"
+    file.write_text(json.dumps({"name": "move", "command": ["true"]}))
+    assert cli("jobs", "create", "-f", str(file)).returncode == 0
+    at = rfc3339(SystemClock().now() + timedelta(seconds=10))
+    assert cli("jobs", "schedule", "create", "moved", "move", "--at", at).returncode == 0
+    assert cli("jobs", "delete", "move").returncode == 0
     open_view(page, "Overview")
-    row = page.locator(".attention li").filter(has_text="no server started it")
-    row.get_by_text(re.compile(r"^\d+ missed$")).wait_for()
+    row = page.locator(".attention li").filter(has_text="1 missed")
+    row.get_by_text("job move not found").wait_for()
     assert row.get_by_role("link").all_inner_texts() == ["moved"]
-    assert "missed " in cli("jobs", "schedule", "describe", "moved").stdout
+    assert f"1, most recently {at}" in cli("jobs", "schedule", "describe", "moved").stdout
     assert cli("jobs", "schedule", "remove", "moved").returncode == 0
 
 
