@@ -4,8 +4,8 @@ import { server } from "./server.js";
 import { Source, shared } from "./source.js";
 
 const PAGES_MAX = 10;
-/** Lists that must also reload when another list changes. */
-const ALSO = { executors: ["runs"] };
+/** Lists that must also reload when another list changes. A missed time adds a finished run. */
+const ALSO = { executors: ["runs"], runs: ["schedules"] };
 
 /** @template T */
 export class List extends Source {
