@@ -60,6 +60,7 @@ class Writer:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(400)
 def test_a_job_outlasts_outages_of_the_ttl_at_every_phase(tmp_path: Path) -> None:
     """It was stopped after a third to a half of that time."""
     ttl_s = 20

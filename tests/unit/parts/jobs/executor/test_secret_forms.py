@@ -47,7 +47,8 @@ def test_each_line_of_a_key_is_masked() -> None:
         "it's-a-Pa55word",
         "'Pa55word''s'",
         'a "Pa55word", $5 & `more` \\ [x]',
-        "Pa55word\twith\x1b 'controls' \u00e9",
+        "Pa55word\x1b'controls'\u00e9",
+        "Pa55word\twith a tab",
         "it's my  Pa55word\n",
     ],
 )
@@ -61,9 +62,7 @@ def test_each_line_of_a_key_is_masked() -> None:
 )
 def test_what_bash_prints_is_masked(secret: str, script: str) -> None:
     """The trace of `set -x` showed secrets that have a quote."""
-    if "set -f" in script:
-        secret = secret.replace("\x1b", "")
-    for locale in ("C.UTF-8", "C") if "set -f" not in script else ("C.UTF-8",):
+    for locale in ("C.UTF-8", "C"):
         environment = {"S": secret, "LC_ALL": locale, "PATH": "/usr/bin:/bin"}
         output = subprocess.check_output(
             ["bash", "-c", script], env=environment, stderr=subprocess.STDOUT
