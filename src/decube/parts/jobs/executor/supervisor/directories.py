@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _RUNS: Final = "runs"
 _WORK: Final = "work"
-_BATCH_INTERVAL_S: Final = 0.2
+_BATCH_INTERVAL_S: Final = 1.0
 """Short jobs share one deletion, which needs a process or a thread."""
 
 
@@ -37,10 +37,11 @@ class RunDirectory:
 
     def create(self) -> None:
         """Create the directory unless it exists. Raises `OSError`."""
-        for directory in (self.path.parent, self.path):
-            with contextlib.suppress(FileExistsError):
-                directory.mkdir(mode=0o711)
-            directory.chmod(0o711)  # whatever the umask is, another user must reach `work`
+        try:
+            _create_passable_directory(self.path)
+        except FileNotFoundError:
+            _create_passable_directory(self.path.parent)
+            _create_passable_directory(self.path)
 
     def create_work(self, owner: tuple[int, int] | None) -> None:
         """Create the empty working directory for a uid and gid. Raises `OSError`."""
@@ -99,7 +100,8 @@ class DirectoryCleaner:
 
         Each directory is moved into the trash before it is emptied. There, no process of a job can
         replace it with a symbolic link, and paths stay short. A mount point cannot be moved, so
-        other file systems are never entered.
+        other file systems are never entered. And a slow `rmdir` locks the trash, not the parent in
+        which the next job's directory is created.
         """
         with contextlib.suppress(OSError):
             self._trash.mkdir(mode=0o700)
@@ -133,6 +135,12 @@ class DirectoryCleaner:
             except OSError as error:
                 _log_failure(path, error)
         return moved
+
+
+def _create_passable_directory(path: Path) -> None:
+    with contextlib.suppress(FileExistsError):
+        path.mkdir(mode=0o711)
+    path.chmod(0o711)  # whatever the umask is, another user must reach `work`
 
 
 def _entries(directory: Path) -> list[Path]:

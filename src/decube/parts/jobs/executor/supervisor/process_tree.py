@@ -28,12 +28,16 @@ class ProcessTree:
         ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
         self.spawned: set[int] = set()
         self._pid = os.getpid()
+        self._children_file = f"/proc/{self._pid}/task/{self._pid}/children"
         # Without `CONFIG_PROC_CHILDREN`, all processes of the machine must be read.
-        self._lists_children = os.access(f"/proc/{self._pid}/task/{self._pid}/children", os.R_OK)
+        self._lists_children = os.access(self._children_file, os.R_OK)
 
     def adopted(self) -> list[int]:
         """Return the children whose first parent has exited."""
-        return [pid for pid in self._children({self._pid}) if pid not in self.spawned]
+        children = self._children({self._pid})
+        if self._lists_children:  # the main thread adopts them
+            children = map(int, _read(self._children_file).split())
+        return [pid for pid in children if pid not in self.spawned]
 
     def with_descendants(self, roots: Iterable[int]) -> set[int]:
         """Return some processes and all below them."""
