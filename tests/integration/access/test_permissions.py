@@ -167,6 +167,8 @@ SAMPLES = {
     "jobs delete": "jobs delete absent",
     "jobs describe": "jobs describe a",
     "jobs template": "jobs template a",
+    "jobs files": "jobs files 1851234567890123456",
+    "jobs download": "jobs download 1851234567890123456",
     "jobs logs": "jobs logs 1851234567890123456",
     "jobs getlogs": "jobs getlogs --job-id 1851234567890123456",
     "jobs secrets set": "jobs secrets set a KEY -f {job}",

@@ -50,6 +50,10 @@ class Site:
         self.server.wait(run, "SUCCEEDED", "FAILED", "CANCELLED")
         return dict(self.call("GET", f"/api/v1/runs/{run.id}")["run"])
 
+    def wait_for_result(self, run: RealRun) -> None:
+        file = self.executor.directory / "runs" / f"{run.id}.1" / "exchange" / "results" / "app"
+        wait_until(file.exists, "the job has written its result")
+
     def upload(self, content: bytes, sha256: str = "") -> str:
         path = f"/api/v1/uploads/{sha256 or hashlib.sha256(content).hexdigest()}/content"
         upload = Upload([content], len(content), "application/octet-stream")
@@ -174,9 +178,23 @@ def test_a_restarted_executor_finishes_the_upload_and_secrets_stay_masked(site: 
     wait_until(lambda: queued.log == b"waits\n", "the job runs")
     site.executor.send(signal.SIGSTOP)
     gate.touch()
-    wait_until(lambda: [*site.executor.directory.glob("runs/*/*/results/app")], "the job has ended")
+    site.wait_for_result(queued)
     site.executor.kill()
     site.executor.start(*OPTIONS)
     run = site.finished(queued)
     assert (run["state"], run["attempt"]) == ("SUCCEEDED", 1)
     assert (run["outputs"], run["files"][0]["size_bytes"]) == ({"URL": "db://***@host"}, 6)
+
+
+@pytest.mark.slow
+def test_an_upload_outlasts_a_crash_of_the_server(site: Site) -> None:
+    gate = site.directory / "crashed"
+    script = f"echo waits; until [ -e {gate} ]; do sleep 0.02; done; echo 1 >$DECUBE_RESULTS/app"
+    queued = site.server.submit("sh", "-ec", script, results=["app"])
+    wait_until(lambda: queued.log == b"waits\n", "the job runs")
+    site.node.kill()
+    gate.touch()
+    site.wait_for_result(queued)
+    site.node.ensure_started()
+    run = site.finished(queued)
+    assert (run["state"], run["attempt"], len(run["files"])) == ("SUCCEEDED", 1, 1)

@@ -166,7 +166,7 @@ class FileTransfer:
 
     def _retry(self, request: Callable[[RestClient], object]) -> None:
         """Repeat a request while its error can pass. Raises the last error."""
-        backoff, failing_since_s = Backoff(_BACKOFF), None
+        backoff, failing_since_s = Backoff(_BACKOFF), 0.0
         while True:
             self._raise_if_aborted()
             try:
