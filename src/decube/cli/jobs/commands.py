@@ -17,6 +17,11 @@ _COMMANDS: Final = {
         "schedule": "schedules",
         "triggers": "triggers",
     },
+    "Workflows": {
+        "steps": "steps:steps",
+        "approve": "steps:approve",
+        "reject": "steps:reject",
+    },
     "Define jobs": {
         "list": "definitions:list_jobs",
         "describe": "definitions:describe",

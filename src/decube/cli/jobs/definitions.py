@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.job_files import JobFile, read_jobs
@@ -17,10 +17,12 @@ from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object, read_all_pages
 from decube.cli.terminal.errors import exit_code_for_error, report, report_error
 from decube.cli.terminal.output import OutputFormat, print_line
-from decube.cli.terminal.table import escape_controls, print_table
+from decube.cli.terminal.table import Columns, escape_controls, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import JOBS, SCHEDULES
 from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound, system_reason
+
+_STEP_COLUMNS: Final = Columns(("Step", "Needs", "When", "Does"), required=3, free_text="Does")
 
 
 def create(*, job_path: JobFile, server: Server = Server(), output: Output = "table") -> int:
@@ -202,6 +204,9 @@ def describe(
         print_line("Usage with arguments : ")
         rows = [_parameter_row(parameter) for parameter in parameters]
         print_table(("Argument", "Description", "Is Required", "Values"), rows)
+    if steps := job.get("steps"):
+        print_line("")
+        print_table(_STEP_COLUMNS, [_step_row(step) for step in steps])
     required = [f"{parameter['name']}=..." for parameter in parameters if parameter.get("required")]
     print_line(f"\nRun it with: decube jobs run {' '.join([job['name'], *required])}")
 
@@ -224,6 +229,21 @@ def _job_detail_fields(job: Object) -> Iterator[tuple[str, str]]:
     ):
         if value:
             yield title, value
+
+
+def _step_row(step: Object) -> tuple[str, str, str, str]:
+    if "approval" in step:
+        action = f"waits for approval by {' or '.join(step['approval']['groups'])}"
+    elif "job" in step:
+        action = f"runs the job {step['job']}"
+    else:
+        action = shlex.join(step.get("command", ())) or step["image_name"]
+    return (
+        step["name"] + (" (on each machine)" if "fan_out" in step else ""),
+        ", ".join(step.get("needs", ())) or "-",
+        step.get("when", "success") + (", with conditions" if step.get("conditions") else ""),
+        step.get("description") or action,
+    )
 
 
 def _parameter_row(parameter: Object) -> tuple[str, str, str, str]:

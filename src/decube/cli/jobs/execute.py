@@ -10,13 +10,15 @@ from typing import Annotated, Final, TextIO
 from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.logs import follow_to_end
-from decube.cli.jobs.runs import RUN, RUNS, describe_run_result, exit_code_for_run
+from decube.cli.jobs.runs import RUN, exit_code_for_run, report_failure
+from decube.cli.jobs.steps import follow_workflow
 from decube.cli.options import Output, Server
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import print_line
 from decube.client.rest import RestClient
+from decube.client.routes import RUNS
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
 
 _WAIT_S_MAX: Final = 20
@@ -64,7 +66,8 @@ def run(
 
     With --wait the exit code is that of the job; 124 after its timeout, 130 if
     somebody cancelled it. Ctrl-C only stops waiting: `decube jobs cancel` stops
-    the run.
+    the run. For a workflow, --wait prints the logs of all steps, and shows their
+    states on stderr.
 
     To run an image in a pod, use `decube run`.
 
@@ -96,14 +99,13 @@ def run(
         _LATE_REASON_S, _fetch_and_report_pending_reason, (client, queued["id"])
     )
     late_reason_timer.daemon = True
-    if not queued["reason"]:
+    if not (queued["reason"] or queued.get("is_workflow")):
         late_reason_timer.start()
-    finished = _follow_run(client, queued["id"], sys.stdout if output == "table" else sys.stderr)
+    finished = _follow_run(client, queued, sys.stdout if output == "table" else sys.stderr)
     late_reason_timer.cancel()
     if output != "table":
         RUN.print_item(finished, output)
-    if finished["state"] != "SUCCEEDED":
-        report(describe_run_result(finished))
+    report_failure(finished)
     return exit_code_for_run(finished)
 
 
@@ -158,9 +160,12 @@ def _report_pending_reason(queued: Object) -> None:
         report(f"it waits: {queued['reason']}")
 
 
-def _follow_run(client: RestClient, run_id: str, log: TextIO) -> Object:
+def _follow_run(client: RestClient, queued: Object, log: TextIO) -> Object:
     """Print a run's log until its end, and return the finished run."""
+    run_id = queued["id"]
     try:
+        if queued.get("is_workflow"):
+            return follow_workflow(client, run_id, sys.stderr, log).run
         try:
             follow_to_end(client, run_id, log)
         except DecubeError as error:

@@ -56,7 +56,7 @@ def is_job_document(document: object) -> bool:
     return bool(jobs) and all(
         isinstance(job, dict)
         and job.keys().isdisjoint(("apiVersion", "kind"))
-        and not job.keys().isdisjoint(("command", "image_name"))
+        and not job.keys().isdisjoint(("command", "image_name", "steps"))
         for job in jobs
     )
 

@@ -4,17 +4,20 @@ from collections.abc import Sequence
 from typing import Annotated, Any, Final
 
 from decube.cli.jobs.client import job_client
+from decube.cli.jobs.step_tree import print_tree
+from decube.cli.jobs.workflow import read_workflow
 from decube.cli.options import Output, Server
+from decube.cli.other_meanings import join_hints, pointer_for_command
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object, RestResource, read_all_pages
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.output import format_size, print_line
 from decube.cli.terminal.table import Columns, escape_controls
 from decube.client.rest import RestClient
-from decube.client.routes import USER
+from decube.client.routes import RUNS, USER
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
 
-RUNS: Final = "/api/v1/runs"
+_NOT_IN_STATUS: Final = ("attempts", "files", "is_workflow", "resource_version")
 _LIMIT_DEFAULT: Final = 50
 _EXIT_CODES: Final = {"SUCCEEDED": 0, "TIMED_OUT": 124, "CANCELLED": 130}
 InDoubt = Annotated[
@@ -47,6 +50,18 @@ RUN: Final = RestResource(
 )
 
 
+def parse_run_id(run: str, pointer: str = "") -> str:
+    """Return the id in an argument. `pointer` names a command with a namesake. Raises `Invalid`."""
+    run_id = RUN.parse(run)
+    if not (run_id.isascii() and run_id.isdigit()):
+        raise Invalid(
+            f'"{run}" is not the id of a run: it has 19 digits',
+            field="run",
+            hint=join_hints("`decube jobs runs` shows the ids", pointer_for_command(pointer)),
+        )
+    return run_id
+
+
 def exit_code_for_run(run: dict[str, Any]) -> int:
     """Map a finished run to the exit code of `decube jobs run --wait`."""
     if run["state"] == "FAILED" and run["exit_code"]:
@@ -54,11 +69,17 @@ def exit_code_for_run(run: dict[str, Any]) -> int:
     return _EXIT_CODES.get(run["state"], 1)
 
 
-def describe_run_result(run: dict[str, Any]) -> str:
-    """Return a message with a finished run's state, exit code and reason."""
+def report_failure(run: dict[str, Any]) -> None:
+    """Report the state, exit code and reason of a finished run, unless it succeeded."""
+    if run["state"] == "SUCCEEDED":
+        return
     code = "" if run["exit_code"] is None else f" with exit code {run['exit_code']}"
     reason = f": {escape_controls(run['reason'])}" if run["reason"] else ""
-    return f"run {run['id']} ended as {run['state']}{code}{reason}"
+    hint = f"`decube jobs retry {run['id']} --from-failed` repeats the steps that did not succeed"
+    report(
+        f"run {run['id']} ended as {run['state']}{code}{reason}",
+        hint if run.get("is_workflow") and not run["parent"] else None,
+    )
 
 
 def runs(
@@ -101,22 +122,19 @@ def _caller_name(client: RestClient) -> str:
 
 
 def status(run: str, /, *, server: Server = Server(), output: Output = "table") -> None:
-    """Show one run. Exit code 3 if it does not exist.
+    """Show one run, and the steps of a workflow. Exit code 3 if it does not exist.
 
     For example:
 
         decube jobs status 1851234567890123456 -o yaml
     """
-    details = job_client(server).call("GET", RUN.path(run))["run"]
+    client = job_client(server)
+    details = client.call("GET", RUN.path(run))["run"]
     if output != "table":
         RUN.print_item(details, output)
         return
     for name, value in details.items():
-        if value not in ("", None, {}, []) and name not in (
-            "attempts",
-            "files",
-            "resource_version",
-        ):
+        if value not in ("", None, {}, []) and name not in _NOT_IN_STATUS:
             print_line(f"{name.replace('_', ' ') + ':':<15} {_format_value(value)}")
     for file in details.get("files", ()):
         print_line(
@@ -124,12 +142,18 @@ def status(run: str, /, *, server: Server = Server(), output: Output = "table") 
         )
     for attempt in details["attempts"]:
         print_line(f"{'attempt ' + str(attempt['number']) + ':':<15} {_format_value(attempt)}")
+    if details.get("is_workflow"):
+        print_line("")
+        print_tree(read_workflow(client, details["id"]))
 
 
 def cancel(
     *runs: str, in_doubt: InDoubt = False, server: Server = Server(), output: Output = "table"
 ) -> int:
     """Cancel runs. Their executors stop them first. Exit code 3 if one does not exist.
+
+    A workflow stops all steps, and then runs those with `when: always`. Cancel it
+    again to stop these too.
 
     For example:
 
@@ -153,7 +177,13 @@ def cancel(
 
 
 def retry(
-    *runs: str, in_doubt: InDoubt = False, server: Server = Server(), output: Output = "table"
+    *runs: str,
+    from_failed: Annotated[
+        bool, Parameter(negative=(), help="Keep the results of a workflow's successful steps.")
+    ] = False,
+    in_doubt: InDoubt = False,
+    server: Server = Server(),
+    output: Output = "table",
 ) -> int:
     """Run finished runs again, with the same parameters. Prints the new ids.
 
@@ -163,14 +193,16 @@ def retry(
     For example:
 
         decube jobs retry 1851234567890123456
+        decube jobs retry 1851234567890123456 --from-failed
         decube jobs retry --in-doubt
     """
+    query = {"from_failed": "true"} if from_failed else {}
     identities = _select_runs(runs, server, in_doubt=in_doubt)
     client = job_client(server)
     codes = []
     for run in identities:
         try:
-            queued = client.call("POST", f"{RUN.path(run)}/retry")["run"]
+            queued = client.call("POST", f"{RUN.path(run)}/retry", query=query)["run"]
         except (Conflict, Denied, Invalid, NotFound) as error:
             codes.append(report_error(error))
             continue

@@ -33,19 +33,29 @@ def print_table(columns: Columns | Sequence[str], rows: Sequence[Sequence[str]])
     """Print a header and rows. A plain list of column names is always shown in full."""
     if not isinstance(columns, Columns):
         columns = Columns(tuple(columns), len(columns))
-    cells = [columns.names, *([escape_controls(cell) for cell in row] for row in rows)]
-    widths = [max(text_width(row[index]) for row in cells) for index in range(len(columns.names))]
-    is_terminal = sys.stdout.isatty()
-    if is_terminal:
+    terminal_width = None
+    if sys.stdout.isatty():
         import shutil  # it imports three compression libraries
 
-        widths = fit_column_widths(columns, widths, shutil.get_terminal_size().columns)
-    for row_index, row in enumerate(cells):
-        line = _GAP.join(_pad_cell(cell, width) for cell, width in zip(row, widths, strict=False))
-        is_header = is_terminal and row_index == 0
-        print_line(f"\x1b[1m{line.rstrip()}\x1b[0m" if is_header else line.rstrip())
-    if omitted := columns.names[len(widths) :]:
+        terminal_width = shutil.get_terminal_size().columns
+    (header, *lines), omitted = format_table(columns, rows, terminal_width)
+    print_line(header if terminal_width is None else f"\x1b[1m{header}\x1b[0m")
+    for line in lines:
+        print_line(line)
+    if omitted:
         sys.stderr.write(f"(not shown here: {', '.join(omitted)}; -o json has everything)\n")
+
+
+def format_table(
+    columns: Columns, rows: Sequence[Sequence[str]], terminal_width: int | None
+) -> tuple[list[str], Sequence[str]]:
+    """Return the lines of a table with its header, and the columns that do not fit."""
+    cells = [columns.names, *([escape_controls(cell) for cell in row] for row in rows)]
+    widths = [max(text_width(row[index]) for row in cells) for index in range(len(columns.names))]
+    if terminal_width is not None:
+        widths = fit_column_widths(columns, widths, terminal_width)
+    lines = [_GAP.join(map(_pad_cell, row, widths)).rstrip() for row in cells]
+    return lines, columns.names[len(widths) :]
 
 
 def fit_column_widths(columns: Columns, widths: Sequence[int], terminal_width: int) -> list[int]:

@@ -1,0 +1,106 @@
+"""Reads the log of one run, and follows it to the end of the run.
+
+A broken stream continues at its offset, also after a restart of the server. If the run is started
+again, the log of the next attempt follows.
+"""
+
+import threading
+from collections.abc import Callable
+from typing import Final, Protocol
+
+from decube.cli.terminal.errors import report
+from decube.client.rest import RestClient
+from decube.client.routes import RUNS
+from decube.kit.errors import Exhausted, NotLeader, Unavailable
+
+_SILENCE_S_MAX: Final = 60.0
+"""A quiet job and a dead connection look the same, so the request is repeated after this time."""
+
+
+class ChunkPrinter(Protocol):
+    """Takes the bytes of a log."""
+
+    def write(self, chunk: bytes) -> None:
+        """Print a chunk."""
+
+    def end(self) -> None:
+        """Print what was held back."""
+
+
+class LogStream:
+    """Prints one run's log across any number of requests. `query` is the resume position."""
+
+    def __init__(
+        self,
+        client: RestClient,
+        run: str,
+        query: dict[str, str],
+        printer: ChunkPrinter,
+        notify: Callable[[str], None] = report,
+    ) -> None:
+        self.printer = printer
+        self._notify = notify
+        self._client = client
+        self._path = f"{RUNS}/{run}/log"
+        self.query = query
+        self._is_one_attempt = "attempt" in query
+        self._is_over = False
+
+    def print_response(self, extra_query: dict[str, str]) -> bool:
+        """Print the body of one response, and return whether the log is now complete."""
+        query = {**self.query, **extra_query}
+        with self._client.read(self._path, query, idle_timeout_s=_SILENCE_S_MAX) as (headers, body):
+            attempt, offset = headers["decube-log-attempt"], int(headers["decube-log-offset"])
+            self.query = {"attempt": attempt, "offset": str(offset)}
+            for chunk in body:
+                self.printer.write(chunk)
+                offset += len(chunk)
+                self.query["offset"] = str(offset)
+        self._is_over = headers["decube-run-over"] == "true"
+        return headers["decube-log-complete"] == "true" and offset >= int(
+            headers["decube-log-size"]
+        )
+
+    def follow(self, *, is_known: bool) -> None:
+        """Print the log until the run finishes.
+
+        An unavailable server is an error only on the first request, unless the run `is_known` to
+        exist.
+        """
+        from decube.kit.backoff import Backoff, BackoffPolicy
+
+        # A short limit: a user is waiting.
+        backoff = Backoff(BackoffPolicy(max_s=2.0))
+        has_begun, is_reported = is_known, False
+        while True:
+            previous_query = dict(self.query)
+            try:
+                is_complete = self.print_response({"follow": "true"})
+                has_begun, is_reported = True, False
+                if is_complete and self._is_one_attempt:
+                    return
+                # A short last attempt can be over before it was looked for.
+                if is_complete and not self._switch_to_latest_attempt() and self._is_over:
+                    return
+            except (Unavailable, NotLeader, Exhausted) as error:
+                if not has_begun and self.query == previous_query:
+                    raise
+                has_begun = True
+                if not is_reported:
+                    self._notify(f"{error.message}; trying again")
+                is_reported = True
+            if self.query != previous_query:
+                backoff.reset()
+            threading.Event().wait(backoff.next_delay_s())
+
+    def _switch_to_latest_attempt(self) -> bool:
+        """Switch to the run's latest attempt, and return whether that is a new one."""
+        with self._client.read(
+            self._path, {"limit": "0"}, idle_timeout_s=_SILENCE_S_MAX
+        ) as response:
+            latest = response[0]["decube-log-attempt"]
+        if latest == self.query["attempt"]:
+            return False
+        self._notify(f"attempt {latest}:")
+        self.query = {"attempt": latest}
+        return True

@@ -1,0 +1,134 @@
+"""The commands for workflows, with the example of the guide on real executors."""
+
+from __future__ import annotations
+
+import json
+from contextlib import ExitStack, closing
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.cli import Cli, InnerCli
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.release import LABELS, Sites, traced_release
+from tests.support.node import NodeProcess
+from tests.support.waiting import wait_until
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+APPROVAL = {"groups": ["system:masters"], "allow_requester": True}
+JOBS = [
+    {"name": "plain", "command": ["true"]},
+    {
+        "name": "inner",
+        "steps": [
+            {"name": "ask", "approval": APPROVAL},
+            {"name": "say", "needs": ["ask"], "command": ["printf", r"one\ntwo"]},
+        ],
+    },
+    {"name": "outer", "steps": [{"name": "a", "job": "inner"}, {"name": "b", "job": "inner"}]},
+    {
+        "name": "chain",
+        "steps": [
+            {"name": "first", "command": ["printf", r"one\n\033]0;title\007\n"]},
+            {"name": "second", "needs": ["first"], "command": ["sh", "-c", "echo two; exit 7"]},
+        ],
+    },
+]
+
+
+@pytest.fixture(scope="module")
+def decube(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
+    directory = tmp_path_factory.mktemp("workflows")
+    with NodeProcess(directory) as node, ExitStack() as executors:
+        node.ensure_started()
+        cli = InnerCli({"DECUBE_ADDRESS": node.rest_address, "HOME": str(directory)})
+        jobs = [*JOBS, traced_release(approvers="system:masters")]
+        done = cli("apply", "-f", "-", typed="\n---\n".join(map(json.dumps, jobs)))
+        assert done.returncode == 0, done.stderr
+        for name, label in LABELS.items():
+            executor = executors.enter_context(
+                closing(ExecutorProcess(directory / name, node.rest_address))
+            )
+            executor.name = name
+            executor.start("--label", label)
+        wait_until(
+            lambda: cli("executor", "list").stdout.count("role=") == len(LABELS),
+            "all executors are connected",
+        )
+        yield cli
+
+
+def start(decube: Cli, *arguments: str, approvals: int = 1) -> str:
+    run_id = decube("jobs", "run", *arguments).stdout.strip()
+    wait_until(
+        lambda: decube("jobs", "steps", run_id).stdout.count("AWAITING_APPROVAL") == approvals,
+        "the run awaits its approvals",
+    )
+    return run_id
+
+
+def test_a_release_is_rolled_back_and_retried(decube: Cli, tmp_path: Path) -> None:
+    sites = Sites(tmp_path, broken="web-2")
+    run_id = start(decube, "release", *map("=".join, sites.arguments().items()))
+    sites.note_approval()
+    approved = decube("jobs", "approve", run_id, "-m", "go")
+    assert approved.stdout == f"step approve of run {run_id} approved\n"
+
+    watched = decube("jobs", "steps", run_id, "--watch", "-o", "json")
+    assert watched.returncode == 1
+    assert "deploy/web-2: FAILED (exit code 1)\n" in watched.stderr
+    sites.check(**json.loads(watched.stdout))
+    assert "approved by system:owner: go" in decube("jobs", "status", run_id).stdout
+    assert decube("jobs", "logs", run_id, "-f", "--machine", "web-2").stdout.splitlines() == [
+        "[deploy/web-2] 2 is not healthy",
+        "[rollback/web-2] serving shop 1",
+    ]
+    single = decube("jobs", "logs", run_id, "--step", "deploy", "--machine", "web-1")
+    assert single.stdout == "serving shop 2\n"
+
+    (tmp_path / "web-2" / "broken").unlink()
+    retry_id = decube("jobs", "retry", run_id, "--from-failed").stdout.strip()
+    watched = decube("jobs", "steps", retry_id, "--watch")
+    assert watched.returncode == 0, watched.stderr
+    assert f"build: SUCCEEDED (reused from {run_id}, on builder)\n" in watched.stdout
+    assert [path.read_text() for path in tmp_path.glob("*/current/index.txt")] == ["shop 2\n"] * 5
+
+
+def test_steps_of_nested_workflows_are_named_by_their_paths(decube: Cli) -> None:
+    run_id = start(decube, "outer", approvals=2)
+    ambiguous = decube("jobs", "approve", run_id)
+    assert ambiguous.returncode == 2
+    assert "name one: a/ask, b/ask" in ambiguous.stderr
+    assert decube("jobs", "reject", run_id, "b/ask").returncode == 0
+    assert decube("jobs", "approve", run_id).returncode == 0
+    assert decube("jobs", "logs", run_id, "-f").stdout == "[a/say] one\n[a/say] two\n"
+    assert decube("jobs", "logs", run_id, "--step", "a/say").stdout == "one\ntwo"
+    assert "b/ask: FAILED (rejected by" in decube("jobs", "steps", run_id, "-w").stdout
+
+    for arguments, code, message in (
+        (("approve", run_id), 5, "awaits approval"),
+        (("logs", run_id, "--step", "c"), 3, "its steps are a, a/ask, a/say, b, b/ask, b/say"),
+        (("logs", run_id, "--step", "a/ask"), 2, "has no log"),
+        (("logs", run_id, "--machine", "other"), 3, 'did not use the machine "other"'),
+        (("logs", run_id, "--attempt", "1"), 2, "needs one log"),
+        (("steps", decube("jobs", "run", "plain").stdout.strip()), 2, "plain is not a workflow"),
+    ):
+        done = decube("jobs", *arguments)
+        assert (done.returncode, message in done.stderr) == (code, True), done.stderr
+
+
+def test_waiting_prints_the_logs_and_exits_with_the_code_of_the_failed_step(decube: Cli) -> None:
+    done = decube("jobs", "run", "chain", "--wait")
+    assert done.returncode == 7
+    assert done.stdout == "[first] one\n[first] \x1b]0;title\x07\n[second] two\n"
+    assert "second: FAILED" in done.stderr
+
+    terminal = Cli({**decube.environment, "TERM": "xterm"})
+    code, shown = terminal.on_a_terminal("jobs", "run", "chain", "--wait", typed="")
+    assert code == 7
+    assert "[first] \\x1b]0;title\\x07" in shown
+    last_tree = shown.rpartition("\x1b[J")[2]
+    assert "\x1b[32mSUCCEEDED" in last_tree
+    assert "\x1b[1;31mFAILED" in last_tree
