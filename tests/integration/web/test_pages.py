@@ -28,6 +28,28 @@ JOB = {
     "command": ["sh", "-c", r'printf "hello %s\n\033[31m<b>red</b>\n5%%\r100%%\a\n" "$name"'],
     "env_vars": {"args": [{"name": "name", "required": True, "description": MARKUP}]},
 }
+WORKFLOW = {
+    "name": "rollout",
+    "env_vars": {"args": [{"name": "source", "type": "file"}]},
+    "steps": [
+        {
+            "name": "build",
+            "command": ["sh", "-c", "cd $DECUBE_RESULTS; mkdir out; cp $source out/app.txt"],
+            "results": ["out"],
+        },
+        {
+            "name": "ask",
+            "needs": ["build"],
+            "approval": {"groups": ["system:masters"], "allow_requester": True, "message": MARKUP},
+        },
+        {
+            "name": "deploy",
+            "needs": ["ask"],
+            "fan_out": {},
+            "command": ["sh", "-c", "echo no space on $EXECUTOR_NAME; exit 3"],
+        },
+    ],
+}
 
 
 @pytest.fixture(scope="module")
@@ -294,6 +316,40 @@ def test_a_job_starts_from_its_form_and_shows_its_log_as_text(page: Page) -> Non
     page.get_by_text("SUCCEEDED").wait_for()
     page.get_by_role("button", name="Read again").wait_for()
     assert page.get_by_role("log").inner_text().splitlines()[1:] == ["<b>red</b>", "100%␇"]
+
+
+def test_a_workflow_is_approved_and_shows_the_log_of_each_machine(
+    server: Orchestrator, page: Page
+) -> None:
+    created = cli_of(server)("jobs", "create", "-f", "-", typed=json.dumps(WORKFLOW))
+    assert created.returncode == 0, created.stderr
+    page.goto(f"http://{server.rest_address}/#/jobs/rollout")
+    graph = page.get_by_role("region", name="Steps")
+    graph.get_by_text("deploy", exact=True).wait_for()
+    page.get_by_label("source").set_input_files(
+        {"name": "a.txt", "mimeType": "text/plain", "buffer": b"built\n"}
+    )
+    page.locator("form").get_by_role("button", name="Run").click()
+    approval = page.get_by_role("region", name="Approval of ask")
+    approval.get_by_text(MARKUP).wait_for()
+    with page.expect_download() as download:
+        page.get_by_role("button", name="out/app.txt").click()
+    assert download.value.path().read_text() == "built\n"
+    approval.get_by_label("Comment").fill("go")
+    approval.get_by_role("button", name="Approve").click()
+
+    page.get_by_role("log").get_by_text("no space on one-").wait_for()
+    page.get_by_role("row").filter(has_text="FAILED").get_by_role(
+        "cell", name="3", exact=True
+    ).wait_for()
+    assert accessibility_problems(page) == []
+    graph.get_by_text("ask", exact=True).click()
+    page.get_by_text("go", exact=True).wait_for()
+    page.get_by_role("button", name="Retry from the failed step").click()
+    graph.get_by_text("build", exact=True).wait_for()
+    page.wait_for_url(lambda url: "step=" not in url)
+    graph.get_by_text("build", exact=True).click()
+    page.get_by_text("Reused from").wait_for()
 
 
 def test_a_rejected_form_keeps_what_was_typed(page: Page) -> None:

@@ -29,7 +29,7 @@ export function isServerError(error) {
 }
 
 /** The paths that need a session, also while access control is off. */
-const CLOSED = /^(kubernetes|api\/v1\/(jobs|runs|schedules|executors))\b/;
+const CLOSED = /^(kubernetes|api\/v1\/(jobs|runs|schedules|executors|uploads))\b/;
 
 /** Throw a failure if the server would reject a request without a session. @param {string} path */
 export function checkOpen(path) {

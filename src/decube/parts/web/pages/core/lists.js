@@ -98,3 +98,23 @@ class Replication extends List {
 export function replication() {
   return sharedList("replication", () => new Replication("replication", ""));
 }
+
+/** A run and its steps, as a list with one item. @extends {List<any>} */
+class RunWithSteps extends List {
+  /** @param {string} id */
+  constructor(id) {
+    super("runs", "");
+    this.path = `api/v1/runs/${encodeURIComponent(id)}/steps`;
+  }
+
+  /** @param {AbortSignal} signal */
+  async read(signal) {
+    this.items = [await call(this.path, { signal })];
+    this.isLoaded = true;
+  }
+}
+
+/** @param {string} id */
+export function runWithSteps(id) {
+  return sharedList(`runs/${id}`, () => new RunWithSteps(id));
+}

@@ -26,6 +26,7 @@ const NODES_PATH = ["kubernetes", "core", "nodes"];
  * @property {string} href
  * @property {string} state
  * @property {any} why
+ * @property {string} [tone]
  */
 
 /**
@@ -169,6 +170,22 @@ export function AttentionOfPods({ object }) {
   );
 }
 
+function OfApprovals() {
+  // Only an awaited approval or a doubt gives a running workflow a reason.
+  const problems = useSource(list("runs"))
+    .items.filter((run) => run.is_workflow && run.state === "RUNNING" && run.reason)
+    .map((run) => ({
+      id: run.id,
+      kind: "Run",
+      name: run.job,
+      href: to(["runs", run.id]),
+      state: "needs a decision",
+      tone: "busy",
+      why: sentence(run.reason),
+    }));
+  return html`<${Rows} problems=${problems} more=${to(["runs"], { q: "approval" })} />`;
+}
+
 function OfStore() {
   return html`<${Rows} problems=${useClusterProblems()} more=${to(["clusters"])} />`;
 }
@@ -198,9 +215,9 @@ function OfJobs() {
 function Rows({ problems, more }) {
   const left = problems.length - SHOWN_MAX;
   return html`${problems.slice(0, SHOWN_MAX).map(
-    ({ id, kind, name, href, state, why }) => html`<li key=${id}>
+    ({ id, kind, name, href, state, why, tone = "bad" }) => html`<li key=${id}>
       <span class="soft">${kind}</span><a href=${href}>${name}</a>
-      <${State} tone="bad">${state}<//><span class="why">${why}</span></li>`,
+      <${State} tone=${tone}>${state}<//><span class="why">${why}</span></li>`,
   )}
   ${left > 0 && html`<li key="more"><span></span><a href=${more}>${count(left)} more</a></li>`}`;
 }
@@ -221,6 +238,6 @@ function Calm() {
 export function Attention() {
   return html`<section class="attention"><h2>Needs attention</h2><ul>
     ${server.state.node.role !== "none" && html`<${OfPeers} />`}
-    <${OfStore} />${has("kubernetes") && html`<${OfCluster} />`}${has("jobs") && html`<${OfJobs} />`}
+    <${OfStore} />${has("kubernetes") && html`<${OfCluster} />`}${has("jobs") && html`<${OfApprovals} /><${OfJobs} />`}
   </ul><${Calm} key=${document.body.dataset.apis} /></section>`;
 }

@@ -1,5 +1,5 @@
 // Jobs, their runs, and the machines that run them.
-import { call } from "../core/api.js";
+import { call, Failure } from "../core/api.js";
 import { html, useState } from "../core/html.js";
 import { list } from "../core/lists.js";
 import { go, to } from "../core/router.js";
@@ -8,6 +8,7 @@ import { Heading, Problem, State, Waiting } from "../show/basics.js";
 import { ageColumn, DataTable, stateColumn } from "../show/table.js";
 import { Age } from "../show/time.js";
 import { Duration, secondsOf } from "./duration.js";
+import { StepGraph } from "./step_graph.js";
 
 export function Jobs() {
   const jobs = useSource(list("jobs"));
@@ -23,14 +24,20 @@ export function Jobs() {
       cell: (job) => html`<${LastRun} run=${lastOf(job)} />`,
     },
     { name: "Description", value: (job) => job.description },
-    { name: "Image or command", value: (job) => job.image_name || job.command.join(" ") },
+    { name: "Image or command", value: actionOf },
   ];
   return html`<${Heading} title="Jobs" />
     <${Waiting} source=${jobs}>
       <${DataTable} name="jobs" columns=${columns} rows=${jobs.items} isCut=${jobs.isCut} keyOf=${(job) => job.name}
         linkOf=${(job) => to(["jobs", job.name])}
-        empty=${html`There are no jobs. <code>decube jobs create</code> publishes job.`} />
+        empty=${html`There are no jobs. <code>decube jobs create</code> publishes one.`} />
     <//>`;
+}
+
+/** @param {any} job */
+function actionOf({ steps, image_name: image, command }) {
+  if (steps.length) return `steps: ${steps.map((step) => step.name).join(", ")}`;
+  return image || command.join(" ");
 }
 
 /** @param {{run: any}} props */
@@ -48,10 +55,24 @@ export function Job({ path: [name] }) {
     <${Waiting} source=${jobs}>
       ${
         job
-          ? html`<p>${job.description}</p><${RunForm} job=${job} />
+          ? html`<p>${job.description}</p>
+              ${job.steps.length > 0 && html`<${StepGraph} steps=${job.steps} />`}
+              <${RunForm} job=${job} />
               <h2>Runs</h2><${RunTable} job=${name} />`
           : html`<div class="note">There is no job with this name.</div>`
       }<//>`;
+}
+
+/** Upload a file, and return the argument that refers to it. @param {File} file */
+async function upload(file) {
+  if (!crypto.subtle) {
+    const hint = "`decube jobs run --upload NAME=PATH` works without it.";
+    throw new Failure(400, "the browser needs HTTPS to upload a file", hint);
+  }
+  const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", await file.arrayBuffer()));
+  const hex = [...digest].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+  const options = { method: "PUT", body: file, type: "application/octet-stream" };
+  return (await call(`api/v1/uploads/${hex}/content`, options)).argument;
 }
 
 /** @param {{job: any}} props */
@@ -63,12 +84,18 @@ function RunForm({ job }) {
   const submit = async (event) => {
     event.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
-    const filled = [...form].filter(([, value]) => value !== "");
+    const filled = [...form].filter(([, value]) => (value instanceof File ? value.name : value));
     setIsBusy(true);
     try {
+      const values = await Promise.all(
+        filled.map(async ([name, value]) => [
+          name,
+          value instanceof File ? await upload(value) : value,
+        ]),
+      );
       const { run } = await call("api/v1/runs", {
         method: "POST",
-        body: { job: job.name, arguments: Object.fromEntries(filled) },
+        body: { job: job.name, arguments: Object.fromEntries(values) },
       });
       go(to(["runs", run.id]));
     } catch (error) {
@@ -92,6 +119,7 @@ function RunForm({ job }) {
 /** @param {{parameter: any}} props */
 function Field({ parameter }) {
   const { name, type, choices = [], pattern, required, secret, default: usual = "" } = parameter;
+  if (type === "file") return html`<input name=${name} required=${required} type="file" />`;
   const values = type === "boolean" ? ["true", "false"] : choices;
   if (values.length) {
     return html`<select name=${name}>${required || html`<option></option>`}${values.map(
@@ -150,6 +178,6 @@ export function Executors() {
     <${Waiting} source=${executors}>
       <${DataTable} name="executors" columns=${columns} rows=${executors.items}
         keyOf=${(executor) => executor.name}
-        empty=${html`No executor is connected. <code>decube executor start</code> starts executor.`} />
+        empty=${html`No executor is connected. <code>decube executor start</code> starts one.`} />
     <//>`;
 }

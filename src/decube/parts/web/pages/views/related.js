@@ -3,24 +3,13 @@ import { html } from "../core/html.js";
 import { commonKind, NODES, PODS, table } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
-import { isNarrow, State, toneOf } from "../show/basics.js";
+import { toneOf } from "../show/basics.js";
+import { Diagram } from "../show/diagram.js";
 
 const BOXES_MAX = 12;
-const WIDTH = 200;
-const GAP = 44;
-const HEIGHT = 44;
-const STEP = 54;
 const TONES = ["bad", "busy", "plain", "good"];
 
-/**
- * @typedef {object} Box
- * @property {string} id
- * @property {string} kind
- * @property {string} name
- * @property {string} href
- * @property {string} state
- * @property {string[]} from ids of the boxes to its left
- */
+/** @typedef {import("../show/diagram.js").Box} Box */
 
 /** The intermediate owner of a kind's pods, such as the ReplicaSet of a Deployment. */
 const BETWEEN = {
@@ -94,11 +83,11 @@ export function useBetween({ metadata, kind }) {
 
 /** @param {{object: any}} props */
 export function Related({ object }) {
-  return WITH_PODS.includes(object.kind) && html`<${Diagram} object=${object} />`;
+  return WITH_PODS.includes(object.kind) && html`<${RelatedDiagram} object=${object} />`;
 }
 
 /** @param {{object: any}} props */
-function Diagram({ object }) {
+function RelatedDiagram({ object }) {
   const { metadata, kind } = object;
   const source = useSource(table(PODS, metadata.namespace));
   const nodes = useSource(table(NODES));
@@ -120,57 +109,5 @@ function Diagram({ object }) {
   };
   const columns = columnsOf(object, busy, pods, stateOf);
   if (columns.length < 2) return null;
-  return html`<h2>Related</h2>
-    ${isNarrow() ? html`<${Lines} boxes=${columns.flat()} />` : html`<${Drawing} columns=${columns} />`}`;
-}
-
-/** The same as text, for narrow screens. @param {{boxes: Box[]}} props */
-function Lines({ boxes }) {
-  return html`<ul class="list">${boxes.map(
-    ({ id, kind, name, href, state }) => html`<li key=${id}><span class="soft">${kind}</span>
-      <a href=${href}>${name}</a>${state && html`<${State}>${state}<//>`}</li>`,
-  )}</ul>`;
-}
-
-/** @param {{columns: Box[][]}} props */
-function Drawing({ columns }) {
-  const rows = Math.max(...columns.map((column) => column.length));
-  const positions = new Map();
-  for (const [x, column] of columns.entries()) {
-    for (const [y, box] of column.entries()) {
-      const top = ((rows - column.length) * STEP) / 2 + y * STEP;
-      positions.set(box.id, { x: x * (WIDTH + GAP), y: top });
-    }
-  }
-  const width = columns.length * (WIDTH + GAP) - GAP;
-  const height = rows * STEP;
-  return html`<div class="diagram" tabindex="0" role="region" aria-label="Related objects">
-    <svg viewBox="0 0 ${width} ${height}" width=${width} height=${height} role="group"
-      aria-label="Diagram of related objects">
-      ${columns.flat().flatMap((box) =>
-        box.from
-          .filter((id) => positions.has(id))
-          .map((id) => {
-            const start = positions.get(id),
-              end = positions.get(box.id);
-            const [x1, y1, x2, y2] = [
-              start.x + WIDTH,
-              start.y + HEIGHT / 2,
-              end.x,
-              end.y + HEIGHT / 2,
-            ];
-            const line = `M${x1} ${y1}C${x1 + GAP / 2} ${y1} ${x2 - GAP / 2} ${y2} ${x2} ${y2}`;
-            return html`<path key=${id + box.id} d=${line} />`;
-          }),
-      )}
-      ${columns.flat().map((box) => {
-        const { x, y } = positions.get(box.id);
-        const name = box.name.length > 26 ? `…${box.name.slice(-25)}` : box.name;
-        return html`<a key=${box.id} href=${box.href} class=${toneOf(box.state)}>
-          <title>${box.kind} ${box.name} ${box.state}</title>
-          <rect x=${x + 0.5} y=${y + 0.5} width=${WIDTH - 1} height=${HEIGHT - 1} rx="5" />
-          <text class="kind" x=${x + 9} y=${y + 16}>${box.kind}${box.state && `, ${box.state}`}</text>
-          <text x=${x + 9} y=${y + 33}>${name}</text></a>`;
-      })}
-    </svg></div>`;
+  return html`<h2>Related</h2><${Diagram} columns=${columns} label="Related objects" />`;
 }

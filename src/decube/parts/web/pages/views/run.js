@@ -1,48 +1,41 @@
-// One run of a job: its state, its live log, and what can be done with it.
+// One run of a job: its state, its live log or its steps, and what can be done with it.
 import { call } from "../core/api.js";
-import { html, useEffect, useState } from "../core/html.js";
-import { list } from "../core/lists.js";
+import { html, useState } from "../core/html.js";
+import { runWithSteps } from "../core/lists.js";
 import { go, to } from "../core/router.js";
 import { useSource } from "../core/source.js";
-import { DescriptionList, Heading, Problem, State, Waiting } from "../show/basics.js";
-import { Log } from "../show/log.js";
+import { DescriptionList, Heading, Pairs, Problem, State, Waiting } from "../show/basics.js";
 import { Age } from "../show/time.js";
 import { Duration } from "./duration.js";
+import { Results, RunLog } from "./results.js";
+import { Steps } from "./steps.js";
 
-const OVER = ["SUCCEEDED", "FAILED", "TIMED_OUT", "CANCELLED", "LOST"];
-
-/** @param {{path: string[]}} props */
-export function Run({ path: [id] }) {
-  const runs = useSource(list("runs"));
+/** @param {{path: string[], query: URLSearchParams}} props */
+export function Run({ path: [id], query }) {
+  const source = useSource(runWithSteps(id));
   const [failure, setFailure] = useState(/** @type {any} */ (null));
-  const [old, setOld] = useState(/** @type {any} */ (null));
-  const run = runs.items.find((candidate) => candidate.id === id) ?? old;
-  const path = `api/v1/runs/${encodeURIComponent(id)}`;
-  useEffect(() => {
-    // The list has only the latest runs.
-    if (runs.isLoaded && !run) call(path).then((found) => setOld(found.run), setFailure);
-  }, [runs.isLoaded, !run]);
-  if (!run) {
-    return html`<${Heading} title="Run ${id}" />
-      <${Waiting} source=${runs}>${failure && html`<${Problem} failure=${failure} />`}<//>`;
-  }
+  const [{ run, steps } = {}] = source.items;
+  if (!run) return html`<${Heading} title="Run ${id}" /><${Waiting} source=${source} />`;
   /** @param {string} action */
   const act = async (action) => {
     try {
-      const response = await call(`${path}/${action}`, { method: "POST" });
+      const response = await call(`api/v1/runs/${run.id}/${action}`, { method: "POST" });
       setFailure(null);
-      if (action === "retry") go(to(["runs", response.run.id]));
+      if (response.run.id !== run.id) go(to(["runs", response.run.id]));
     } catch (error) {
       setFailure(error);
     }
   };
-  const log = `${path}/log?follow=true`;
-  const isOver = OVER.includes(run.state);
+  const button = (name, action, style = "") =>
+    html` <button class=${style} onClick=${() => void act(action)}>${name}</button>`;
+  const canContinue = run.is_workflow && run.finished_at && run.state !== "SUCCEEDED";
+  const parent = run.parent && to(["runs", run.parent], { step: run.step });
   return html`
-    <nav class="path"><a href=${to(["jobs", run.job])}>${run.job}</a></nav>
+    <nav class="path"><a href=${to(["jobs", run.job])}>${run.job}</a>
+      ${parent && html` · step ${run.step} of <a href=${parent}>run ${run.parent}</a>`}</nav>
     <${Heading} title="Run ${id}">
-      ${isOver && html`<button onClick=${() => void act("retry")}>Run again</button>`}
-      ${!isOver && html`<button class="danger" onClick=${() => void act("cancel")}>Cancel</button>`}
+      ${canContinue && button("Retry from the failed step", "retry?from_failed=true", "primary")}
+      ${run.finished_at ? button("Run again", "retry") : button("Cancel", "cancel", "danger")}
     <//>
     ${failure && html`<${Problem} failure=${failure} />`}
     <${DescriptionList} entries=${[
@@ -54,13 +47,14 @@ export function Run({ path: [id] }) {
       ["Created", html`<${Age} of=${run.created_at} /> ago`],
       ["Duration", run.started_at && html`<${Duration} of=${run} />`],
       ["Schedule", run.schedule],
+      ["Trigger", run.trigger],
       ["Attempts", run.attempt > 1 && run.attempt],
       [
         "Arguments",
-        Object.entries(run.arguments).map(
-          ([name, value]) => html`<code key=${name}>${name}=${value}</code> `,
-        ),
+        Object.keys(run.arguments).length > 0 && html`<${Pairs} of=${run.arguments} />`,
       ],
     ].filter(([, value]) => value !== false)} />
-    ${run.attempt > 0 && html`<${Log} key=${run.attempt} path=${log} name=${id} />`}`;
+    <${Results} run=${run} />
+    ${steps.length > 0 && html`<${Steps} run=${run} steps=${steps} query=${query} />`}
+    ${!steps.length && run.attempt > 0 && html`<${RunLog} run=${run} name=${id} />`}`;
 }
