@@ -39,6 +39,7 @@ class Fleet:
         self.etcd = EtcdProcess(_made(directory / "etcd"))
         self.servers = [self._server(number) for number in range(servers)]
         self.executors: list[ExecutorProcess] = []
+        self._options: dict[ExecutorProcess, tuple[str, ...]] = {}
 
     def __enter__(self) -> Self:
         try:
@@ -67,20 +68,22 @@ class Fleet:
             DECUBE_JOBS_SECRET_KEY_FILE=str(self._directory / "jobs.key"),
         )
 
-    def add_executor(self, address: str) -> ExecutorProcess:
+    def add_executor(self, address: str, name: str = "", *options: str) -> ExecutorProcess:
         """Start one more executor, which uses the server at an address."""
         directory = _made(self._directory / f"executor-{len(self.executors)}")
         executor = ExecutorProcess(directory / "data", address)
+        executor.name = name or executor.name
         self.executors.append(executor)
+        self._options[executor] = options
         self.start(executor)
         return executor
 
     def start(self, executor: ExecutorProcess) -> None:
         """Start an executor that is not running."""
-        executor.start("--token-file", str(self.token_file))
+        executor.start("--token-file", str(self.token_file), *self._options.get(executor, ()))
 
-    def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401 - JSON
-        """Ask the servers in turn until one responds; return its JSON."""
+    def request(self, method: str, path: str, body: object = None, tolerated: int = 0) -> Any:  # noqa: ANN401 - JSON
+        """Ask the servers in turn until one succeeds or responds with the `tolerated` status."""
         with httpx2.Client(headers={"authorization": f"Bearer {_TOKEN}"}, verify=NO_CAS) as client:
             ends_s = time.monotonic() + WAIT_S_MAX
             for server in itertools.cycle(self.servers):
@@ -93,7 +96,7 @@ class Fleet:
                     time.sleep(0.05)  # noqa: TID251 - it is starting
                     continue
                 if response.status_code < httpx2.codes.INTERNAL_SERVER_ERROR:
-                    assert response.is_success, response.text
+                    assert response.is_success or response.status_code == tolerated, response.text
                     return response.json()
         raise AssertionError(f"no server answered {method} {path}")
 
