@@ -41,6 +41,7 @@ from tools.bench import (
     tables,
     tikv,
     web_page,
+    workflows,
 )
 from tools.bench import watches as watching
 from tools.bench.figures import Bench, Section
@@ -69,6 +70,7 @@ SECTIONS: dict[str, Callable[[Bench], Section]] = {
     "tables": tables.measure,
     "clusters": clusters.measure,
     "jobs": jobs.measure,
+    "workflows": workflows.measure,
     "orchestrator": orchestrator.measure,
     "envtest": envtest.measure,
     "crowd": crowd.measure,
