@@ -34,6 +34,10 @@ ParameterFile = Annotated[
         "counts before it.",
     ),
 ]
+Uploads = Annotated[
+    tuple[str, ...],
+    Parameter(negative=(), help="A parameter of the type file, as NAME=PATH; can be repeated."),
+]
 
 
 def run(
@@ -41,10 +45,7 @@ def run(
     /,
     *arguments: str,
     file: ParameterFile = None,
-    upload: Annotated[
-        tuple[str, ...],
-        Parameter(negative=(), help="A parameter of the type file, as NAME=PATH; can be repeated."),
-    ] = (),
+    upload: Uploads = (),
     wait: Annotated[
         bool,
         Parameter(
