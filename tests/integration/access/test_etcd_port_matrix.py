@@ -76,6 +76,7 @@ PREFIXES: Final = {
     "servers": "guarded",
     "timeline": "guarded",
     "trigger-deliveries": "guarded",
+    "trigger-revocations": "guarded",
     "triggers": "guarded",
 }
 """What follows `/decube/`. A prefix that the port does not know is guarded."""

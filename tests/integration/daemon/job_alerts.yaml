@@ -1,5 +1,5 @@
-# For `promtool test rules`. An entry without `exp_alerts` expects silence.
-rule_files: [../../../deploy/monitoring/alerts.yaml]
+# For `promtool test rules`, by test_monitoring.py. An entry without `exp_alerts` expects silence.
+rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:
   - name: a first run that fails alerts until a run succeeds on any server

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -138,8 +139,13 @@ def test_promtool_accepts_the_alerts() -> None:
     assert done.returncode == 0, done.stderr
 
 
-def test_the_alerts_of_jobs_fire_and_end_as_they_should() -> None:
-    command = [require("promtool"), "test", "rules", Path(__file__).with_name("job_alerts.yaml")]
+def test_the_alerts_of_jobs_fire_and_end_as_they_should(tmp_path: Path) -> None:
+    # Evaluating the other groups too would take several times as long.
+    groups = yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"]
+    rules = {"groups": [group for group in groups if group["name"] == "decube-jobs"]}
+    (tmp_path / "alerts.yaml").write_text(json.dumps(rules))
+    cases = shutil.copy(Path(__file__).with_name("job_alerts.yaml"), tmp_path)
+    command = [require("promtool"), "test", "rules", cases]
     done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=120)
     assert done.returncode == 0, done.stdout + done.stderr
 

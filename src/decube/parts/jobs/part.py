@@ -127,7 +127,7 @@ class JobsPart(Part):
         launcher = ScheduleLauncher(stored_schedules, submitter)
         delivery = LazyDelivery(settings.jobs.notifications, catalog.secret)
         stored_triggers = Objects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
-        triggers = TriggerService(stored_triggers, catalog, access.authorize_runs, clock, ids)
+        triggers = TriggerService(store, stored_triggers, catalog, access.authorize_runs, clock, ids)
 
         self.services = JobServices(
             access=access,

@@ -2,7 +2,7 @@
 
 A trigger's secret is a credential, and a delivery's record prevents a second run. So later data can
 only take away: a secret that was replaced or deleted stays invalid, a pause stays, and all known
-records are kept.
+records are kept. Absence revokes nothing, because the later store may be a new, empty one.
 """
 
 from __future__ import annotations
@@ -14,18 +14,19 @@ from msgspec.structs import replace
 
 from decube.model.recovery import decode_object, rows_with_prefix
 from decube.objects.unknown_fields import keep_unknown_fields
-from decube.parts.jobs.triggers.types import DELIVERIES_PREFIX, TRIGGERS, Trigger
+from decube.parts.jobs.triggers.types import DELIVERIES_PREFIX, REVOCATIONS_PREFIX, TRIGGERS, Trigger, revocation_key
 
 if TYPE_CHECKING:
     from decube.model.recovery import RecoveryPlan, Rollback
 
-TRIGGER_PREFIXES: Final = (TRIGGERS.prefix(), DELIVERIES_PREFIX)
+TRIGGER_PREFIXES: Final = (TRIGGERS.prefix(), DELIVERIES_PREFIX, REVOCATIONS_PREFIX)
 
 
 def plan_triggers(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Add the repairs of triggers and their delivery records to a recovery plan."""
-    records = rows_with_prefix(DELIVERIES_PREFIX, rollback.later)
-    plan.writes |= {key: value for key, value in records.items() if key not in rollback.restored}
+    for prefix in (DELIVERIES_PREFIX, REVOCATIONS_PREFIX):
+        rows = rows_with_prefix(prefix, rollback.later)
+        plan.writes |= {key: value for key, value in rows.items() if key not in rollback.restored}
     for key, value in rows_with_prefix(TRIGGERS.prefix(), rollback.restored).items():
         if (trigger := _decode(value)) is None:
             continue  # it accepts no deliveries
@@ -50,14 +51,12 @@ def _repair(
     name, spec, status = trigger.metadata.name, trigger.spec, trigger.status
     if later is not None and later.spec.paused:
         spec = replace(spec, paused=True)
-    is_current = later is not None and later.spec.secret_id == spec.secret_id and later.spec.secrets
-    if spec.secrets and rollback.later is not None and not is_current:
+    if spec.secrets and revocation_key(spec) in (rollback.later or {}):
         spec = replace(spec, secrets="", previous_secret_expires_at="")
-        fate = "was deleted" if later is None else "has lost its secret"
-        message = f"{fate} since: `decube jobs triggers rotate {name}` gives it a new secret"
+        message = f"its secret stays revoked: `decube jobs triggers rotate {name}` creates a new one"
         plan.report("trigger", name, "revoked", message)
-    if rollback.is_complete:
-        not_before_s = 0 if later is None else later.status.not_before_s
+    if rollback.is_complete and later is not None:
+        not_before_s = later.status.not_before_s
     else:
         not_before_s = int(rollback.now.timestamp()) + 1
         if spec.secrets and spec.scheme == "github":

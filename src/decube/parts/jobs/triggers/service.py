@@ -9,16 +9,18 @@ from __future__ import annotations
 import base64
 from contextlib import suppress
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from decube.kit.errors import Conflict, Invalid
+from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
 from decube.model.names import quoted, validate_name
 from decube.model.timestamps import rfc3339
+from decube.objects.objects import Companions
 from decube.objects.pagination import ListQuery
 from decube.parts.jobs.triggers.types import (
     TRIGGERS,
@@ -26,8 +28,10 @@ from decube.parts.jobs.triggers.types import (
     Scheme,
     Trigger,
     TriggerSpec,
+    revocation_key,
 )
 from decube.parts.jobs.webhook_signatures import SECRET_PREFIX, signing_key
+from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -38,6 +42,7 @@ if TYPE_CHECKING:
     from decube.objects.objects import Objects
     from decube.objects.pagination import Page
     from decube.parts.jobs.definitions.catalog import JobCatalog
+    from decube.store.protocol import Store
 
 SECRET_BYTES_MIN: Final = 16
 SECRET_LENGTH_MAX: Final = 1024
@@ -100,14 +105,16 @@ class TriggerWithSecret(NamedTuple):
 class TriggerService:
     """Manages triggers on behalf of users. `authorize` raises unless a user may create runs."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - its dependencies
         self,
+        store: Store,
         triggers: Objects[Trigger],
         catalog: JobCatalog,
         authorize: Callable[[User], None],
         clock: Clock,
         ids: Ids,
     ) -> None:
+        self._store = store
         self._objects = triggers
         self._catalog = catalog
         self.authorize = authorize
@@ -171,8 +178,13 @@ class TriggerService:
         return await self._objects.update("", name, change)
 
     async def delete(self, name: str) -> bool:
-        """Delete a trigger; its runs stay. Return whether it existed."""
-        return await self._objects.delete("", name)
+        """Delete a trigger; its runs stay. Return whether it existed. Raises `Conflict`."""
+        try:
+            old = await self.get(name)
+        except (NotFound, Corrupt, Invalid):
+            return await self._objects.delete("", name)
+        await self._store.txn(Txn(success=(_revocation_of(old.spec),)))
+        return await self._objects.delete("", name, check=partial(_require_same_spec, old))
 
     def valid_secrets(self, spec: TriggerSpec) -> tuple[str, ...]:
         """Return the secrets with which a delivery may be signed now. Raises `KeyMissing`."""
@@ -235,11 +247,21 @@ class TriggerService:
         """Store an admitted spec, unless another user was faster. Deliveries do not interfere."""
 
         def change(current: Trigger) -> Trigger:
-            if current.spec != old.spec:
-                raise Conflict(f"trigger {old.metadata.name} has just been changed: try again")
+            _require_same_spec(old, current)
             return replace(current, spec=spec)
 
-        return await self._objects.update("", old.metadata.name, change)
+        is_rotated = spec.secret_id != old.spec.secret_id
+        companions = Companions(writes=(_revocation_of(old.spec),) if is_rotated else ())
+        return await self._objects.update("", old.metadata.name, change, companions=companions)
+
+
+def _require_same_spec(old: Trigger, current: Trigger) -> None:
+    if current.spec != old.spec:
+        raise Conflict(f"trigger {old.metadata.name} has just been changed: try again")
+
+
+def _revocation_of(spec: TriggerSpec) -> Put:
+    return Put(revocation_key(spec), b"{}")
 
 
 def _validate_secret(secret: str, scheme: Scheme) -> None:

@@ -23,6 +23,8 @@ CONDITIONS_MAX: Final = 20
 PATTERNS_MAX: Final = 20
 PATTERN_LENGTH_MAX: Final = 256
 DELIVERIES_PREFIX: Final = f"{ROOT}trigger-deliveries/".encode()
+REVOCATIONS_PREFIX: Final = f"{ROOT}trigger-revocations/".encode()
+"""Each replaced or deleted secret leaves a key, so that no restore makes it valid again."""
 
 
 class PayloadCondition(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -127,6 +129,11 @@ TRIGGERS: Final = Kind("triggers", "trigger", Trigger, validate_trigger, is_name
 def delivery_key(trigger: str, digest: str) -> bytes:
     """Return the store key of a delivery's record."""
     return DELIVERIES_PREFIX + f"{trigger}/{digest}".encode()
+
+
+def revocation_key(spec: TriggerSpec) -> bytes:
+    """Return the store key that marks a trigger's current secret as revoked."""
+    return REVOCATIONS_PREFIX + spec.secret_id.encode()
 
 
 def decode_record(value: bytes) -> DeliveryRecord:

@@ -70,7 +70,7 @@ class Server:
         catalog = JobCatalog(self.jobs, secrets)
         objects = Objects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
         self.runs = RunService(store, RunStorage(store, unreadable), catalog, clock)
-        self.triggers = TriggerService(objects, catalog, lambda _: None, clock, ids)
+        self.triggers = TriggerService(store, objects, catalog, lambda _: None, clock, ids)
         self.receiver = DeliveryReceiver(store, objects, self.triggers, self.runs, clock)
         self.retention = DeliveryRetention(store, objects, lambda: True, clock)
 
@@ -250,6 +250,15 @@ async def test_a_restore_revives_no_secret(server: Server, *, is_deleted: bool) 
         await server.send()
     await server.triggers.rotate("ci", SecretRotation(secret=NEW_SECRET), ADA)
     assert (await server.send(secret=NEW_SECRET)).result == "started"
+
+
+async def test_a_restore_onto_an_empty_server_keeps_the_secret(server: Server) -> None:
+    await server.create(scheme="github")
+    snapshot = await server.rows()
+    await apply_plan(RecoveryPlan(dict.fromkeys(snapshot)), server.store.txn)
+    plan = await server.roll_back(snapshot, is_known=True)
+    assert [entry.outcome for entry in plan.consequences] == ["valid"]
+    assert (await server.send()).result == "started"
 
 
 async def test_what_was_signed_before_records_were_lost_is_rejected(server: Server) -> None:
