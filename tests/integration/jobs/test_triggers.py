@@ -70,6 +70,7 @@ def test_commands_and_calls_manage_a_trigger(node: NodeProcess) -> None:
     described = triggers("describe", "ci")
     assert "ignored: ref is 'other', not main or v*" in described
     assert run["id"] in described
+    assert cli("snapshots", "create", "early").returncode == 0
 
     metadata = (("authorization", f"Bearer {owner.token}"),)
     with grpc.insecure_channel(node.grpc_address) as channel:
@@ -86,6 +87,13 @@ def test_commands_and_calls_manage_a_trigger(node: NodeProcess) -> None:
     assert deliver(node, secret, ref="other").status_code == 401
     assert deliver(node, rotated, ref="other").status_code == 201
     assert rotated not in triggers("list", "-o", "json") + node.log.read_text()
+    assert cli("snapshots", "restore", "early", "--yes").returncode == 0
+    assert "has no secret" in deliver(node, secret, ref="v2").text
+    secret = json.loads(triggers("rotate", "ci", "-o", "json"))["secret"]
+    assert deliver(node, secret, ref="other").json()["result"] == "duplicate"
+    without_parameters = {"name": "deploy", "command": ["true"]}
+    (warning,) = owner.call("PUT", f"{JOBS}/deploy", body=without_parameters)["warnings"]
+    assert warning.startswith("trigger ci cannot start job deploy: job deploy has no parameter")
     assert triggers("remove", "ci") == "trigger/ci deleted\n"
     assert deliver(node, rotated).status_code == 404
 

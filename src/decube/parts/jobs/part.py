@@ -127,7 +127,9 @@ class JobsPart(Part):
         launcher = ScheduleLauncher(stored_schedules, submitter)
         delivery = LazyDelivery(settings.jobs.notifications, catalog.secret)
         stored_triggers = Objects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
-        triggers = TriggerService(store, stored_triggers, catalog, access.authorize_runs, clock, ids)
+        triggers = TriggerService(
+            store, stored_triggers, catalog, access.authorize_runs, clock=clock, ids=ids
+        )
 
         self.services = JobServices(
             access=access,
@@ -162,7 +164,9 @@ class JobsPart(Part):
         services = self.services
         endpoints = authenticated(
             services.access.user_of,
-            JobRoutes(services.jobs, services.schedules, services.dispatcher.unblock),
+            JobRoutes(
+                services.jobs, services.schedules, services.triggers, services.dispatcher.unblock
+            ),
             SecretRoutes(services),
             LogRoutes(services.logs, streams, self.cors),
             FileRoutes(services.artifacts),

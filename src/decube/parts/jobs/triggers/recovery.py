@@ -14,7 +14,13 @@ from msgspec.structs import replace
 
 from decube.model.recovery import decode_object, rows_with_prefix
 from decube.objects.unknown_fields import keep_unknown_fields
-from decube.parts.jobs.triggers.types import DELIVERIES_PREFIX, REVOCATIONS_PREFIX, TRIGGERS, Trigger, revocation_key
+from decube.parts.jobs.triggers.types import (
+    DELIVERIES_PREFIX,
+    REVOCATIONS_PREFIX,
+    TRIGGERS,
+    Trigger,
+    revocation_key,
+)
 
 if TYPE_CHECKING:
     from decube.model.recovery import RecoveryPlan, Rollback
@@ -53,7 +59,9 @@ def _repair(
         spec = replace(spec, paused=True)
     if spec.secrets and revocation_key(spec) in (rollback.later or {}):
         spec = replace(spec, secrets="", previous_secret_expires_at="")
-        message = f"its secret stays revoked: `decube jobs triggers rotate {name}` creates a new one"
+        message = (
+            f"its secret stays revoked: `decube jobs triggers rotate {name}` creates a new one"
+        )
         plan.report("trigger", name, "revoked", message)
     if rollback.is_complete and later is not None:
         not_before_s = later.status.not_before_s

@@ -16,7 +16,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound
+from decube.kit.errors import Conflict, Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
 from decube.model.names import quoted, validate_name
 from decube.model.timestamps import rfc3339
@@ -34,7 +34,7 @@ from decube.parts.jobs.webhook_signatures import SECRET_PREFIX, signing_key
 from decube.store.types import Put, Txn
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from decube.access.users import User
     from decube.kit.clock import Clock
@@ -42,12 +42,14 @@ if TYPE_CHECKING:
     from decube.objects.objects import Objects
     from decube.objects.pagination import Page
     from decube.parts.jobs.definitions.catalog import JobCatalog
+    from decube.parts.jobs.types import Job
     from decube.store.protocol import Store
 
 SECRET_BYTES_MIN: Final = 16
 SECRET_LENGTH_MAX: Final = 1024
 KEEP_PREVIOUS_S_MAX: Final = 7 * 24 * 3600
 _GENERATED_ENTROPY_BYTES: Final = 36
+_WARNINGS_MAX: Final = 20
 # No parameter can have these names, so the encrypted arguments of a run are no trigger's secret.
 _CURRENT, _PREVIOUS = "current secret", "previous secret"
 
@@ -111,6 +113,7 @@ class TriggerService:
         triggers: Objects[Trigger],
         catalog: JobCatalog,
         authorize: Callable[[User], None],
+        *,
         clock: Clock,
         ids: Ids,
     ) -> None:
@@ -186,6 +189,27 @@ class TriggerService:
         await self._store.txn(Txn(success=(_revocation_of(old.spec),)))
         return await self._objects.delete("", name, check=partial(_require_same_spec, old))
 
+    async def warnings_for(self, job: Job) -> Sequence[str]:
+        """Return a warning for each trigger that cannot run this definition of its job."""
+        warnings: list[str] = []
+        token = ""
+        try:
+            while len(warnings) < _WARNINGS_MAX:
+                page = await self.list(continue_token=token)
+                matching = (item for item in page.items if item.spec.job == job.metadata.name)
+                for trigger in matching:
+                    if reason := await self._obstacle(trigger.spec, job):
+                        name = trigger.metadata.name
+                        warnings.append(
+                            f"trigger {name} cannot start job {trigger.spec.job}: {reason}"
+                        )
+                if not (token := page.continue_token):
+                    break
+        except DecubeError as error:
+            # The job is stored already, so its request must not fail.
+            warnings.append(f"the triggers of the job were not checked: {error.message}")
+        return warnings[:_WARNINGS_MAX]
+
     def valid_secrets(self, spec: TriggerSpec) -> tuple[str, ...]:
         """Return the secrets with which a delivery may be signed now. Raises `KeyMissing`."""
         secrets = self._catalog.open(spec.secrets)
@@ -196,9 +220,10 @@ class TriggerService:
     async def _admit(self, trigger: Trigger) -> None:
         """Authorize the owner, and validate all that is known before a delivery."""
         TRIGGERS.check(trigger)
-        spec = trigger.spec
-        self.authorize(spec.owner)
-        job = await self._catalog.get(spec.job)
+        self.authorize(trigger.spec.owner)
+        await self._admit_to_job(trigger.spec, await self._catalog.get(trigger.spec.job))
+
+    async def _admit_to_job(self, spec: TriggerSpec, job: Job) -> None:
         variables = job.spec.env_vars
         parameters = {parameter.name: parameter for parameter in variables.args}
         others = tuple(
@@ -224,6 +249,13 @@ class TriggerService:
                     field=name,
                     hint="take it from the payload, or make it a secret of the job",
                 )
+
+    async def _obstacle(self, spec: TriggerSpec, job: Job) -> str:
+        try:
+            await self._admit_to_job(spec, job)
+        except (Invalid, Denied, NotFound) as error:
+            return error.message
+        return ""
 
     def _generate_secret(self) -> str:
         key = self._ids.token(_GENERATED_ENTROPY_BYTES).encode()

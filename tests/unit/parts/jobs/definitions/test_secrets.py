@@ -29,6 +29,7 @@ from decube.parts.jobs.key_rotation import KeyRotation
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, ScheduleSpec, StoredArguments
+from decube.parts.jobs.triggers.types import TRIGGERS, Trigger, TriggerSpec
 from decube.parts.jobs.types import EnvVars, JobSpec, SecretName
 from decube.store.types import Delete, KeyRange, RangeRequest, Txn
 
@@ -143,12 +144,14 @@ async def test_keys_can_be_replaced(store: Store, file: Path) -> None:
     await put(store, FINISHED_RUNS, Run(ObjectMeta(name=Name("2" * 19)), run))
     registered = RegistrationSpec(token=sealed)
     await put(store, OCTAVIUS_EXECUTORS, OctaviusExecutor(ObjectMeta(name=Name("e")), registered))
+    trigger = Trigger(ObjectMeta(name=Name("t")), TriggerSpec(job="hello", secrets=sealed))
+    await put(store, TRIGGERS, trigger)
     assert await rotation.run() == 0
-    assert len(await list_encrypted_values(store)) == 5, "the keyring knows each of these places"
+    assert len(await list_encrypted_values(store)) == 6, "the keyring knows each of these places"
 
     new = "n" * 40
     write(file, new)
-    assert await rotation.run() == 5
+    assert await rotation.run() == 6
     assert await rotation.run() == 0
     remove(file)
     secrets = secrets_on(store, file)

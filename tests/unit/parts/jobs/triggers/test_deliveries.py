@@ -70,7 +70,9 @@ class Server:
         catalog = JobCatalog(self.jobs, secrets)
         objects = Objects(store, TRIGGERS, unreadable, clock=clock, ids=ids)
         self.runs = RunService(store, RunStorage(store, unreadable), catalog, clock)
-        self.triggers = TriggerService(store, objects, catalog, lambda _: None, clock, ids)
+        self.triggers = TriggerService(
+            store, objects, catalog, lambda _: None, clock=clock, ids=ids
+        )
         self.receiver = DeliveryReceiver(store, objects, self.triggers, self.runs, clock)
         self.retention = DeliveryRetention(store, objects, lambda: True, clock)
 
@@ -249,6 +251,7 @@ async def test_a_restore_revives_no_secret(server: Server, *, is_deleted: bool) 
     with pytest.raises(Unauthenticated, match="has no secret"):
         await server.send()
     await server.triggers.rotate("ci", SecretRotation(secret=NEW_SECRET), ADA)
+    await server.clock.advance(1)
     assert (await server.send(secret=NEW_SECRET)).result == "started"
 
 

@@ -53,6 +53,7 @@ if TYPE_CHECKING:
 
     from decube.parts.jobs.definitions.service import DefinitionService
     from decube.parts.jobs.schedules.service import ScheduleService
+    from decube.parts.jobs.triggers.service import TriggerService
 
 _EXAMPLE_NAME: Final = "hello"
 """The job in the OpenAPI examples, which work when they are sent one after another."""
@@ -158,7 +159,7 @@ class JobView(JobSpec, frozen=True, kw_only=True, omit_defaults=False):
 class JobStored(msgspec.Struct, frozen=True):
     """The response to creating or updating a job.
 
-    `warnings` names the schedules that cannot start this definition, with the reasons.
+    `warnings` names the schedules and triggers that cannot start this definition, with the reasons.
     """
 
     job: JobView
@@ -211,10 +212,12 @@ class JobRoutes:
         self,
         jobs: DefinitionService,
         schedules: ScheduleService,
+        triggers: TriggerService,
         unblock: Callable[[str], Awaitable[None]],
     ) -> None:
         self._jobs = jobs
         self._schedules = schedules
+        self._triggers = triggers
         self._unblock = unblock
 
     @get("/api/v1/jobs", needs("list", "jobs"), errors=(410, *STORE_ERRORS))
@@ -338,7 +341,11 @@ class JobRoutes:
         return Deleted(is_deleted)
 
     async def _stored_response(self, status: int, job: Job) -> ASGIApp:
-        view, warnings = job_view_of(job), tuple(await self._schedules.warnings_for(job))
+        view = job_view_of(job)
+        warnings = (
+            *await self._schedules.warnings_for(job),
+            *await self._triggers.warnings_for(job),
+        )
         body = JobStored(view, warnings=warnings)
         return json_response(status, body, etag_header(view.resource_version))
 
