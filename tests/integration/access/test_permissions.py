@@ -133,7 +133,8 @@ def test_each_route_and_call_allows_what_the_table_says(node: NodeProcess, team:
             is_allowed = is_own_work or may(user, least_role(needed.permission))
             rejection = 403 if token else 401
             assert (status == rejection) is not is_allowed, (method, path, user, status)
-            if needed.permission != PUBLIC:
+            # Webhooks need no token, but are audited.
+            if needed.permission != PUBLIC or path.endswith("/deliveries"):
                 expected.append((user or "system:anonymous", is_allowed))
 
     with grpc.insecure_channel(node.grpc_address) as channel:
