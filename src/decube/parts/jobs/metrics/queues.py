@@ -29,10 +29,10 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.dispatch.queue import RunSummary
 
+    Samples = Mapping[tuple[str, ...], float]
 
-def gauge(
-    name: str, help_text: str, labels: Sequence[str], values: Mapping[tuple[str, ...], float]
-) -> GaugeMetricFamily:
+
+def gauge(name: str, help_text: str, labels: Sequence[str], values: Samples) -> GaugeMetricFamily:
     """Return a gauge with one series for each tuple of label values."""
     family = GaugeMetricFamily(name, help_text, labels=labels)
     for label_values, value in values.items():
@@ -59,7 +59,7 @@ class QueueMetrics(Collector):
         if self._dispatcher.runs.revision and self._dispatcher.sessions.cache.revision:
             yield from self._collect_runs()
             yield from self._collect_executors()
-            approvals = {(job,): count for job, count in self._approvals().items()}
+            approvals: Samples = {(job,): count for job, count in self._approvals().items()}
             help_text = "Steps that await approval"
             yield gauge("decube_workflow_approvals_pending", help_text, ("job_name",), approvals)
 
@@ -96,9 +96,10 @@ class QueueMetrics(Collector):
     def _collect_executors(self) -> Iterator[Metric]:
         executors = self._dispatcher.executors()
         yield GaugeMetricFamily("decube_executors", "Connected executors", value=len(executors))
-        capacities, running = {}, {}
+        capacities: dict[tuple[str, ...], int] = {}
+        running: dict[tuple[str, ...], int] = {}
         for executor, count in executors:
-            series: tuple[str, ...] = (executor.metadata.name, executor.spec.runtime)
+            series = (executor.metadata.name, executor.spec.runtime)
             capacities[series], running[series] = executor.spec.capacity, count
         labels = ("executor", "runtime")
         yield gauge("decube_executor_capacity", "Runs that it accepts at once", labels, capacities)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections import Counter
 from contextlib import suppress
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING
 
 import msgspec
 import structlog
@@ -81,7 +81,7 @@ class DeliveryReceiver:
         self._triggers = triggers
         self._runs = runs
         self._clock = clock
-        self.counts: Counter[tuple[str, Result | Literal["rejected"]]] = Counter()
+        self.counts: Counter[tuple[str, str]] = Counter()
 
     async def verify(
         self, name: str, headers: Mapping[bytes, bytes], body: bytes
