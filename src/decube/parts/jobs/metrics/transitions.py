@@ -161,6 +161,6 @@ class TransitionMetrics(Collector):
                 del jobs[oldest]
             else:
                 job = OTHER_JOBS
-        results = jobs[job] = jobs.pop(job, None) or _JobResults()
+        results = jobs[job] = jobs.pop(job) if job in jobs else _JobResults()
         results.updated_s = now_s
         return results

@@ -11,7 +11,7 @@ plan records a result and starts what waited for it. Planning again without news
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import msgspec
 from msgspec.structs import replace
@@ -333,10 +333,10 @@ class _Planner:
 def _record_of(child: Run, steps: Sequence[Step]) -> StepRun:
     """Return the result of a finished child, with the values and files that later steps use."""
     status, used = child.status, used_products(child.spec.step, steps)
-    state = status.state
+    is_unfinished = status.state in ("PENDING", "ASSIGNED", "RUNNING")
     return StepRun(
         id=child.metadata.name,
-        state="LOST" if state in ("PENDING", "ASSIGNED", "RUNNING") else state,
+        state="LOST" if is_unfinished else cast("StepState", status.state),
         executor=child.spec.executor or status.executor,
         attempt=status.attempt,
         started_at=status.started_at,
