@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
+import signal
 from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cli import Cli, InnerCli
+from tests.support.cli import COMMAND_SECONDS_MAX, Cli, InnerCli
 from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.jobs.release import LABELS, Sites, traced_release
 from tests.support.node import NodeProcess
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 APPROVAL = {"groups": ["system:masters"], "allow_requester": True}
+TALK = ["sh", "-c", "while echo again; do sleep 0.05; done"]
 JOBS = [
     {"name": "plain", "command": ["true"]},
     {
@@ -27,6 +29,7 @@ JOBS = [
             {"name": "say", "needs": ["ask"], "command": ["printf", r"one\ntwo"]},
         ],
     },
+    {"name": "endless", "max_running": 1, "steps": [{"name": "talk", "command": TALK}]},
     {"name": "outer", "steps": [{"name": "a", "job": "inner"}, {"name": "b", "job": "inner"}]},
     {
         "name": "chain",
@@ -132,3 +135,18 @@ def test_waiting_prints_the_logs_and_exits_with_the_code_of_the_failed_step(decu
     last_tree = shown.rpartition("\x1b[J")[2]
     assert "\x1b[32mSUCCEEDED" in last_tree
     assert "\x1b[1;31mFAILED" in last_tree
+
+
+def test_ctrl_c_only_stops_waiting_and_a_limit_is_named(decube: Cli) -> None:
+    with decube.start("jobs", "run", "endless", "--wait") as first:
+        assert first.stdout is not None
+        assert first.stdout.readline() == "[talk] again\n"
+        first.send_signal(signal.SIGINT)
+        errors = first.communicate(timeout=COMMAND_SECONDS_MAX)[1]
+    run_id = errors.split()[2]
+    assert first.returncode == 130
+    assert f"run {run_id} continues" in errors
+    second_id = decube("jobs", "run", "endless").stdout.strip()
+    wait_until(lambda: "it waits: " in decube("jobs", "steps", second_id).stderr, "it is blocked")
+    assert decube("jobs", "cancel", second_id, run_id).returncode == 0
+    assert decube("jobs", "steps", run_id, "--watch").returncode == 130

@@ -95,15 +95,7 @@ def run(
             RUN.print_item(queued, output)
         return 0
     report(f"run {queued['id']} is queued")
-    _report_pending_reason(queued)
-    late_reason_timer = threading.Timer(
-        _LATE_REASON_S, _fetch_and_report_pending_reason, (client, queued["id"])
-    )
-    late_reason_timer.daemon = True
-    if not (queued["reason"] or queued.get("is_workflow")):
-        late_reason_timer.start()
     finished = _follow_run(client, queued, sys.stdout if output == "table" else sys.stderr)
-    late_reason_timer.cancel()
     if output != "table":
         RUN.print_item(finished, output)
     report_failure(finished)
@@ -164,9 +156,16 @@ def _report_pending_reason(queued: Object) -> None:
 def _follow_run(client: RestClient, queued: Object, log: TextIO) -> Object:
     """Print a run's log until its end, and return the finished run."""
     run_id = queued["id"]
+    late_reason_timer = threading.Timer(
+        _LATE_REASON_S, _fetch_and_report_pending_reason, (client, run_id)
+    )
+    late_reason_timer.daemon = True
     try:
         if queued.get("is_workflow"):
             return follow_workflow(client, run_id, sys.stderr, log).run
+        _report_pending_reason(queued)
+        if not queued["reason"]:
+            late_reason_timer.start()
         try:
             follow_to_end(client, run_id, log)
         except DecubeError as error:
@@ -179,6 +178,8 @@ def _follow_run(client: RestClient, queued: Object, log: TextIO) -> Object:
             f"`decube jobs logs {run_id} -f` follows it, `decube jobs cancel {run_id}` stops it",
         )
         raise
+    finally:
+        late_reason_timer.cancel()
 
 
 def _wait_until_finished(client: RestClient, run_id: str) -> Object:

@@ -1,6 +1,7 @@
 """`decube jobs logs` and `getlogs`: print the log of a run, or those of a workflow's steps."""
 
 import sys
+from contextlib import closing
 from typing import Annotated, TextIO
 
 from decube.cli.jobs.client import job_client
@@ -101,17 +102,19 @@ def _is_workflow(client: RestClient, run_id: str) -> bool:
 def _print_step_logs(
     client: RestClient, run_id: str, selection: LogSelection, *, follow: bool
 ) -> int:
-    printer = StepLogs(client, selection, sys.stdout, LiveRegion(sys.stderr))
+    region = LiveRegion(sys.stderr)
+    printer = StepLogs(client, selection, sys.stdout, region)
     if not follow:
         workflow = read_workflow(client, run_id)
         selection.validate(workflow)
         printer.print_so_far(workflow)
         return printer.exit_code
-    for workflow in poll_workflow(client, run_id, report):
-        selection.validate(workflow)
-        printer.follow_new(workflow)
-        if selection.is_over(workflow):
-            break
+    with closing(region):
+        for workflow in poll_workflow(client, run_id, report):
+            selection.validate(workflow)
+            printer.follow_new(workflow)
+            if selection.is_over(workflow):
+                break
     return printer.exit_code
 
 

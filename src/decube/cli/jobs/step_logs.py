@@ -112,22 +112,22 @@ class StepLogs:
                 # The last lines of a step come before the first ones of the next.
                 if has_ended and run_id in self._threads:
                     self._threads[run_id].join(None if is_over else _CATCH_UP_S)
-            elif has_ended or is_over:
+            elif has_ended or is_over or is_single:
                 self._begun.add(run_id)
                 self._print(log, is_single=is_single, follow=True)
             elif len(self._threads) < _STREAMS_MAX:
                 self._begun.add(run_id)
                 self._threads[run_id] = threading.Thread(
-                    target=self._follow_in_thread, args=(log, is_single), daemon=True
+                    target=self._follow_in_thread, args=(log,), daemon=True
                 )
                 self._threads[run_id].start()
         self._threads = {key: thread for key, thread in self._threads.items() if thread.is_alive()}
         if self._broken_pipe is not None:
             raise self._broken_pipe
 
-    def _follow_in_thread(self, log: StepLog, is_single: bool) -> None:  # noqa: FBT001 - a thread
+    def _follow_in_thread(self, log: StepLog) -> None:
         try:
-            self._print(log, is_single=is_single, follow=True)
+            self._print(log, is_single=False, follow=True)
         except BrokenPipeError as error:
             self._broken_pipe = error
 

@@ -59,9 +59,9 @@ def tree_rows(workflow: Workflow, now: datetime) -> list[TreeRow]:
 
 
 def print_tree(workflow: Workflow) -> None:
-    """Print the tree once, and what to do about steps that wait for an approval."""
+    """Print the tree once, and what the run waits for."""
     print_table(_COLUMNS, [row.cells() for row in tree_rows(workflow, _now())])
-    for message, hint in _approval_requests(workflow):
+    for message, hint in _obstacles(workflow):
         report(message, hint)
 
 
@@ -147,6 +147,14 @@ def _join(*details: str) -> str:
     return ", ".join(filter(None, details))
 
 
+def _obstacles(workflow: Workflow) -> Sequence[tuple[str, str | None]]:
+    """Return what a run waits for, such as approvals or a limit, as messages with hints."""
+    run, requests = workflow.run, list(_approval_requests(workflow))
+    if requests or run["finished_at"] or not run["reason"]:
+        return requests
+    return [(f"it waits: {escape_controls(run['reason'])}", None)]
+
+
 def _approval_requests(workflow: Workflow) -> Iterator[tuple[str, str]]:
     """Yield a message and a hint for each step that waits for an approval."""
     for path, _, step in workflow.entries():
@@ -184,7 +192,7 @@ class StepProgress:
         self._output = output
         self._is_live = is_live
         self._states: dict[str, tuple[str, str]] = {}
-        self._requests: set[str] = set()
+        self._reported: set[str] = set()
 
     def update(self, workflow: Workflow) -> None:
         """Show the current state of the run."""
@@ -193,13 +201,11 @@ class StepProgress:
             width, height = self.region.size()
             is_final = bool(workflow.run["finished_at"])
             self.region.show(format_live_tree(rows, width, None if is_final else height))
-            if is_final:
-                self.region.release()
         else:
             self._print_changes(rows)
-        for message, hint in _approval_requests(workflow):
-            if message not in self._requests:
-                self._requests.add(message)
+        for message, hint in _obstacles(workflow):
+            if message not in self._reported:
+                self._reported.add(message)
                 self.notify(message, hint)
 
     def notify(self, message: str, hint: str | None = None) -> None:

@@ -1,6 +1,7 @@
 """`decube jobs steps`, `approve` and `reject`: follow a workflow's run, and decide on its steps."""
 
 import sys
+from contextlib import closing
 from typing import Annotated, Literal, TextIO
 
 from decube.cli.jobs.client import job_client
@@ -110,13 +111,11 @@ def follow_workflow(
     is_live = can_redraw(progress) and (log is None or log.isatty())
     tree = StepProgress(progress, is_live=is_live)
     logs = None if log is None else StepLogs(client, LogSelection(), log, tree.region)
-    try:
+    with closing(tree.region):
         for workflow in poll_workflow(client, run_id, tree.notify):
             if logs is not None:
                 logs.follow_new(workflow)
             tree.update(workflow)
-    finally:
-        tree.region.release()
     return workflow
 
 

@@ -30,16 +30,18 @@ class LiveRegion:
         )
 
     def show(self, lines: Sequence[str]) -> None:
-        """Replace the lines. They must fit into `size`, unless `release` follows."""
+        """Replace the lines. They must fit into `size`, unless they are the last."""
         with self._lock:
             if lines != self._lines:
                 erase, self._lines = self._erase_sequence(), lines
                 self._write(erase + self._text())
 
-    def release(self) -> None:
-        """Leave the lines on the screen, and continue below them."""
-        with self._lock:
-            self._lines = ()
+    def close(self) -> None:
+        """Leave the lines on the screen, and block all threads that still want to write.
+
+        Python aborts if a daemon thread is writing to standard output as it exits.
+        """
+        self._lock.acquire()
 
     @contextmanager
     def suspended(self) -> Iterator[None]:
