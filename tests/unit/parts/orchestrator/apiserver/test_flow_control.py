@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -26,6 +27,7 @@ from decube.parts.orchestrator.model.flow_control import (
     default_flow_schemas,
     default_priority_levels,
 )
+from decube.parts.orchestrator.model.kinds import PRIORITY_LEVEL_CONFIGURATIONS
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -164,6 +166,20 @@ async def test_a_schema_applies_once_its_level_exists(plane: ControlPlane) -> No
     metrics = (await plane.api.exchange(Request("GET", "/metrics"))).content
     assert b'_current_executing_requests{priority_level="one"} 1\n' in metrics
     assert b'priority_level="one",reason="concurrency-limit"}' in metrics
+
+
+async def test_a_level_of_an_earlier_release_gets_its_defaults(plane: ControlPlane) -> None:
+    """Its shares were stored as null, which failed a request and disabled all levels."""
+    queue = {"type": "Queue", "queuing": {"queues": 0, "handSize": 0, "queueLengthLimit": 0}}
+    limits = {"nominalConcurrencyShares": None, "limitResponse": queue}
+    level = {
+        "metadata": {"name": "old", "uid": "1"},
+        "spec": {"type": "Limited", "limited": limits},
+    }
+    await plane.put(PRIORITY_LEVEL_CONFIGURATIONS.key("", "old"), json.dumps(level).encode())
+    await plane.until(lambda: plane.all("PriorityLevelConfiguration", "old"), "it is cached")
+    metrics = (await plane.api.exchange(Request("GET", "/metrics"))).content
+    assert b'_nominal_limit_seats{priority_level="old"} 66\n' in metrics
 
 
 async def test_default_objects_return_unless_an_administrator_takes_them_over(

@@ -24,13 +24,14 @@ from decube.parts.orchestrator.model.flow_control import EXEMPT
 from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, PRIORITY_LEVEL_CONFIGURATIONS
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 
 if TYPE_CHECKING:
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.kit.prometheus_text import MetricsPage
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
-    from decube.parts.orchestrator.model.api import FlowSchemaSpec
+    from decube.parts.orchestrator.model.api import FlowSchemaSpec, PriorityLevelConfiguration
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 
 _CACHED_MAX: Final = 4096
@@ -129,12 +130,9 @@ class FlowControlFilter:
         if self._changes == (changes := self._schemas.changes + self._levels.changes):
             return
         self._changes = changes
-        stored = (
-            decode_stored_object(PRIORITY_LEVEL_CONFIGURATIONS, entry.row.value, 0)
-            for entry in self._levels.entries()
-        )
+        stored = (_decode_priority_level(entry.row.value) for entry in self._levels.entries())
         levels = {name_of(level): level for level in stored}
-        self._seats.configure({name: level.get("spec", {}) for name, level in levels.items()})
+        self._seats.configure({name: level["spec"] for name, level in levels.items()})
         self._classes, self._cached = [], {}
         for entry in self._schemas.entries():
             schema = decode_stored_object(FLOW_SCHEMAS, entry.row.value, 0)
@@ -147,6 +145,14 @@ class FlowControlFilter:
                 level = self._seats.levels[name]
                 self._classes.append(RequestClass(name_of(schema), spec, name, level, headers))
         self._classes.sort(key=_matching_order)
+
+
+def _decode_priority_level(value: bytes) -> PriorityLevelConfiguration:
+    """Decode a priority level with its defaults, which earlier releases did not store."""
+    level = decode_stored_object(PRIORITY_LEVEL_CONFIGURATIONS, value, 0)
+    level.setdefault("spec", {})
+    strategy_of(PRIORITY_LEVEL_CONFIGURATIONS).set_defaults(level)
+    return level
 
 
 def _matching_order(request_class: RequestClass) -> tuple[bool, int, str]:
