@@ -7,11 +7,19 @@ earlier versions trust only self-signed certificates of a bundle.
 
 from __future__ import annotations
 
+import os
 import ssl
-from typing import TYPE_CHECKING
+import sys
+from contextlib import suppress
+from pathlib import Path
+from typing import Final
 
-if TYPE_CHECKING:
-    from pathlib import Path
+_SYSTEM_BUNDLES: Final = (
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+)
 
 
 def client_context(ca_pem: str | None = None, *, ca_file: Path | None = None) -> ssl.SSLContext:
@@ -19,6 +27,11 @@ def client_context(ca_pem: str | None = None, *, ca_file: Path | None = None) ->
     # Bundles have comments in any language, but `cadata` must be ASCII.
     ca_data = ca_pem.encode("ascii", "replace").decode() if ca_pem else None
     context = ssl.create_default_context(cafile=ca_file, cadata=ca_data)
+    if not (ca_data or ca_file) and _has_bundle_of_its_own():
+        for bundle in _SYSTEM_BUNDLES:
+            with suppress(OSError):
+                context.load_verify_locations(bundle)
+                break
     return verifying_like_go(context)
 
 
@@ -27,3 +40,8 @@ def verifying_like_go(context: ssl.SSLContext) -> ssl.SSLContext:
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
+
+
+def _has_bundle_of_its_own() -> bool:
+    """Return whether Python's default lacks the CAs that were added to the machine, as conda's."""
+    return "SSL_CERT_FILE" not in os.environ and Path(sys.base_prefix, "ssl", "cert.pem").exists()

@@ -73,6 +73,18 @@ def test_any_certificate_of_a_bare_chain_can_be_trusted(tmp_path: Path, *, is_ne
     assert output.split() == ["accepted", "accepted", "accepted", "rejected"]
 
 
+def test_conda_trusts_the_authorities_of_the_machine(tmp_path: Path) -> None:
+    """Its OpenSSL reads only a bundle of its own, which lacks the CA of a company."""
+    write_bare_certificates(tmp_path, {"server": "intermediate", "intermediate": "intermediate"})
+    program = (
+        "import sys; from decube.kit.crypto import trust; trust._SYSTEM_BUNDLES = sys.argv[1:]; "
+        "print(trust.client_context().get_ca_certs())"
+    )
+    bundles = (tmp_path / "absent", tmp_path / "intermediate")
+    command = [require("newer Python"), "-B", "-c", program, *bundles]
+    assert "'intermediate'" in subprocess.check_output(command, cwd=ROOT / "src", env={}, text=True)
+
+
 def test_no_client_has_the_defaults_of_python() -> None:
     files = (ROOT / "src").rglob("*.py")
     users = [file.name for file in files if b"create_default_context" in file.read_bytes()]
