@@ -23,6 +23,7 @@ from decube.kit.process.memory import (
     release_free_memory,
     use_single_malloc_arena,
 )
+from decube.kit.process.open_files import raise_open_file_limit
 from decube.kit.process.signals import run_until_signal
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
@@ -101,6 +102,7 @@ def run(client_config: ClientConfig, options: AgentOptions, ready: Callable[[str
     # A decoded API object is hundreds of allocations, so the default of 700 collects constantly.
     gc.set_threshold(*GC_THRESHOLDS)
     use_single_malloc_arena()
+    raise_open_file_limit()  # Each watch of a pod is a relayed connection.
     import_dnspython()
     with lock_directory(options.data, "an agent"):
         save_node_name(options.data, options.name)

@@ -1,0 +1,13 @@
+"""The limit of open files, which Python, unlike Go, leaves at the shell's 1,024."""
+
+import resource
+from typing import Final
+
+_OPEN_FILES: Final = 65_536
+"""As in the systemd units. Children inherit it, and some close every possible descriptor."""
+
+
+def raise_open_file_limit() -> None:
+    """Raise the soft limit to what a service needs, as far as the hard limit allows."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(soft, min(hard, _OPEN_FILES)), hard))
