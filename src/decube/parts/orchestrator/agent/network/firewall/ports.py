@@ -123,7 +123,7 @@ class _ChainEvaluator:
 
     def _evaluate(self, chain: str, port: Port) -> _Verdict:
         may_have_returned = False
-        for rule in self._rules[chain]:
+        for rule in self._rules.get(chain, ()):
             target, is_certain = self._match(rule, port)
             verdict = self._evaluate(target, port) if target in self._rules else target.lower()
             if verdict in ("accept", "vmap", "may accept"):
