@@ -125,7 +125,7 @@ store-under-test:
 	cargo build --workspace --locked --features decube-etcd-api/broken --example store_under_test
 
 bench: build venv peers kine redis tools/peers/bin/envtest-start ## compare with a real etcd; writes docs/benchmarks.md
-	$(UV) sync --frozen --no-install-project --inexact --group bench --python $(PYTHON)
+	$(UV) sync --frozen --no-install-project --inexact --group bench --python $(BIN)/python
 	$(BIN)/python -m tools.bench
 
 fmt: $(VENV)/.synced ## format everything
@@ -302,7 +302,7 @@ clean: ## remove all build results
 
 # The oldest supported version. Without a network, the machine's Python serves.
 .tools/python/bin/python:
-	micromamba create --yes --quiet --prefix $(CURDIR)/.tools/python --channel conda-forge python=3.11 >/dev/null || \
+	micromamba create --yes --quiet --prefix "$(CURDIR)/.tools/python" --channel conda-forge python=3.11 >/dev/null || \
 	  { rm -rf .tools/python; python3 -m venv --without-pip .tools/python; }
 
 .tools/uv/bin/uv: | $(OWN_PYTHON)
@@ -315,8 +315,9 @@ $(VENV)/.build-tools: pyproject.toml uv.lock | $(UV) $(OWN_PYTHON)
 	$(UV) sync --frozen --no-install-project --inexact --no-default-groups --group build --python $(PYTHON)
 	@touch $@
 
+# With another Python than its own, uv would replace the venv, and with it the build.
 $(VENV)/.synced: $(VENV)/.build-tools
-	$(UV) sync --frozen --no-install-project --inexact --python $(PYTHON)
+	$(UV) sync --frozen --no-install-project --inexact --python $(BIN)/python
 	@touch $@
 
 # Without --group, maturin may install the group `dev`.
