@@ -70,6 +70,7 @@ class PlannedRun:
                 arguments=arguments,
                 is_workflow=True,
                 steps=in_execution_order(spec.steps),
+                earlier_users=() if retry_of is None else (retry_of.run.spec.user,),
             ),
         )
         if retry_of is not None:
@@ -131,9 +132,9 @@ class PlannedRun:
         self.run = decide(self.run, Decision("approve", user, is_approved), self.now)
         self.settle()
 
-    def cancel(self) -> list[str]:
+    def cancel(self, user: User = ANN) -> list[str]:
         """Cancel the run, and return the children that are to be cancelled."""
-        self.run = cancel(self.run, ANN.name, self.now)
+        self.run = cancel(self.run, user.name, self.now)
         self.settle()
         stopped = self.plan.cancellations
         return [name for name, child in self.children.items() if child.metadata.name in stopped]

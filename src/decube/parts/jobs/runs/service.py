@@ -151,6 +151,7 @@ class RunService:
             priority=spec.priority,
             callback_url=spec.callback_url,
             retry_of=run_id,
+            earlier_users=tuple(dict.fromkeys((*spec.earlier_users, spec.user))),
         )
         draft = await self._build_run(user, request)
         if adapt is not None:
@@ -219,6 +220,7 @@ class RunService:
                 step_jobs=await self._catalog.admit_steps(job, user, arguments),
                 steps=in_execution_order(job.spec.steps),
                 secret_parameters=tuple(secret),
+                earlier_users=request.earlier_users,
             )
         metadata = ObjectMeta(
             name=self.new_id(),

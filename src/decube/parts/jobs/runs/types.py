@@ -105,8 +105,8 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     A run that `is_workflow` is never dispatched: `workflows/` executes its `steps`, with the
     definitions in `step_jobs`, and passes on the arguments named in `secret_parameters`. The run of
     a `step` has the id of that run as its `parent`; it `is_inline` unless the step names another
-    job. `held_limits` are the concurrency limits that its ancestors hold. `earlier_users` requested
-    the runs that a workflow's run continues.
+    job. `held_limits` are the concurrency limits that its ancestors hold. `earlier_users` count as
+    requesters of a workflow too: those of the runs that it retries, or who know a trigger's secret.
     """
 
     job: str = ""
@@ -196,7 +196,8 @@ class RunRequest(msgspec.Struct, frozen=True, kw_only=True):
 
     Repeating an `idempotency_key` for the same user and job returns the first run. `priority` None
     means the job's priority. With `is_alone`, the run waits until no other run of its schedule is
-    active. `notify` adds receivers to the job's.
+    active. `notify` adds receivers to the job's. `earlier_users` may have chosen the arguments, so
+    they cannot approve a step.
     """
 
     job: str
@@ -210,3 +211,4 @@ class RunRequest(msgspec.Struct, frozen=True, kw_only=True):
     is_alone: bool = False
     retry_of: str = ""
     notify: tuple[Notification, ...] = ()
+    earlier_users: tuple[str, ...] = ()

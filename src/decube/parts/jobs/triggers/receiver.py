@@ -142,7 +142,10 @@ class DeliveryReceiver:
         trigger, run_id = delivery.trigger, self._runs.new_id()
         self._triggers.authorize(trigger.spec.owner)
         request = RunRequest(
-            job=trigger.spec.job, arguments=arguments, trigger=trigger.metadata.name
+            job=trigger.spec.job,
+            arguments=arguments,
+            trigger=trigger.metadata.name,
+            earlier_users=self._triggers.secret_users(trigger.spec),
         )
         companions = Companions(
             compares=(is_absent(delivery.key), is_absent(RUNS.key(Namespace(""), run_id))),

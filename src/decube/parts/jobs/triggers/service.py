@@ -213,9 +213,15 @@ class TriggerService:
     def valid_secrets(self, spec: TriggerSpec) -> tuple[str, ...]:
         """Return the secrets with which a delivery may be signed now. Raises `KeyMissing`."""
         secrets = self._catalog.open(spec.secrets)
-        has_previous = rfc3339(self._clock.now()) < spec.previous_secret_expires_at
-        names = (_CURRENT, _PREVIOUS) if has_previous else (_CURRENT,)
+        names = (_CURRENT, _PREVIOUS) if self._has_previous_secret(spec) else (_CURRENT,)
         return tuple(secrets[name] for name in names if name in secrets)
+
+    def secret_users(self, spec: TriggerSpec) -> tuple[str, ...]:
+        """Return the users who set the valid secrets, and can therefore sign a delivery."""
+        return spec.secret_users if self._has_previous_secret(spec) else spec.secret_users[:1]
+
+    def _has_previous_secret(self, spec: TriggerSpec) -> bool:
+        return rfc3339(self._clock.now()) < spec.previous_secret_expires_at
 
     async def _admit(self, trigger: Trigger) -> None:
         """Authorize the owner, and validate all that is known before a delivery."""
@@ -271,6 +277,7 @@ class TriggerService:
             spec,
             secrets=await self._catalog.seal(secrets),
             secret_id=self._ids.request_id(),
+            secret_users=(spec.user, *spec.secret_users)[: len(secrets)],
             secret_created_at=rfc3339(now),
             previous_secret_expires_at=expires_at if _PREVIOUS in secrets else "",
         )

@@ -46,6 +46,7 @@ class TriggerSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     `secrets` is the ciphertext of the signing secret, and of the previous one, which is valid until
     `previous_secret_expires_at`. It is "" after a rollback that would have undone its revocation.
     `secret_id` changes with the secret, unlike the ciphertext, which a key rotation changes too.
+    `secret_users` set the current secret and the previous one, in this order.
     """
 
     job: str = ""
@@ -58,6 +59,7 @@ class TriggerSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     groups: tuple[str, ...] = ()
     secrets: str = ""
     secret_id: str = ""
+    secret_users: tuple[str, ...] = ()
     secret_created_at: str = ""
     previous_secret_expires_at: str = ""
 

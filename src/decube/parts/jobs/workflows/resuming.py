@@ -32,6 +32,8 @@ def resume_from_failure(earlier: Run, run: Run) -> Run:
         statuses[step.name] = StepStatus(step.name)
         if result is None or not _is_unchanged(step, earlier.spec, run.spec):
             continue
+        if result.decided_by and _was_vetoed(earlier):
+            continue
         if not all(statuses[need].finished_at for need in step.needs):
             continue
         if result.state == "SKIPPED" or (
@@ -42,12 +44,12 @@ def resume_from_failure(earlier: Run, run: Run) -> Run:
         elif step.fan_out is not None and not _has_later_step_run(earlier, step.name):
             done = tuple(entry for entry in result.runs if entry.state == "SUCCEEDED")
             statuses[step.name] = StepStatus(step.name, runs=done)
-    users = tuple(dict.fromkeys((*earlier.spec.earlier_users, earlier.spec.user)))
-    return replace(
-        run,
-        spec=replace(run.spec, earlier_users=users),
-        status=replace(run.status, steps=tuple(statuses.values())),
-    )
+    return replace(run, status=replace(run.status, steps=tuple(statuses.values())))
+
+
+def _was_vetoed(run: Run) -> bool:
+    """Return whether somebody other than its requester cancelled a run: its approvals are void."""
+    return run.status.cancelled_by not in ("", run.spec.user)
 
 
 def _is_unchanged(step: Step, old: RunSpec, new: RunSpec) -> bool:

@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from msgspec.structs import replace
 from tests.support.access.keyring import keyring_of
 from tests.support.store.backends import embedded
 
@@ -35,7 +36,7 @@ from decube.parts.jobs.triggers.service import (
     TriggerService,
 )
 from decube.parts.jobs.triggers.types import DELIVERIES_PREFIX, TRIGGERS, PayloadCondition
-from decube.parts.jobs.types import EnvVars, JobSpec, Parameter
+from decube.parts.jobs.types import EnvVars, JobSpec, Parameter, Step
 from decube.parts.jobs.webhook_signatures import signature_headers
 from decube.store.types import KeyRange, RangeRequest
 
@@ -273,3 +274,23 @@ async def test_what_was_signed_before_records_were_lost_is_rejected(server: Serv
         await server.send("1")
     await server.clock.advance(1)
     assert (await server.send("2")).result == "started"
+
+
+async def test_who_can_sign_a_delivery_is_a_requester_of_its_workflow(server: Server) -> None:
+    """An update by a colleague let the user who knew the secret approve their own run."""
+    steps = (Step("a", command=("true",)),)
+    await server.jobs.update("deploy", replace(JOB, command=(), steps=steps), {})
+    carol = replace(ADA, name="carol")
+
+    async def requesters(tag: str, secret: str) -> set[str]:
+        spec = (await server.runs.get((await server.send(tag, secret)).run)).spec
+        return {spec.user, *spec.earlier_users}
+
+    await server.create()
+    await server.triggers.update("ci", TriggerChange(arguments={"to": "prod"}), carol)
+    assert await requesters("1", SECRET) == {ADA.name, "carol"}
+    rotation = SecretRotation(secret=NEW_SECRET, keep_previous_seconds=60)
+    await server.triggers.rotate("ci", rotation, carol)
+    assert await requesters("2", SECRET) == {ADA.name, "carol"}
+    await server.clock.advance(60)
+    assert await requesters("3", NEW_SECRET) == {"carol"}

@@ -10,7 +10,7 @@ import msgspec
 import pytest
 from tests.support.access.keyring import keyring_of
 from tests.support.jobs.executors import FakeExecutor, dispatching
-from tests.support.jobs.workflows import ANN, step, workflow
+from tests.support.jobs.workflows import ANN, BOB, step, workflow
 from tests.support.store.backends import embedded
 
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
@@ -27,6 +27,7 @@ from decube.parts.jobs.runs.service import RunService
 from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.types import JobSpec
+from decube.parts.jobs.workflows.approvals import Decision
 from decube.parts.jobs.workflows.service import WorkflowService
 
 if TYPE_CHECKING:
@@ -218,3 +219,17 @@ async def test_after_a_rollback_a_retry_continues_with_the_step_in_doubt(server:
     assert (await server.ended(retry.metadata.name)).status.state == "SUCCEEDED"
     assert (await server.runs.get(run_id)).status.state == "LOST"
     assert (await server.runs.get(run.status.steps[1].runs[0].id)).status.state == "CANCELLED"
+
+
+async def test_a_retry_by_another_user_does_not_let_the_requester_approve(server: Server) -> None:
+    await server.jobs.create("inner", workflow(step("go", approval={"groups": ["release"]})), {})
+    first = await server.start(workflow(step("n", job="inner")))
+    await server.runs.cancel(first, ANN)
+    await server.ended(first)
+    retry = await server.workflows.retry(first, BOB)
+    outer = await server.until(retry.metadata.name, lambda run: run.status.steps)
+    for user in (ANN, BOB):
+        with pytest.raises(Denied, match="did not request the run"):
+            await server.workflows.decide(
+                outer.status.steps[0].runs[0].id, Decision("go", user, is_approved=True)
+            )

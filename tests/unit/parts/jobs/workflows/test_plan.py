@@ -10,7 +10,7 @@ import pytest
 from msgspec.structs import replace
 from tests.support.jobs.workflows import ANN, BOB, PlannedRun, release, step, workflow
 
-from decube.access.users import OWNER
+from decube.access.users import OWNER, User
 from decube.kit.errors import Conflict, Denied, Invalid
 from decube.parts.jobs.runs.states import awaits_decision, mark_in_doubt
 from decube.parts.jobs.types import StoredFile
@@ -263,3 +263,11 @@ def test_random_graphs_end_and_no_step_overlaps_an_ancestor(seed: int) -> None:
         if dice.random() < 0.03:
             flow.cancel()
     assert flow.run.status.finished_at
+
+
+@pytest.mark.parametrize(("user", "state"), [(ANN, "SUCCEEDED"), (BOB, "AWAITING_APPROVAL")])
+def test_an_approver_who_cancels_withdraws_the_approval(user: User, state: str) -> None:
+    first = deploying()
+    first.cancel(user)
+    first.end(*first.active, state="CANCELLED")
+    assert PlannedRun(release(), retry_of=first).states["approve"] == state
