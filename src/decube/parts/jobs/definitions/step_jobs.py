@@ -102,6 +102,13 @@ def _validate_call(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -> No
     job = jobs[step.job].spec
     if job.steps:
         reject_fields(step, ("fan_out", "requires", *OVERRIDES), "a step that names a workflow")
+    # Its labels decide which machines get its secrets.
+    for label, value in step.requires.items():
+        if job.requires.get(label, value) != value:
+            raise Invalid(
+                f"job {step.job} requires {label}={job.requires[label]}: a step can only add labels",
+                field="requires",
+            )
     own = {parameter.name: parameter for parameter in spec.env_vars.args}
     given = dict.fromkeys(step.arguments, "text")
     for taken in step.inputs:

@@ -233,3 +233,10 @@ async def test_a_retry_by_another_user_does_not_let_the_requester_approve(server
             await server.workflows.decide(
                 outer.status.steps[0].runs[0].id, Decision("go", user, is_approved=True)
             )
+
+
+async def test_a_step_cannot_send_a_job_to_other_machines(server: Server) -> None:
+    await server.publish("inner", requires={"zone": "vault"})
+    with pytest.raises(Invalid, match="step a: job inner requires zone=vault"):
+        await server.start(workflow(step("a", job="inner", requires={"zone": "lab"})))
+    await server.start(workflow(step("a", job="inner", requires={"zone": "vault", "os": "linux"})))
