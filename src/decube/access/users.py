@@ -9,7 +9,7 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-Method = Literal["anonymous", "certificate", "token", "signed-token", "jwt", "socket"]
+Method = Literal["anonymous", "certificate", "token", "signed-token", "jwt", "socket", "internal"]
 
 AUTHENTICATED: Final = "system:authenticated"
 UNAUTHENTICATED: Final = "system:unauthenticated"

@@ -33,13 +33,15 @@ class Caller:
 
     Without access control, `user` is anonymous unless the handler sets it. `authorization` is the
     metadata of that name, or "". `address` has no port. A handler that has waited awaits `recheck`
-    before it responds, which raises if the token has expired or the permission was revoked.
+    before it responds, which raises if the token has expired or the permission was revoked. A handler
+    sets `object_name` to name its object in the audit log more precisely than the request does.
     """
 
     authorization: str
     address: str
     recheck: Callable[[], Awaitable[None]]
     user: User = ANONYMOUS
+    object_name: str = ""
 
     def __repr__(self) -> str:
         return f"Caller(user={self.user.name!r}, address={self.address!r})"

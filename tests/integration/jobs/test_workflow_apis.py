@@ -56,6 +56,9 @@ def test_steps_are_approved_rejected_and_retried(node: NodeProcess) -> None:
         )
     owner_of(node).call("POST", JOBS, body=GATES)
     ann, bob, eve = user(node, "ann", "release"), user(node, "bob", "release"), user(node, "eve")
+    late = step("late", approval={"groups": ["release"], "timeout_seconds": 1})
+    owner_of(node).call("POST", JOBS, body={"name": "hurried", "steps": [late]})
+    ignored = ann.call("POST", RUNS, body={"job": "hurried"})["run"]["id"]
     run = ann.call("POST", RUNS, body={"job": "gates"})["run"]["id"]
     waiting = wait_for(ann, run, "AWAITING_APPROVAL", "WAITING")
     assert (waiting["run"]["is_workflow"], waiting["steps"][0]["approval"]["message"]) == (
@@ -85,6 +88,7 @@ def test_steps_are_approved_rejected_and_retried(node: NodeProcess) -> None:
         assert (first.reused_from, first.approval.comment) == (run, "fine")
         call(bob, "ApproveStep", pb.DecideStepRequest(id=retry, step="second"))
     assert ann.call("GET", f"{RUNS}/{retry}", query={"wait": "30"})["run"]["exit_code"] == 0
+    wait_for(ann, ignored, "TIMED_OUT")
 
     node.stop()
     lines = (node.directory / "data" / "audit.log").read_text().splitlines()
@@ -94,4 +98,8 @@ def test_steps_are_approved_rejected_and_retried(node: NodeProcess) -> None:
         ("eve", f"{run}/first", 403),
         ("bob", f"{run}/first", 200),
     ]
-    assert [entry["name"] for entry in entries[3:]] == [retry]
+    assert [entry["name"] for entry in entries[3:]] == [f"{retry}/second"]
+    entries = [json.loads(line) for line in lines if "system:workflows" in line]
+    assert [(entry["resource"], entry["name"], entry["reason"]) for entry in entries] == [
+        ("runs/reject", f"{ignored}/late", "nobody decided within 1 seconds")
+    ]

@@ -50,6 +50,7 @@ from decube.parts.jobs.triggers.receiver import DeliveryReceiver
 from decube.parts.jobs.triggers.retention import DeliveryRetention
 from decube.parts.jobs.triggers.service import TriggerService
 from decube.parts.jobs.triggers.types import TRIGGERS
+from decube.parts.jobs.workflows.audit import audit_timeouts
 from decube.parts.jobs.workflows.service import WorkflowService
 from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.rest.cors import Cors
@@ -66,6 +67,7 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.keyring.service import Keyring
     from decube.objects.codec import UnreadableRows
+    from decube.parts.jobs.runs.types import Run
     from decube.store.protocol import Store
 _LOST_EXECUTORS_INTERVAL_S: Final = 1.0
 _GARBAGE_COLLECTION_INTERVAL_S: Final = 60.0
@@ -158,6 +160,7 @@ class JobsPart(Part):
         self._deliveries = DeliveryRetention(store, stored_triggers, needs.is_leader, clock)
         self._metrics = AutomationMetrics(store, unreadable, self._receiver, self._sender)
         self._register_metrics(needs.metrics)
+        storage.on_change = self._observe_change
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:
         """Return the REST routes of jobs, secrets, logs, runs, executors and schedules."""
@@ -215,7 +218,13 @@ class JobsPart(Part):
         approvals = self.services.workflows.engine.awaiting_approval
         registry.register(QueueMetrics(self.services.dispatcher, approvals, self._clock))
         registry.register(self._metrics)
-        self._storage.on_change = TransitionMetrics(registry, self._clock).observe
+        self._transitions = TransitionMetrics(registry, self._clock)
+
+    def _observe_change(self, old: Run, new: Run) -> None:
+        """Count and audit a change of a run that this server has committed."""
+        self._transitions.observe(old, new)
+        if old.status.steps and (audit := self._needs.guard.audit) is not None:
+            audit_timeouts(audit, RandomIds(), old, new)
 
     async def _detect_lost_executors(self) -> None:
         while True:

@@ -141,6 +141,8 @@ class AuthorizedCall:
         if audit is None:
             return
         user, attributes = self.caller.user, self._attributes
+        if name := self.caller.object_name:
+            attributes = Attributes(attributes.permission, attributes.namespace, name)
         request_body = response_body = b""
         if self.is_allowed and audit.has_request_body(user, attributes):
             request_body = _encode_for_audit(self._request, audit.body_bytes_max)

@@ -42,6 +42,8 @@ if TYPE_CHECKING:
 
 _SERVICE: Final = "proto.DeCubeJobService"
 _COUNT_MAX: Final = 1 << 53
+_AUDITED_NAME_LENGTH_MAX: Final = 100
+"""More than any run and step have; a request can name anything."""
 M = TypeVar("M", bound="Message")
 S = TypeVar("S", bound=msgspec.Struct)
 _BYTES_PER_UNIT = 100
@@ -166,6 +168,7 @@ class RunRpcHandlers:
     async def _decide(
         self, request: pb.DecideStepRequest, caller: Caller, *, is_approved: bool
     ) -> pb.RunStepsResponse:
+        caller.object_name = f"{request.id}/{request.step}"[:_AUDITED_NAME_LENGTH_MAX]
         decision = Decision(request.step, self._user_of(caller), is_approved, request.comment)
         return await self._to_steps_response(
             await self._services.workflows.decide(request.id, decision)
