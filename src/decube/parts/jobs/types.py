@@ -77,7 +77,7 @@ class Retries(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Notification(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A receiver that is notified when a run of the job finishes.
+    """A receiver that is notified when a run of the job finishes, or a step awaits `approval`.
 
     `to` is a URL, or an address for `mail`. A confidential URL, such as a Slack webhook, can be
     kept in one of the job's secrets; `secret` is then the name of that secret.
@@ -86,7 +86,7 @@ class Notification(msgspec.Struct, frozen=True, omit_defaults=True):
     type: Literal["webhook", "slack", "mail"]
     to: str = ""
     secret: str = ""
-    when: Literal["always", "failure", "success"] = "always"
+    when: Literal["always", "failure", "success", "approval"] = "always"
 
 
 class StoredFile(msgspec.Struct, frozen=True):

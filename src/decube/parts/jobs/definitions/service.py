@@ -121,8 +121,8 @@ class DefinitionService:
         """Validate a job, in a worker thread if that is expensive. Raises `Invalid`."""
         spec = job.spec
         await offload(len(job.metadata.labels) + parameters_weight(spec), validate_job, job)
+        await offload(steps_weight(spec), validate_steps, spec)
         if spec.steps:
-            await offload(steps_weight(spec), validate_steps, spec)
             await read_step_jobs(job.metadata.name, spec, self.get)
 
     async def _secrets_resource_version(self, name: str) -> ResourceVersion | None:

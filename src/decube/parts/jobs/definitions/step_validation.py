@@ -47,6 +47,8 @@ STEPS_MAX: Final = 100
 CONDITIONS_MAX: Final = 20
 MACHINES_MAX: Final = 500
 """The machines of one fan-out."""
+APPROVAL_NOTIFICATIONS_MAX: Final = 40
+"""All approvals can start in one transaction, and etcd limits the number of its writes."""
 TEXT_LENGTH_MAX: Final = 1000
 _STEP_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]{0,62}")
 _END_STATES: Final = ("SUCCEEDED", "FAILED", "CANCELLED", "TIMED_OUT", "LOST", "SKIPPED")
@@ -56,6 +58,7 @@ _EXECUTION_FIELDS: Final = ("fan_out", "arguments", "inputs", "outputs", "result
 
 def validate_steps(spec: JobSpec) -> None:
     """Validate the steps of a job, if it has any. Raises `Invalid`."""
+    _validate_approval_receivers(spec)
     if not spec.steps:
         return
     _validate_workflow(spec)
@@ -107,6 +110,19 @@ def _validate_workflow(spec: JobSpec) -> None:
     declared |= {secret.name for secret in spec.env_vars.secrets}
     if reserved := sorted(declared & _STEP_VARIABLES):
         raise Invalid(f"env_vars {reserved[0]} is reserved: steps get it", field="env_vars")
+
+
+def _validate_approval_receivers(spec: JobSpec) -> None:
+    receivers = sum(receiver.when == "approval" for receiver in spec.notify)
+    approvals = sum(step.approval is not None for step in spec.steps)
+    if receivers and not approvals:
+        raise Invalid("notify: when is approval, but no step of this job is one", field="notify")
+    if receivers * approvals > APPROVAL_NOTIFICATIONS_MAX:
+        raise Invalid(
+            f"notify: {receivers} receivers of {approvals} approvals need more than "
+            f"{APPROVAL_NOTIFICATIONS_MAX} notifications",
+            field="notify",
+        )
 
 
 def _validate_names(steps: Sequence[Step]) -> None:

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.config.sections.jobs import NotificationSettings
+    from decube.parts.jobs.notifications.events import AwaitedApproval
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.types import Notification
 
@@ -42,15 +43,24 @@ class NotificationDelivery:
     mail_server: MailServer | None = None
     mail_sender: str = ""
 
-    async def send(self, run: Run, receiver: Notification, message_id: str, now: datetime) -> None:
+    async def send(
+        self,
+        run: Run,
+        receiver: Notification,
+        message_id: str,
+        now: datetime,
+        awaited: AwaitedApproval | None = None,
+    ) -> None:
         """Send a notification, and return once the receiver has accepted it.
+
+        It announces the `awaited` approval, or else the end of the run.
 
         Raises `Unavailable` for a temporary failure, and `Invalid` or `Denied` for a permanent one.
         """
         if receiver.type == "mail":
             if self.mail_server is None:
                 raise Invalid("no mail is sent: set jobs.notifications.mail_server")
-            mail = mail_message(run, self.mail_sender, receiver.to, message_id)
+            mail = mail_message(run, self.mail_sender, receiver.to, message_id, awaited)
             await self.mail_server.send(mail)
             return
         url = receiver.to
@@ -60,9 +70,9 @@ class NotificationDelivery:
             url, f"the secret {receiver.secret}" if receiver.secret else "the URL"
         )
         if receiver.type == "slack":
-            await self.poster.post(target, {}, slack_body(run))
+            await self.poster.post(target, {}, slack_body(run, awaited))
             return
-        body = webhook_body(run)
+        body = webhook_body(run, awaited)
         headers = signature_headers(self.signing_secret, message_id, now, body)
         await self.poster.post(target, headers, body)
 

@@ -1,4 +1,4 @@
-"""Renders the webhook, Slack and mail messages for a finished run. No I/O.
+"""Renders the webhook, Slack and mail messages for a finished run or an approval. No I/O.
 
 User-controlled strings are escaped: they cannot inject a mail header, mention a channel, or become
 a link.
@@ -7,7 +7,6 @@ a link.
 from __future__ import annotations
 
 import re
-from datetime import datetime
 from email.message import EmailMessage
 from email.policy import default
 from email.utils import format_datetime, parseaddr
@@ -15,7 +14,10 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.parts.jobs.notifications.events import event_time
+
 if TYPE_CHECKING:
+    from decube.parts.jobs.notifications.events import AwaitedApproval
     from decube.parts.jobs.runs.types import Run
 
 _REASON_LENGTH_MAX: Final = 1000
@@ -50,9 +52,36 @@ class WebhookPayload(msgspec.Struct, frozen=True, kw_only=True):
     finished_at: str
 
 
-def webhook_body(run: Run) -> bytes:
-    """Return the JSON body of the webhook for a finished run."""
+class ApprovalPayload(msgspec.Struct, frozen=True, kw_only=True):
+    """The body of the webhook for a step that awaits approval since `started_at`."""
+
+    id: str
+    job: str
+    state: str = "AWAITING_APPROVAL"
+    step: str
+    groups: tuple[str, ...]
+    message: str
+    user: str
+    started_at: str
+    timeout_seconds: int
+
+
+def webhook_body(run: Run, awaited: AwaitedApproval | None = None) -> bytes:
+    """Return the JSON body of the webhook for an approval, or else for the end of the run."""
     metadata, spec, status = run.metadata, run.spec, run.status
+    if awaited is not None:
+        return msgspec.json.encode(
+            ApprovalPayload(
+                id=metadata.name,
+                job=spec.job,
+                step=awaited.step,
+                groups=awaited.approval.groups,
+                message=awaited.approval.message,
+                user=spec.user,
+                started_at=awaited.started_at,
+                timeout_seconds=awaited.approval.timeout_seconds,
+            )
+        )
     return msgspec.json.encode(
         WebhookPayload(
             name=metadata.name,
@@ -73,27 +102,43 @@ def webhook_body(run: Run) -> bytes:
     )
 
 
-def slack_body(run: Run) -> bytes:
+def slack_body(run: Run, awaited: AwaitedApproval | None = None) -> bytes:
     """Return the JSON body for an incoming webhook of Slack, Mattermost and compatibles."""
-    text = f"{_format_title(run)}\n{_format_run_details(run)}".translate(_SLACK_ESCAPES)
+    text = "\n".join(_title_and_details(run, awaited)).translate(_SLACK_ESCAPES)
     return msgspec.json.encode({"text": text, "mrkdwn": False})
 
 
-def mail_message(run: Run, sender: str, receiver: str, message_id: str) -> EmailMessage:
-    """Return the mail that announces a finished run, as RFC 5322 specifies it.
+def mail_message(
+    run: Run, sender: str, receiver: str, message_id: str, awaited: AwaitedApproval | None = None
+) -> EmailMessage:
+    """Return the mail that announces an approval or the end of a run, as RFC 5322 specifies it.
 
     Retries have the same `Message-ID` and `Date`, so that mail programs drop a duplicate.
     """
     domain = parseaddr(sender)[1].rpartition("@")[2]
     mail = EmailMessage(_MAIL_POLICY)
-    mail["Date"] = format_datetime(datetime.fromisoformat(run.status.finished_at))
+    title, details = _title_and_details(run, awaited)
+    mail["Date"] = format_datetime(event_time(run, awaited))
     mail["Message-ID"] = f"<{message_id}@{domain if _DOMAIN.fullmatch(domain) else 'localhost'}>"
-    mail["Subject"] = _in_one_line(_format_title(run))
+    mail["Subject"] = _in_one_line(title)
     mail["From"] = sender
     mail["To"] = receiver
     mail["Auto-Submitted"] = "auto-generated"
-    mail.set_content(f"{_format_run_details(run)}\n")
+    mail.set_content(f"{details}\n")
     return mail
+
+
+def _title_and_details(run: Run, awaited: AwaitedApproval | None) -> tuple[str, str]:
+    if awaited is None:
+        return _format_title(run), _format_run_details(run)
+    lines = {
+        "Run": run.metadata.name,
+        "User": run.spec.user,
+        "Message": awaited.approval.message,
+        "Groups": ", ".join(awaited.approval.groups),
+        "Approve": f"decube jobs approve {run.metadata.name} {awaited.step}",
+    }
+    return f"{run.spec.job}: step {awaited.step} awaits approval", _format_lines(lines)
 
 
 def _format_title(run: Run) -> str:
@@ -112,6 +157,10 @@ def _format_run_details(run: Run) -> str:
         "Finished": status.finished_at,
         "Reason": status.reason[:_REASON_LENGTH_MAX],
     }
+    return _format_lines(lines)
+
+
+def _format_lines(lines: dict[str, str]) -> str:
     return "\n".join(f"{name}: {_in_one_line(text)}" for name, text in lines.items() if text)
 
 

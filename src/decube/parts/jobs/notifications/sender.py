@@ -19,6 +19,7 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.objects.cache import Cache
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
+from decube.parts.jobs.notifications.events import awaited_approval, event_time
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, parse_outbox_key, receivers_of
 from decube.reconcile.leader import LeaderController
 from decube.store.types import Delete, KeyRange, KeyValue, Txn
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
     from decube.config.sections.jobs import NotificationSettings
     from decube.objects.cache_storage import Entry
     from decube.parts.jobs.notifications.delivery import NotificationDelivery, SecretOf
+    from decube.parts.jobs.notifications.events import AwaitedApproval
+    from decube.parts.jobs.runs.outbox import OutboxItem
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.types import Notification
     from decube.store.protocol import Store
@@ -48,7 +51,14 @@ _log = structlog.get_logger("decube.notifications")
 class Deliverer(Protocol):
     """Sends one notification; implemented by `NotificationDelivery`."""
 
-    async def send(self, run: Run, receiver: Notification, message_id: str, now: datetime) -> None:
+    async def send(
+        self,
+        run: Run,
+        receiver: Notification,
+        message_id: str,
+        now: datetime,
+        awaited: AwaitedApproval | None = None,
+    ) -> None:
         """Send a notification, and return once the receiver has accepted it."""
         ...
 
@@ -61,11 +71,18 @@ class LazyDelivery:
         self._secret_of = secret_of
         self._delivery: NotificationDelivery | None = None
 
-    async def send(self, run: Run, receiver: Notification, message_id: str, now: datetime) -> None:
+    async def send(
+        self,
+        run: Run,
+        receiver: Notification,
+        message_id: str,
+        now: datetime,
+        awaited: AwaitedApproval | None = None,
+    ) -> None:
         """Send one notification; see `NotificationDelivery.send`."""
         if self._delivery is None:
             self._delivery = await asyncio.to_thread(self._create_delivery)
-        await self._delivery.send(run, receiver, message_id, now)
+        await self._delivery.send(run, receiver, message_id, now, awaited)
 
     def _create_delivery(self) -> NotificationDelivery:
         from decube.parts.jobs.notifications.delivery import delivery_of  # noqa: PLC0415
@@ -89,7 +106,7 @@ class _DestinationBackoff:
 
 
 class NotificationSender:
-    """The controller that sends the queued notifications of finished runs, and deletes them."""
+    """The controller that sends the queued notifications of runs, and deletes them."""
 
     def __init__(
         self,
@@ -127,25 +144,29 @@ class NotificationSender:
         """Send notifications while this server is the leader, until cancelled."""
         await self._controller.run()
 
-    def _create_outbox_cache(self) -> Cache[tuple[str, int]]:
+    def _create_outbox_cache(self) -> Cache[OutboxItem]:
         self._outbox = Cache(self._store, OUTBOX_KEYS, view=_decode_outbox_key, clock=self._clock)
         return self._outbox
 
-    async def _reconcile(self, entry: Entry[tuple[str, int]]) -> float | None:
+    async def _reconcile(self, entry: Entry[OutboxItem]) -> float | None:
         """Send one notification, and return the seconds until its retry, or None if it is done."""
-        run_id, index = entry.view
+        run_id, index, step = entry.view
         try:
             run = await self._read_run(run_id)
             receiver = receivers_of(run)[index]
         except (NotFound, IndexError):
             await self._delete_notification(entry.row)  # the run has expired from the history
             return None
+        awaited = awaited_approval(run, step) if step else None
+        if step and awaited is None:
+            await self._delete_notification(entry.row)  # it is too late to decide
+            return None
         log_fields = {"job": run.spec.job, "run": run_id, "type": receiver.type}
         destination = _destination_of(run, receiver)
         wait_s, reason = self._remaining_backoff_s(destination), "its receiver fails"
         if not wait_s:
             try:
-                await self._delivery.send(run, receiver, f"{run_id}.{index}", self._clock.now())
+                await self._delivery.send(run, receiver, entry.view.id, self._clock.now(), awaited)
             except (Invalid, Denied) as error:
                 reason = error.message
             except ReceiverUnavailable as error:
@@ -159,7 +180,7 @@ class NotificationSender:
             else:
                 self._backoffs.pop(destination, None)
                 reason = ""
-        if wait_s and not self._should_give_up(run):
+        if wait_s and not self._should_give_up(event_time(run, awaited)):
             return wait_s
         if reason:
             self.dropped += 1
@@ -186,11 +207,8 @@ class NotificationSender:
             }
         return self._backoffs.setdefault(destination, _DestinationBackoff(self._clock))
 
-    def _should_give_up(self, run: Run) -> bool:
-        finished_at = datetime.fromisoformat(run.status.finished_at)
-        return (
-            self._clock.now() - finished_at > GIVE_UP_AFTER or len(self._outbox) > OUTBOX_SIZE_MAX
-        )
+    def _should_give_up(self, queued_at: datetime) -> bool:
+        return self._clock.now() - queued_at > GIVE_UP_AFTER or len(self._outbox) > OUTBOX_SIZE_MAX
 
     async def _delete_notification(self, row: KeyValue) -> None:
         await self._store.txn(Txn(success=(Delete(KeyRange(row.key)),)))
@@ -203,7 +221,7 @@ def _destination_of(run: Run, receiver: Notification) -> str:
     return "mail" if receiver.type == "mail" else urlsplit(receiver.to).netloc
 
 
-def _decode_outbox_key(row: KeyValue) -> tuple[str, int]:
+def _decode_outbox_key(row: KeyValue) -> OutboxItem:
     try:
         return parse_outbox_key(row.key)
     except ValueError as error:

@@ -2,12 +2,14 @@
 
 The transaction that finishes a run writes the keys, so none is lost, and runs without receivers
 cost nothing. A key is deleted once its receiver has accepted the notification, so delivery is at
-least once. The content is rendered from the finished run.
+least once. The content is rendered from the stored run.
+
+The transaction that starts an approval writes the keys `RUN.INDEX.STEP` in the same way.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.objects.kind import ROOT
 from decube.parts.jobs.types import Notification
@@ -21,8 +23,21 @@ OUTBOX_KEYS: Final = KeyRange.prefix(OUTBOX_PREFIX.encode())
 _VALUE: Final = b"{}"
 
 
+class OutboxItem(NamedTuple):
+    """A queued notification. `receiver` is an index; `step` is "" for the end of the run."""
+
+    run_id: str
+    receiver: int
+    step: str = ""
+
+    @property
+    def id(self) -> str:
+        """The end of its key, which also identifies its message."""
+        return f"{self.run_id}.{self.receiver}" + (f".{self.step}" if self.step else "")
+
+
 def receivers_of(run: Run) -> tuple[Notification, ...]:
-    """Return all receivers to notify when a run finishes, in a stable order."""
+    """Return all receivers of a run's notifications, in a stable order."""
     spec = run.spec
     if not spec.callback_url:
         return spec.notify
@@ -32,20 +47,39 @@ def receivers_of(run: Run) -> tuple[Notification, ...]:
 def outbox_writes(run: Run) -> tuple[Put, ...]:
     """Return the writes that queue a run's notifications, for the transaction that ends it."""
     return tuple(
-        Put(f"{OUTBOX_PREFIX}{run.metadata.name}.{index}".encode(), _VALUE)
+        _write_of(OutboxItem(run.metadata.name, index))
         for index, receiver in enumerate(receivers_of(run))
         if _should_notify(receiver, run) and not run.status.is_notified
     )
 
 
-def parse_outbox_key(key: bytes) -> tuple[str, int]:
-    """Return the run id and receiver index in a notification's key. Raises `ValueError`."""
-    run_id, _, index = key.decode().removeprefix(OUTBOX_PREFIX).partition(".")
-    return run_id, int(index)
+def approval_writes(old: Run, new: Run) -> tuple[Put, ...]:
+    """Return the writes that announce the approvals that a change of a run starts."""
+    awaited = {step.name for step in old.status.steps if step.state == "AWAITING_APPROVAL"}
+    return tuple(
+        _write_of(OutboxItem(new.metadata.name, index, step.name))
+        for step in new.status.steps
+        if step.state == "AWAITING_APPROVAL" and step.name not in awaited
+        for index, receiver in enumerate(receivers_of(new))
+        if receiver.when == "approval"
+    )
+
+
+def parse_outbox_key(key: bytes) -> OutboxItem:
+    """Return the notification that a key stands for. Raises `ValueError`."""
+    run_id, _, rest = key.decode().removeprefix(OUTBOX_PREFIX).partition(".")
+    index, _, step = rest.partition(".")
+    return OutboxItem(run_id, int(index), step)
+
+
+def _write_of(item: OutboxItem) -> Put:
+    return Put(f"{OUTBOX_PREFIX}{item.id}".encode(), _VALUE)
 
 
 def _should_notify(receiver: Notification, run: Run) -> bool:
     state = run.status.state
+    if receiver.when == "approval":
+        return False
     if receiver.when == "success":
         return state == "SUCCEEDED"
     # Somebody who cancels a run knows about it.

@@ -23,7 +23,7 @@ from decube.objects.codec import Codec
 from decube.objects.kind import ROOT, Kind
 from decube.parts.jobs.runs.ids import validate_run_id
 from decube.parts.jobs.runs.index import index_entries, state_entry
-from decube.parts.jobs.runs.outbox import outbox_writes
+from decube.parts.jobs.runs.outbox import approval_writes, outbox_writes
 from decube.parts.jobs.runs.revisions import RevisionReader, split_revision, without_revision
 from decube.parts.jobs.runs.states import is_finished
 from decube.parts.jobs.runs.transactions import (
@@ -305,6 +305,8 @@ class RunStorage:
             key = FINISHED_RUNS.key(new.metadata.namespace, new.metadata.name)
             entry = Put(state_entry(new), b"")
             success = (Delete(KeyRange(row.key)), Put(key, value), entry, *outbox_writes(new))
+        elif new.status.steps:
+            success += approval_writes(old, new)
         keys = KeyRange(row.key)
         compares = [has_revision(row.key, row.mod_revision)]
         old_slots, new_slots = old.status.slots, new.status.slots

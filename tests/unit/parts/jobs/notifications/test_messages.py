@@ -6,8 +6,10 @@ import json
 from datetime import UTC, datetime
 
 from msgspec.structs import replace
+from tests.support.jobs.workflows import PlannedRun, step, workflow
 from tests.unit.parts.jobs.notifications.runs import REASON, ended_run
 
+from decube.parts.jobs.notifications.events import awaited_approval
 from decube.parts.jobs.notifications.messages import (
     mail_message,
     slack_body,
@@ -64,3 +66,15 @@ def test_a_mail_follows_rfc_5322() -> None:
     assert mail["Message-ID"] == "<17.0@example.com>"
     assert mail.as_bytes().isascii()
     assert "Zoë" in mail.get_content()
+
+
+def test_an_approval_is_announced_with_its_message_and_its_command() -> None:
+    approval = {"groups": ["release"], "message": "<!channel> Go?"}
+    run = PlannedRun(workflow(step("go", approval=approval))).run
+    awaited = awaited_approval(run, "go")
+    body = json.loads(webhook_body(run, awaited))
+    assert (body["state"], body["step"], body["groups"]) == ("AWAITING_APPROVAL", "go", ["release"])
+    assert "Message: &lt;!channel&gt; Go?" in json.loads(slack_body(run, awaited))["text"]
+    mail = mail_message(run, "decube@example.com", "ops@example.com", "1.0.go", awaited)
+    assert mail["Subject"] == "flow: step go awaits approval"
+    assert f"decube jobs approve {run.metadata.name} go" in mail.get_content()

@@ -8,6 +8,8 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import pytest
+from msgspec.structs import replace
+from tests.support.jobs.workflows import PlannedRun, release
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 from tests.unit.parts.jobs.notifications.runs import ended_run
@@ -18,7 +20,7 @@ from decube.parts.jobs.notifications.delivery import NotificationDelivery
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 from decube.parts.jobs.notifications.sender import DESTINATION_BACKOFF, NotificationSender
 from decube.parts.jobs.notifications.webhooks import WebhookClient
-from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, outbox_writes
+from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, approval_writes, outbox_writes
 from decube.parts.jobs.types import Notification
 from decube.store.types import RangeRequest, Txn
 
@@ -179,3 +181,19 @@ async def test_a_rejected_address_and_an_old_notification_are_given_up(scene: Sc
         await scene.wait_for_outbox(0, step_s=600)
     assert scene.clock.monotonic_s() > 24 * 3600
     assert scene.receivers.accepted == []
+
+
+@pytest.mark.parametrize("is_decided", [False, True])
+async def test_an_approval_is_announced_while_it_waits(scene: Scene, *, is_decided: bool) -> None:
+    flow = PlannedRun(release())
+    flow.run = before = replace(
+        flow.run, spec=replace(flow.run.spec, notify=(to("a.test", when="approval"),))
+    )
+    flow.end("build")
+    await scene.store.txn(Txn(success=approval_writes(before, flow.run)))
+    if is_decided:
+        flow.decide()
+    scene.runs[flow.run.metadata.name] = flow.run
+    async with scene.sender():
+        await scene.wait_for_outbox(0)
+    assert scene.receivers.tries == ([] if is_decided else ["a.test"])

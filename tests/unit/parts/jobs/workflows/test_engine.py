@@ -23,12 +23,14 @@ from decube.parts.jobs.definitions.catalog import JobCatalog
 from decube.parts.jobs.definitions.secrets import SecretCipher, SecretService
 from decube.parts.jobs.definitions.service import DefinitionService
 from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
+from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, parse_outbox_key
 from decube.parts.jobs.runs.service import RunService
 from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.types import JobSpec
 from decube.parts.jobs.workflows.approvals import Decision
 from decube.parts.jobs.workflows.service import WorkflowService
+from decube.store.types import Delete, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -240,3 +242,26 @@ async def test_a_step_cannot_send_a_job_to_other_machines(server: Server) -> Non
     with pytest.raises(Invalid, match="step a: job inner requires zone=vault"):
         await server.start(workflow(step("a", job="inner", requires={"zone": "lab"})))
     await server.start(workflow(step("a", job="inner", requires={"zone": "vault", "os": "linux"})))
+
+
+async def test_an_approval_is_announced_once_and_only_to_its_receivers(server: Server) -> None:
+    notify = [
+        {"type": "mail", "to": "ops@example.com", "when": when} for when in ("always", "approval")
+    ]
+    with pytest.raises(Invalid, match="when is approval, but no step"):
+        await server.publish("plain", notify=notify)
+    gate = step("go", approval={"groups": ["release"]})
+    run_id = await server.start(workflow(gate, step("a"), notify=notify))
+
+    async def take_outbox() -> list[str]:
+        rows = (await server.store.range(RangeRequest(range=OUTBOX_KEYS))).kvs
+        await server.store.txn(Txn(success=(Delete(OUTBOX_KEYS),)))
+        return [parse_outbox_key(row.key).id for row in rows]
+
+    await server.until(run_id, lambda run: run.status.steps)
+    assert await take_outbox() == [f"{run_id}.1.go"]
+    await succeed(await server.connect("one"))
+    await server.until(run_id, lambda run: run.status.steps[1].finished_at)
+    await server.workflows.decide(run_id, Decision("go", BOB, is_approved=True))
+    await server.ended(run_id)
+    assert await take_outbox() == [f"{run_id}.0"]
