@@ -121,6 +121,7 @@ class JobsPart(Part):
         files = FileStorage(logs.storage.location, settings.jobs.file_max_bytes)
         artifacts = ArtifactService(files, storage, environment)
         runs.inputs_of, dispatcher.assigner.result_bytes_max = artifacts.inputs_of, files.bytes_max
+        dispatcher.reconciler.restore_artifacts = artifacts.restore
         file_history_s = min(settings.jobs.file_history.seconds, settings.jobs.history.seconds)
         self._file_retention = FileRetention(files.own_location, store, file_history_s, clock)
 

@@ -52,6 +52,7 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
     `results` and `jobs` restore what a rollback of the store has lost: the latest results that a
     server accepted, and the job of each resumed run without such a result ("" if unknown).
+    `artifacts` has the latest outputs and lists of files that a server accepted, by run.
 
     `features` are the optional parts of this protocol that the executor implements.
     """
@@ -64,6 +65,7 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
     resumed: tuple[AttemptId, ...] = ()
     results: tuple[Report, ...] = ()
     jobs: dict[str, str] = {}
+    artifacts: dict[str, Artifacts] = {}
     features: tuple[str, ...] = ()
 
 

@@ -7,22 +7,28 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 import pytest
-from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.executors import FakeExecutor, dispatching, no_environment
 from tests.support.jobs.queued_runs import queue
 from tests.support.jobs.workflows import PlannedRun, step, workflow
 from tests.support.store.backends import embedded
 
+from decube.archives.location.directory import DirectoryLocation
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict
 from decube.model.recovery import RecoveryPlan, Rollback
 from decube.objects.codec import UnreadableRows
-from decube.parts.jobs.protocol import AttemptId, Report
+from decube.parts.jobs.artifacts.service import ArtifactService
+from decube.parts.jobs.artifacts.storage import FileStorage
+from decube.parts.jobs.executor.transfers.recent import BYTES_MAX, RecentArtifacts
+from decube.parts.jobs.protocol import Artifacts, AttemptId, Report
 from decube.parts.jobs.runs.states import awaits_decision
 from decube.parts.jobs.runs.storage import RunStorage
-from decube.parts.jobs.types import Notification, Retries, Task
+from decube.parts.jobs.types import Notification, Retries, StoredFile, Task
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from decube.store.protocol import Store
 
 NOW = datetime(2026, 1, 31, 12, 30, tzinfo=UTC)
@@ -138,3 +144,27 @@ def test_a_restore_in_place_keeps_the_queued_step_of_a_workflow_that_continues()
     plan = plan_of({}, later=later, is_complete=True)
     assert [item.outcome for item in plan.consequences] == ["continues", "continues"]
     assert all(plan.writes[key] for key in later)
+
+
+async def test_a_remembered_result_keeps_its_outputs_and_files(tmp_path: Path) -> None:
+    async with embedded() as store, dispatching(store) as dispatcher:
+        rows = RunStorage(store, UnreadableRows())
+        files = FileStorage(DirectoryLocation(tmp_path), 100)
+        service = ArtifactService(files, rows, no_environment)
+        dispatcher.reconciler.restore_artifacts = service.restore
+        valid, invalid = await queue(store, 2)
+        await roll_back(store)
+        recent, stored = RecentArtifacts(), (StoredFile("app.tar", "0" * 64, 1),)
+        recent.add("forgotten", Artifacts(attempt=1, outputs={"A": "x" * (BYTES_MAX - 100)}))
+        recent.add(valid, Artifacts(attempt=1, outputs={"VERSION": "1.2"}, files=stored))
+        recent.add(invalid, Artifacts(attempt=1, outputs={"no name": ""}))
+        assert list(recent.by_run()) == [valid, invalid]
+        results = tuple(
+            Report(run=run, attempt=1, state="SUCCEEDED", exit_code=0) for run in (valid, invalid)
+        )
+        await FakeExecutor.connect(dispatcher, results=results, artifacts=recent.by_run())
+        statuses = [(await rows.get(run)).status for run in (valid, invalid)]
+        assert [(status.state, status.outputs, status.files) for status in statuses] == [
+            ("SUCCEEDED", {"VERSION": "1.2"}, stored),
+            ("SUCCEEDED", {}, ()),
+        ]

@@ -9,13 +9,19 @@ from __future__ import annotations
 import contextlib
 from typing import TYPE_CHECKING, NamedTuple
 
+import structlog
 from msgspec.structs import replace
 
-from decube.kit.errors import Invalid, NotFound
+from decube.kit.errors import DecubeError, Invalid, NotFound
 from decube.model.names import quoted
 from decube.parts.jobs.artifacts.storage import validate_digest
 from decube.parts.jobs.file_names import file_name_error
-from decube.parts.jobs.runs.states import DISPATCHED_STATES, StaleAttempt, is_finished
+from decube.parts.jobs.runs.states import (
+    DISPATCHED_STATES,
+    StaleAttempt,
+    can_be_adopted,
+    is_finished,
+)
 from decube.parts.jobs.runs.storage import RunUpdate
 from decube.parts.jobs.types import (
     FILES_MAX,
@@ -35,6 +41,8 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.storage import RunStorage
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.types import Job
+
+_log = structlog.get_logger("decube.jobs.files")
 
 
 class RunFile(NamedTuple):
@@ -143,10 +151,7 @@ class ArtifactService:
 
         Raises `Invalid`, `TooLarge`, and `Conflict` if the attempt is over.
         """
-        _validate_outputs(artifacts.outputs)
-        _validate_files(artifacts.files)
-        self._files.validate_size(sum(file.size_bytes for file in artifacts.files), "the files are")
-        outputs = await self._mask_secrets(run_id, artifacts.outputs)
+        outputs = await self._admit(run_id, artifacts)
 
         def with_artifacts(run: Run) -> Run:
             _require_executor(run, executor)
@@ -155,6 +160,31 @@ class ArtifactService:
             return replace(run, status=replace(run.status, outputs=outputs, files=artifacts.files))
 
         await self._runs.update(RunUpdate(run_id, with_artifacts))
+
+    async def restore(self, run_id: str, artifacts: Artifacts) -> None:
+        """Record outputs and files again, for a run that a rollback of the store left in doubt.
+
+        Never raises: the executor's registration must succeed, and a step that lacks them says so.
+        """
+        try:
+            outputs = await self._admit(run_id, artifacts)
+
+            def with_artifacts(run: Run) -> Run:
+                if not can_be_adopted(run, artifacts.attempt):
+                    return run
+                status = replace(run.status, outputs=outputs, files=artifacts.files)
+                return replace(run, status=status)
+
+            await self._runs.update(RunUpdate(run_id, with_artifacts))
+        except DecubeError as error:
+            _log.warning("the outputs and files of a run are lost", run=run_id, error=error.message)
+
+    async def _admit(self, run_id: str, artifacts: Artifacts) -> dict[str, str]:
+        """Validate what an executor reports, and return the masked outputs."""
+        _validate_outputs(artifacts.outputs)
+        _validate_files(artifacts.files)
+        self._files.validate_size(sum(file.size_bytes for file in artifacts.files), "the files are")
+        return await self._mask_secrets(run_id, artifacts.outputs)
 
     async def _mask_secrets(self, run_id: str, outputs: dict[str, str]) -> dict[str, str]:
         """Mask a run's secrets once more: an executor forgets them when it is restarted."""

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.executor.client import ExecutorClient
     from decube.parts.jobs.executor.reports import AttemptReporter
     from decube.parts.jobs.executor.runtimes.interface import JobRuntime
-    from decube.parts.jobs.protocol import Verdict, Work
+    from decube.parts.jobs.protocol import Artifacts, Verdict, Work
 
 _EXIT_GRACE_S: Final = 5.0
 """The time between SIGTERM and SIGKILL for jobs that outlast the drain period."""
@@ -43,11 +43,18 @@ _log = structlog.get_logger("decube.executor")
 class Executor:
     """Long-polls a server for runs and executes them in a runtime, until it is drained."""
 
-    def __init__(self, client: ExecutorClient, runtime: JobRuntime, info: ExecutorInfo) -> None:
+    def __init__(
+        self,
+        client: ExecutorClient,
+        runtime: JobRuntime,
+        info: ExecutorInfo,
+        artifacts: Callable[[], dict[str, Artifacts]],
+    ) -> None:
         self._client = client
         self._runtime = runtime
         self._capacity = info.capacity
         self._sessions = SessionKeeper(client, runtime, info)
+        self._sessions.artifacts = artifacts
         self._tracker = self._sessions.attempts = AttemptTracker(
             client, runtime, self._sessions, self._on_capacity_freed
         )

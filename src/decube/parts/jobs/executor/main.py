@@ -76,7 +76,7 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
         labels = {"runtime": options.runtime, **options.labels}
         info = ExecutorInfo(instance + suffix, labels, options.capacity, options.runtime, features)
         client = ExecutorClient(http, token, options.name + suffix)
-        executors.append(Executor(client, runtime, info))
+        executors.append(Executor(client, runtime, info, runtime.recent.by_run))
     signals = 0
 
     def stop() -> None:

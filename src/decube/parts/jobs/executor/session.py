@@ -27,10 +27,11 @@ from decube.kit.version import product_version
 from decube.parts.jobs.protocol import SESSION_OVER, AttemptId, Registration, Report, Session
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Callable, Collection, Sequence
 
     from decube.parts.jobs.executor.client import ExecutorClient
     from decube.parts.jobs.executor.runtimes.interface import JobRuntime
+    from decube.parts.jobs.protocol import Artifacts
     from decube.parts.jobs.protocol import Runtime as RuntimeName
 
 _LONG_POLL_LEASE_FRACTION: Final = 0.2
@@ -100,6 +101,7 @@ class SessionKeeper:
         self._client = client
         self._runtime = runtime
         self._info = info
+        self.artifacts: Callable[[], dict[str, Artifacts]] = dict
         self._session: Session | None = None
         self._is_abandoned = False
         self._opening = asyncio.Lock()
@@ -144,6 +146,7 @@ class SessionKeeper:
             resumed=tuple(self.attempts.held()),
             results=tuple(self.attempts.results()),
             jobs=self.attempts.jobs(),
+            artifacts=self.artifacts(),
         )
         session, began_s = await self._client.register(registration)
         _log.info(

@@ -28,10 +28,12 @@ from decube.parts.jobs.executor.runtimes.interface import (
     POD_EXCHANGE_PATH,
     RESULTS,
     attempt_key,
+    parse_attempt_key,
     result_without_job,
 )
 from decube.parts.jobs.executor.supervisor.directories import RunDirectory
 from decube.parts.jobs.executor.transfers.directory import ExchangeDirectory, ExchangeState
+from decube.parts.jobs.executor.transfers.recent import RecentArtifacts
 from decube.parts.jobs.executor.transfers.transfer import FileTransfer
 
 if TYPE_CHECKING:
@@ -73,6 +75,7 @@ class TransferringRuntime:
     _events: RuntimeEvents
 
     def __init__(self, runtime: JobRuntime, server: FileServer, options: TransferOptions) -> None:
+        self.recent = RecentArtifacts()
         self._runtime = runtime
         self._server = server
         self._options = options
@@ -191,6 +194,8 @@ class TransferringRuntime:
             partial(transfer.upload, state, secrets, has_succeeded=_has_succeeded(result))
         )
         cause = self._active.pop(key).stop_cause
+        if transfer.recorded is not None:
+            self.recent.add(parse_attempt_key(key)[0], transfer.recorded)
         if problem and cause is not None and result["cause"] == "exit":
             result["cause"] = cause
         with contextlib.suppress(OSError):  # then a restarted executor uploads again

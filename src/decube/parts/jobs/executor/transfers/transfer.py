@@ -63,11 +63,15 @@ class FileServer(NamedTuple):
 
 
 class FileTransfer:
-    """One transfer of an attempt's files. Setting `aborted` ends it with the next chunk."""
+    """One transfer of an attempt's files. Setting `aborted` ends it with the next chunk.
+
+    After an upload, `recorded` is what the server has accepted.
+    """
 
     def __init__(self, server: FileServer, attempt: str, directory: ExchangeDirectory) -> None:
         run, self._number = parse_attempt_key(attempt)
         self.aborted = threading.Event()
+        self.recorded: Artifacts | None = None
         self._server = server
         self._directory = directory
         self._path = f"/api/v1/executors/{quote(server.executor, safe='')}/runs/{run}"
@@ -104,6 +108,7 @@ class FileTransfer:
             body, path = msgspec.to_builtins(artifacts), f"{self._path}/artifacts"
             try:
                 self._retry(lambda client: client.call("PUT", path, body=body))
+                self.recorded = artifacts
             except DecubeError as error:
                 problems.append(f"cannot record its outputs and files: {error.message}")
         if has_succeeded:

@@ -3,7 +3,8 @@
 A restore or a promotion ends all sessions (`parts.jobs.recovery`). Each executor then registers
 again, and lists its active attempts and its latest results:
 
-* A run in doubt gets the result, or adopts the attempt that is still running.
+* A run in doubt gets the result, or adopts the attempt that is still running. Before that, it gets
+  the outputs and files of that attempt.
 * A running job whose run the store lost gets a new record, so that it continues and counts toward
   the concurrency limits of its job.
 
@@ -20,6 +21,7 @@ import structlog
 
 from decube.kit.errors import Corrupt, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
+from decube.model.names import Name
 from decube.model.recovery import TIMELINE_KEY, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
 from decube.parts.jobs.runs.dispatch.queue import RunClaim, RunQueue
@@ -34,10 +36,11 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.kit.clock import Clock
-    from decube.parts.jobs.protocol import AttemptId, Registration
+    from decube.parts.jobs.protocol import Artifacts, AttemptId, Registration
     from decube.parts.jobs.runs.dispatch.sessions import Executor
 
     LimitsOf = Callable[[str], Awaitable[dict[str, int]]]
+    RestoreArtifacts = Callable[[str, Artifacts], Awaitable[None]]
 
 _CLOCK_SKEW: Final = timedelta(minutes=1)
 _log = structlog.get_logger("decube.jobs")
@@ -53,6 +56,7 @@ class RollbackReconciler:
 
     def __init__(self, storage: RunStorage, queue: RunQueue, clock: Clock, server: str) -> None:
         self.limits_of: LimitsOf = no_limits
+        self.restore_artifacts: RestoreArtifacts | None = None
         self._storage = storage
         self._queue = queue
         self._clock = clock
@@ -66,6 +70,7 @@ class RollbackReconciler:
         timeline = read_timeline(rows[0].value) if rows else Timeline()
         if not timeline.rolled_back_at:
             return
+        await self._restore_all_artifacts(registration)
         replay = partial(
             replay_result,
             executor=executor.metadata.name,
@@ -84,6 +89,17 @@ class RollbackReconciler:
             run = await self._find_or_recreate_run(attempt, registration, timeline)
             if run is not None and can_be_adopted(run, attempt.attempt):
                 await self._adopt_attempt(run, attempt, executor)
+
+    async def _restore_all_artifacts(self, registration: Registration) -> None:
+        """Give runs in doubt the outputs and files of the attempts that they are about to get."""
+        if self.restore_artifacts is None:
+            return
+        known = {(report.run, report.attempt) for report in registration.results}
+        known |= {(attempt.run, attempt.attempt) for attempt in registration.resumed}
+        given = registration.artifacts
+        claimed = [Name(run_id) for run_id in given if (run_id, given[run_id].attempt) in known]
+        for run_id in await self._storage.unfinished(claimed):
+            await self.restore_artifacts(run_id, given[run_id])
 
     async def _find_or_recreate_run(
         self, attempt: AttemptId, registration: Registration, timeline: Timeline
