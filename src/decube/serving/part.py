@@ -33,8 +33,9 @@ class Caller:
 
     Without access control, `user` is anonymous unless the handler sets it. `authorization` is the
     metadata of that name, or "". `address` has no port. A handler that has waited awaits `recheck`
-    before it responds, which raises if the token has expired or the permission was revoked. A handler
-    sets `object_name` to name its object in the audit log more precisely than the request does.
+    before it responds, which raises if the token has expired or the permission was revoked.
+
+    A handler sets `object_name` to name its object in the audit log more precisely.
     """
 
     authorization: str

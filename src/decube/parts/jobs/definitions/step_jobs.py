@@ -102,13 +102,7 @@ def _validate_call(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -> No
     job = jobs[step.job].spec
     if job.steps:
         reject_fields(step, ("fan_out", "requires", *OVERRIDES), "a step that names a workflow")
-    # Its labels decide which machines get its secrets.
-    for label, value in step.requires.items():
-        if job.requires.get(label, value) != value:
-            raise Invalid(
-                f"job {step.job} requires {label}={job.requires[label]}: a step can only add labels",
-                field="requires",
-            )
+    _validate_labels(step, job)
     own = {parameter.name: parameter for parameter in spec.env_vars.args}
     given = dict.fromkeys(step.arguments, "text")
     for taken in step.inputs:
@@ -129,6 +123,16 @@ def _validate_call(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -> No
                     "rename it",
                     field="job",
                 )
+
+
+def _validate_labels(step: Step, job: JobSpec) -> None:
+    """Raise `Invalid` if a step replaces a label of its job: they decide where its secrets go."""
+    for label, value in job.requires.items():
+        if step.requires.get(label, value) != value:
+            raise Invalid(
+                f"job {step.job} requires {label}={value}: a step can only add labels",
+                field="requires",
+            )
 
 
 def _validate_argument(step: Step, parameter: Parameter, kind: str | None) -> None:

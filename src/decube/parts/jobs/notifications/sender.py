@@ -161,7 +161,17 @@ class NotificationSender:
         if step and awaited is None:
             await self._delete_notification(entry.row)  # it is too late to decide
             return None
-        log_fields = {"job": run.spec.job, "run": run_id, "type": receiver.type}
+        return await self._send(entry, run, receiver, awaited)
+
+    async def _send(
+        self,
+        entry: Entry[OutboxItem],
+        run: Run,
+        receiver: Notification,
+        awaited: AwaitedApproval | None,
+    ) -> float | None:
+        """Try to deliver a notification, and delete it unless it is to be retried."""
+        log_fields = {"job": run.spec.job, "run": run.metadata.name, "type": receiver.type}
         destination = _destination_of(run, receiver)
         wait_s, reason = self._remaining_backoff_s(destination), "its receiver fails"
         if not wait_s:
