@@ -18,7 +18,7 @@ from decube.kit.durations import Duration, parse_duration
 
 
 class NotificationSettings(Section, frozen=True, kw_only=True):
-    """Notifications about finished runs. Jobs name the recipients."""
+    """Notifications about runs. Jobs name the recipients."""
 
     allowed_networks: Annotated[
         tuple[str, ...],
