@@ -65,7 +65,8 @@ class NotificationDelivery:
             return
         url = receiver.to
         if receiver.secret:
-            url = await self.secret_of(run.spec.job, receiver.secret)
+            # A secret from a file keeps its line break and byte-order mark.
+            url = (await self.secret_of(run.spec.job, receiver.secret)).strip("\ufeff\r\n")
         target = parse_webhook_url(
             url, f"the secret {receiver.secret}" if receiver.secret else "the URL"
         )

@@ -68,7 +68,7 @@ class Scene:
             return self.runs[run_id]
 
         async def secret_of(job: str, name: str) -> str:
-            return f"https://{job}-{name}.test"
+            return f"https://{job}-{name}.test\n"  # as `secrets set --file` stores it
 
         delivery = NotificationDelivery(poster=self.receivers, secret_of=secret_of)
         sender = NotificationSender(
