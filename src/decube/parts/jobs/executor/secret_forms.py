@@ -36,8 +36,8 @@ def secret_encodings(secrets: Iterable[str]) -> list[bytes]:
     encodings: dict[bytes, None] = {}
     for secret in filter(None, secrets):
         value = secret.encode(errors="surrogateescape")
-        encodings[value] = None
-        # `$(cat file)` and `echo $VALUE` drop the last newline of a secret.
+        # `$(cat file)` and `echo $VALUE` drop the last newline of a secret, however short it is.
+        encodings |= dict.fromkeys(filter(None, (value, value.rstrip(b"\r\n"))))
         for variant in dict.fromkeys((value, value.strip())):
             encodings |= dict.fromkeys(
                 encoding

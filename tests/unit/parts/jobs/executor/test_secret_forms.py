@@ -81,3 +81,7 @@ def test_a_file_is_masked_also_without_its_last_newline(encode) -> None:  # noqa
 def test_short_secrets_hide_only_themselves() -> None:
     assert masked("7", b"17 of MzQ") == b"1*** of MzQ"
     assert secret_encodings(["", "ab"]) == [b"ab"]
+
+
+def test_a_short_secret_from_a_file_is_masked_without_its_newline() -> None:
+    assert masked("4711\n", b"pin=4711 is set") == b"pin=*** is set"
