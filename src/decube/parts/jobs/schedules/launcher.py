@@ -26,6 +26,7 @@ from decube.model.timestamps import rfc3339
 from decube.objects.cache import Cache
 from decube.objects.codec import Codec
 from decube.objects.objects import Companions
+from decube.parts.jobs.definitions.secrets import KeyMissing
 from decube.parts.jobs.schedules.runs import RunSubmitter, ScheduledRun
 from decube.parts.jobs.schedules.types import (
     SCHEDULES,
@@ -167,7 +168,9 @@ class ScheduleLauncher:
         replaced = [_Miss(schedule.status.last_time or due, stall)] if is_lost else []
         try:
             await self._launch_run(schedule, time, None, unfinished, [*misses, *replaced])
-        except (NotFound, Invalid, Denied, Corrupt) as error:
+        except (NotFound, Invalid, Denied, Corrupt, KeyMissing) as error:
+            if isinstance(error, KeyMissing) and not misses:
+                raise  # retried, because the key can arrive before the next time
             reason = error.message
             await self._record_no_run(schedule, due, reason, [*misses, _Miss(due, reason)])
 

@@ -5,11 +5,13 @@ from __future__ import annotations
 import asyncio
 from datetime import UTC, datetime
 
+import pytest
 from tests.support.waiting import WAIT_S_MAX, wait_until_rejected
 from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
 
 from decube.kit.clock import ManualClock
 from decube.kit.errors import NotFound, Unavailable
+from decube.parts.jobs.definitions.secrets import KeyMissing
 from decube.parts.jobs.schedules.service import ScheduleChange
 
 HOURLY = ScheduleChange(job="backup", cron="@hourly", arguments={"to": "nas"}, overlap="allow")
@@ -160,6 +162,18 @@ async def test_a_run_that_is_rejected_is_recorded_and_later_times_still_run(scen
         await scene.advance_to("14:30")
         await scene.wait_for_runs(1)
     assert scene.runs.times == ["14:00"]
+
+
+async def test_times_are_missed_while_the_key_of_the_arguments_is_missing(scene: Scene) -> None:
+    """Each time was retried until the next one took its place, and none was recorded."""
+    schedule = await scene.schedules.create("hourly", HOURLY, ADA)
+    scene.runs.rejection = KeyMissing("this server lacks the key")
+    first, second = (datetime(2026, 1, 1, hour, tzinfo=UTC) for hour in (13, 14))
+    with pytest.raises(KeyMissing):
+        await scene.launcher.launch_due(schedule, first, first)
+    await scene.launcher.launch_due(schedule, second, second)
+    status = (await scene.schedules.get("hourly")).status
+    assert (status.missed_count, status.last_missed_reason) == (2, "this server lacks the key")
 
 
 async def test_a_date_runs_once_and_its_schedule_is_deleted_later(scene: Scene) -> None:
