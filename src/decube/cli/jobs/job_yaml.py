@@ -19,7 +19,10 @@ _STRING_FIELDS: Final = frozenset(
 """The fields that hold only strings, where YAML would read 3, true or a date as another type."""
 _NUMBERS_BY_LABEL: Final = "max_running_by_label"
 _AMBIGUOUS_NUMBERS: Final = {
-    re.compile(r"[+-]?0[0-9_]+"): "begins with 0, which means octal in YAML: remove the 0",
+    # Up to 07, octal and decimal are the same.
+    re.compile(r"[+-]?0(?!0*[0-7]$)[0-9_]+"): (
+        "begins with 0, which means octal in YAML: remove the 0"
+    ),
     re.compile(r"[+-]?[0-9][0-9_]*(:[0-5]?[0-9])+(\.[0-9_]*)?"): (
         "has a colon, which means base 60 in YAML: write a plain number"
     ),

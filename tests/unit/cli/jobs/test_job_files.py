@@ -73,6 +73,6 @@ def test_a_number_that_yaml_reads_differently_is_rejected(
 ) -> None:
     """0600 seconds were 384."""
     file = tmp_path / "job.yaml"
-    file.write_text(f"name: a\ncommand: [chmod, 0600]\npriority: 0\n{text}\n")
+    file.write_text(f"name: a\ncommand: [chmod, 0600]\npriority: 05\n{text}\n")
     with pytest.raises(Invalid, match=rf"job.yaml: .* \(line 4\) .*{cause}"):
         read_jobs(file)
