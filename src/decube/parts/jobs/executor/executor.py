@@ -34,7 +34,7 @@ _EXIT_GRACE_S: Final = 5.0
 _FULL_POLL_DELAY_S: Final = 0.25
 """How long an executor at full capacity waits before it polls just for stop requests."""
 _RETRY_S_MAX: Final = 1.0
-"""The longest pause after a failed poll while jobs run, because they may have to be stopped."""
+"""The longest pause after a failed request while jobs run, whose lease may be about to end."""
 _FLUSH_S_MAX: Final = 10.0
 _SUPERSEDED_POLLS_MAX: Final = 4
 _log = structlog.get_logger("decube.executor")
@@ -110,7 +110,7 @@ class Executor:
             except (Unavailable, NotLeader, Exhausted) as error:
                 if not backoff.failures:
                     _log.warning("waiting for the server", error=error.message)
-                await backoff.pause()
+                await self._pause_before_retry(backoff)
             else:
                 notify_systemd("STATUS=registered")  # `decube install` waits for a status.
                 return
@@ -136,9 +136,12 @@ class Executor:
             except DecubeError as error:
                 if not is_session_over(error):
                     _log.warning("cannot ask for work", error=error.message)
-                await wait_at_most(backoff.pause(), _RETRY_S_MAX if self._tracker.running else None)
+                await self._pause_before_retry(backoff)
             else:
                 backoff.reset()
+
+    async def _pause_before_retry(self, backoff: Backoff) -> None:
+        await wait_at_most(backoff.pause(), _RETRY_S_MAX if self._tracker.running else None)
 
     async def _stays_at_capacity(self) -> bool:
         """Wait briefly for a running job to free capacity, and return True if none did."""
