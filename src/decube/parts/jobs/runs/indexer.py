@@ -99,19 +99,23 @@ class RunIndexer:
 
     async def maintain(self) -> None:
         """Repair the index if it is incomplete, and then delete unused job revisions."""
-        if not await is_index_complete(self._store):
-            _log.info("indexing the runs of jobs")
-            # Finished runs come last, so a run that finishes in the meantime is not missed.
-            for kind in (RUNS, FINISHED_RUNS):
-                async for rows in self._pages(kind.prefix()):
-                    await self._add_missing_entries(rows)
-        if not await is_index_complete(self._store):
-            async for entries in self._pages(INDEX_PREFIX):
-                await self._delete_stale_entries(entries)
         # An incomplete index could lack the only run that uses a revision.
-        if await is_index_complete(self._store):
+        if await is_index_complete(self._store) or await self._repair():
             async for revisions in self._pages(REVISIONS_PREFIX, keys_only=True):
                 await self._delete_unused_revisions(revisions)
+
+    async def _repair(self) -> bool:
+        """Add missing entries and delete stale ones; return whether the index is complete then."""
+        _log.info("indexing the runs of jobs")
+        # Finished runs come last, so a run that finishes in the meantime is not missed.
+        for kind in (RUNS, FINISHED_RUNS):
+            async for rows in self._pages(kind.prefix()):
+                await self._add_missing_entries(rows)
+        if await is_index_complete(self._store):
+            return True
+        async for entries in self._pages(INDEX_PREFIX):
+            await self._delete_stale_entries(entries)
+        return await is_index_complete(self._store)
 
     async def _pages(
         self, prefix: bytes, *, keys_only: bool = False
