@@ -8,6 +8,7 @@ older release, so the socket keeps its released name, `guard.sock`.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import json
 import os
@@ -36,7 +37,7 @@ from decube.parts.jobs.executor.supervisor.protocol import MessageDecoder, encod
 from decube.parts.jobs.executor.supervisor.spawn import PATH_DEFAULT, JobUser
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterator, Mapping
 
     from decube.parts.jobs.executor.options import ClusterOptions, NetworkName
     from decube.parts.jobs.executor.supervisor.protocol import (
@@ -50,6 +51,7 @@ if TYPE_CHECKING:
 LOG_BYTES_MAX_DEFAULT: Final = 100 << 20
 _CONNECT_ATTEMPTS: Final = 5
 _CLOSE_S_MAX: Final = 2.0
+_STDERR: Final = 2
 _SOCKET: Final = "guard.sock"
 # It starts its session itself, because `posix_spawn` cannot on builds of Python for an old glibc.
 _ENTRY_POINT: Final = (
@@ -369,6 +371,7 @@ def _connect_unix_socket(path: Path) -> socket.socket:
 def _start_supervisor(path: Path, program: SupervisorCommand) -> None:
     """Spawn a supervisor on a new socket. It inherits no other descriptor or variable."""
     root = str(Path(decube.__file__).parent.parent)
+    closes = [(os.POSIX_SPAWN_CLOSE, number) for number in _inherited_descriptors()]
     with bind_private_socket(path) as listener:
         listener.listen(1)
         descriptor = os.dup(listener.fileno())
@@ -386,7 +389,16 @@ def _start_supervisor(path: Path, program: SupervisorCommand) -> None:
                     (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
                     (os.POSIX_SPAWN_OPEN, 1, os.devnull, os.O_WRONLY, 0),
                     (os.POSIX_SPAWN_OPEN, 2, log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600),
+                    *closes,
                 ],
             )
         finally:
             os.close(descriptor)
+
+
+def _inherited_descriptors() -> Iterator[int]:
+    """Yield the descriptors above stderr that the executor's parent left open, as `flock` does."""
+    for entry in Path("/proc/self/fd").iterdir():
+        with contextlib.suppress(OSError):  # the descriptor of this listing is closed
+            if (number := int(entry.name)) > _STDERR and os.get_inheritable(number):
+                yield number
