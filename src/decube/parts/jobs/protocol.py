@@ -95,7 +95,8 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `environment` holds the parameters, the secrets and the run's metadata; the values of the
     variables in `secret_names` are masked in the log. The server resends an assignment until the
-    executor reports on it. `result_bytes_max` limits all result files together.
+    executor reports on it. `result_bytes_max` limits all result files together. An attempt
+    `is_urgent` if other runs wait for its result, which is then not held back for a batch.
     """
 
     run: str
@@ -106,6 +107,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     secret_names: tuple[str, ...] = ()
     inputs: tuple[InputFile, ...] = ()
     result_bytes_max: int = 0
+    is_urgent: bool = False
 
 
 class Artifacts(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -41,6 +41,7 @@ class LocalAttempt:
         "is_reported",
         "is_sent_certain",
         "is_settled",
+        "is_urgent",
         "job",
         "keep",
         "log",
@@ -58,6 +59,7 @@ class LocalAttempt:
         self.started_at = ""
         self.job = ""
         self.keep = False
+        self.is_urgent = False
         self.result: AttemptResult | None = None
         self.log = ""
         self.log_bytes = 0
@@ -81,6 +83,11 @@ class LocalAttempt:
         """Whether the server may still lack part of this attempt's log, or its end marker."""
         is_up_to_date = self.result is None and self.is_sent_certain and not self.unsent_bytes
         return not self.is_log_done and not is_up_to_date
+
+    @property
+    def has_urgent_result(self) -> bool:
+        """Whether the attempt has ended, and other runs wait for its result."""
+        return self.is_urgent and self.result is not None
 
     @property
     def is_lost(self) -> bool:

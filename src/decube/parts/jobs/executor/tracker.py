@@ -119,6 +119,7 @@ class AttemptTracker:
             elif (existing := self._attempts.get(key)) is None:
                 attempt = self._attempts[key] = LocalAttempt(key)
                 attempt.job = assignment.job
+                attempt.is_urgent = assignment.is_urgent
                 attempt.keep = assignment.task.on_lost == "keep"
                 self.running.add(key)
                 self._runtime.start(assignment)

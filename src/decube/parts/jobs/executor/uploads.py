@@ -53,7 +53,8 @@ class LogUploader:
     """Uploads the local log files of an executor's jobs to the server.
 
     `ending` is called just before an attempt's last chunk is sent, and `done` once the server has
-    stored it.
+    stored it. Last chunks are paced, because their responses wait for the disk. So the rest of an
+    urgent attempt's log is sent as if it still grew, and `ending` is called as soon as it is there.
     """
 
     def __init__(
@@ -77,6 +78,8 @@ class LogUploader:
 
     def changed(self, attempt: LocalAttempt) -> None:
         """Schedule an upload for a log that has grown or ended."""
+        if attempt.has_urgent_result and not attempt.unsent_bytes:
+            self._ending(attempt)
         if attempt.needs_upload and attempt not in self._sending:
             self._waiting[attempt] = None
             self._changed.set()
@@ -91,7 +94,7 @@ class LogUploader:
                     due, next_s = self._logs_due_for_upload()
                     for is_end, attempts in enumerate(due):
                         if attempts and self._requests[is_end] < _REQUESTS_MAX[is_end]:
-                            appends = self._read_chunks(attempts)
+                            appends = self._read_chunks(attempts, may_end=bool(is_end))
                             self._sending |= appends.keys()
                             self._requests[is_end] += 1
                             tasks.create_task(self._send_logs(appends, is_end), name="upload-logs")
@@ -110,7 +113,9 @@ class LogUploader:
         """Return the logs of running and of ended jobs to upload now, and when more are due."""
         growing, ended, next_s, now_s = [], [], math.inf, seconds_since_boot()
         for attempt in self._waiting:
-            if attempt.result is not None and attempt.unsent_bytes <= _CHUNK_BYTES:
+            if attempt.has_urgent_result and attempt.unsent_bytes:
+                growing.append(attempt)
+            elif attempt.result is not None and attempt.unsent_bytes <= _CHUNK_BYTES:
                 if now_s >= self._next_end_s:
                     ended.append(attempt)
                 else:
@@ -121,7 +126,9 @@ class LogUploader:
                 next_s = min(next_s, attempt.upload_at_s)
         return (growing, ended), next_s
 
-    def _read_chunks(self, attempts: list[LocalAttempt]) -> dict[LocalAttempt, LogAppend]:
+    def _read_chunks(
+        self, attempts: list[LocalAttempt], *, may_end: bool
+    ) -> dict[LocalAttempt, LogAppend]:
         """Read as many log chunks as fit in one upload request. Unreadable logs are abandoned."""
         appends: dict[LocalAttempt, LogAppend] = {}
         room = self._request_bytes
@@ -130,7 +137,7 @@ class LogUploader:
                 break
             del self._waiting[attempt]
             size = min(attempt.unsent_bytes, _CHUNK_BYTES, room)
-            is_end = attempt.result is not None and size == attempt.unsent_bytes
+            is_end = may_end and size == attempt.unsent_bytes
             try:
                 content = attempt.read_unsent(size)
             except OSError as error:

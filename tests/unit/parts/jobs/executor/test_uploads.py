@@ -7,21 +7,43 @@ from typing import TYPE_CHECKING
 
 from decube.parts.jobs.executor.attempts import LocalAttempt
 from decube.parts.jobs.executor.uploads import LogUploader
+from decube.parts.jobs.protocol import LogOutcome
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.jobs.protocol import LogAppend, LogOutcome
+    from decube.parts.jobs.protocol import LogAppend
 
 LOGS = 40
 
 
 class SilentServer:
-    """Takes requests and does not respond: the logs are not saved yet."""
+    """Does not respond to last chunks: the logs are not saved yet."""
+
+    def __init__(self) -> None:
+        self.content = b""
 
     async def append_logs(self, appends: Sequence[LogAppend]) -> list[LogOutcome]:
+        if not any(append.end for append in appends):
+            self.content += b"".join(append.content for append in appends)
+            return [LogOutcome(append.offset + len(append.content)) for append in appends]
         await asyncio.Event().wait()
         raise AssertionError(appends)
+
+
+def ended_attempt(number: int) -> LocalAttempt:
+    attempt = LocalAttempt(f"{number}.1")
+    attempt.result = {
+        "id": f"{number}.1",
+        "cause": "exit",
+        "exit_code": 0,
+        "reason": "",
+        "started_at": "",
+        "finished_at": "",
+        "log_bytes": 0,
+        "keep": False,
+    }
+    return attempt
 
 
 async def test_results_do_not_wait_until_earlier_logs_are_saved() -> None:
@@ -30,19 +52,26 @@ async def test_results_do_not_wait_until_earlier_logs_are_saved() -> None:
     uploads = LogUploader(SilentServer(), reported.put_nowait, reported.put_nowait)  # type: ignore[arg-type]
     running = asyncio.create_task(uploads.run())
     for number in range(LOGS):
-        attempt = LocalAttempt(f"{number}.1")
-        attempt.result = {
-            "id": f"{number}.1",
-            "cause": "exit",
-            "exit_code": 0,
-            "reason": "",
-            "started_at": "",
-            "finished_at": "",
-            "log_bytes": 0,
-            "keep": False,
-        }
-        uploads.changed(attempt)
+        uploads.changed(ended_attempt(number))
         await asyncio.sleep(0.005)
     for _ in range(LOGS):
         await asyncio.wait_for(reported.get(), 20)
+    running.cancel()
+
+
+async def test_an_urgent_result_waits_only_until_the_server_has_its_log() -> None:
+    """Each step of a fast workflow waited up to 250 ms for its turn to send its last chunk."""
+    server = SilentServer()
+    reported: asyncio.Queue[bytes] = asyncio.Queue()
+
+    def report(_: LocalAttempt) -> None:
+        reported.put_nowait(server.content)
+
+    running = asyncio.create_task((uploads := LogUploader(server, report, report)).run())  # type: ignore[arg-type]
+    for number in range(LOGS):
+        attempt = ended_attempt(number)
+        attempt.is_urgent, attempt.log_tail, attempt.log_bytes = True, b"x", 1
+        uploads.changed(attempt)
+        while len(await asyncio.wait_for(reported.get(), 20)) <= number:
+            assert number, "the result was reported before its log was sent"
     running.cancel()

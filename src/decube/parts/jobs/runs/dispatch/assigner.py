@@ -121,6 +121,7 @@ class RunAssigner:
             secret_names=run.spec.secret_names,
             inputs=run.spec.inputs,
             result_bytes_max=self.result_bytes_max if run.spec.task.results else 0,
+            is_urgent=bool(run.spec.parent),
         )
 
     async def unacknowledged(self, session: str) -> list[Assignment]:
