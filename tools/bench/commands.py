@@ -8,8 +8,9 @@ import shutil
 import statistics
 import subprocess
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from functools import cache
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 from decube.client.local_token import with_local_token
@@ -23,7 +24,6 @@ from tools.servers import DECUBE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-    from pathlib import Path
 
     from tools.bench.figures import Bench
     from tools.bench.processes import Server
@@ -73,6 +73,16 @@ def executor(server: Server, directory: Path) -> Iterator[None]:
     ]  # fmt: skip
     with started(command, directory.with_suffix(".log")):
         yield
+    # Its supervisor outlives it, and still deletes the directories of runs.
+    wait_until(lambda: not _is_argument_of_a_process(directory), 1)
+
+
+def _is_argument_of_a_process(path: Path) -> bool:
+    for command_line in Path("/proc").glob("[0-9]*/cmdline"):
+        with suppress(OSError):
+            if bytes(path) in command_line.read_bytes():
+                return True
+    return False
 
 
 def own_rate(bench: Bench) -> tuple[float, float]:
