@@ -67,6 +67,7 @@ class Server:
         else:
             element = {
                 FieldDescriptor.TYPE_STRING: self.texts,
+                FieldDescriptor.TYPE_BYTES: st.binary(max_size=5),
                 FieldDescriptor.TYPE_BOOL: st.booleans(),
                 FieldDescriptor.TYPE_INT32: st.sampled_from(NUMBERS),
                 FieldDescriptor.TYPE_INT64: st.sampled_from(LARGE_NUMBERS),

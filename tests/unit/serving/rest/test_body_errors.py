@@ -40,7 +40,7 @@ def test_a_missing_field_within_another_one_is_named_with_its_place() -> None:
 def test_a_value_that_is_not_a_choice_gets_the_choices() -> None:
     message, field = explained('{"env_vars":{"args":[{"name":"a","type":"int"}]}}')
     assert field == "env_vars.args[0].type"
-    assert message == f"{field}: 'int' is not one of boolean, integer, number, string"
+    assert message == f"{field}: 'int' is not one of boolean, file, integer, number, string"
 
 
 def explained(body: str) -> tuple[str, str]:
