@@ -47,8 +47,10 @@ def unset_variables(text: str) -> list[str]:
     for language, block in CODE_BLOCK.findall(text):
         if language != "sh":
             continue
+        # The shell does not expand variables in a here-document whose delimiter is quoted.
+        script = re.sub(r"(?ms)<<'(\w+)'\n.*?^\1$", "", block)
         for found in re.finditer(
-            r"^ *(?:export |for )?(\w+)(?:=| in )|(?<!\\)\$\{?([A-Za-z_]\w*)", block, re.MULTILINE
+            r"^ *(?:export |for )?(\w+)(?:=| in )|(?<!\\)\$\{?([A-Za-z_]\w*)", script, re.MULTILINE
         ):
             assigned, used = found.groups()
             if used and used not in known:
