@@ -40,7 +40,11 @@ async def test_the_validators_find_a_defect(
     def target(directory: Path) -> Target:
         return faulty_target(directory, defect)
 
-    _, verdict = await trials.run(target, Plan(mix, seconds=1.5, settle_s=1))
+    # On a busy machine a history is short, and may overwrite a lost write before anyone reads it.
+    for seconds in (1.5, 3, 6):
+        _, verdict = await trials.run(target, Plan(mix, seconds=seconds, settle_s=1))
+        if verdict.violated:
+            break
     assert verdict.violated, f"the validators accepted {defect}"
     results = f"{verdict.linearization} {verdict.watch}"
     assert any(violation in results for violation in violations), results
