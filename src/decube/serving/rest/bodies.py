@@ -272,7 +272,16 @@ def _type_at_path(body_type: type[msgspec.Struct], path: str) -> inspect.Type | 
             type_info = type_info.item_type
         else:
             return None
+        type_info = _without_null(type_info)
     return type_info
+
+
+def _without_null(type_info: inspect.Type | None) -> inspect.Type | None:
+    """Return `T` for `T | None`, and any other type as it is."""
+    if not isinstance(type_info, inspect.UnionType):
+        return type_info
+    others = [member for member in type_info.types if not isinstance(member, inspect.NoneType)]
+    return others[0] if len(others) == 1 else type_info
 
 
 @cache

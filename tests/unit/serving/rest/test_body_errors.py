@@ -33,6 +33,12 @@ def test_a_misspelled_field_within_another_one_gets_the_names_there() -> None:
     assert message == "unknown field 'env_vars.PATH': known are secrets, args"
 
 
+def test_a_misspelled_field_within_an_optional_one_gets_the_names_there() -> None:
+    """The hint was "known are none"."""
+    message, field = explained('{"steps":[{"name":"a","fan_out":{"paralel_max":1}}]}')
+    assert message == f"unknown field '{field}': did you mean parallel_max?"
+
+
 def test_a_missing_field_within_another_one_is_named_with_its_place() -> None:
     assert explained('{"env_vars":{"args":[{}]}}')[0] == "env_vars.args[0].name is required"
 
