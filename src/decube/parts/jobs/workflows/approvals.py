@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from decube.access.users import OWNER
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
 from decube.model.names import quoted
 from decube.model.timestamps import rfc3339_micro
@@ -19,6 +20,10 @@ if TYPE_CHECKING:
     from decube.parts.jobs.types import Approval
 
 COMMENT_LENGTH_MAX: Final = 1000
+_OWNER_HINT: Final = (
+    "Other users need access control (`decube access init`); to approve your own runs, publish "
+    "the step with `approval: {groups: [system:masters], allow_requester: true}`"
+)
 
 
 class Decision(NamedTuple):
@@ -79,9 +84,10 @@ def _authorize(run: Run, approval: Approval, decision: Decision) -> None:
     user, groups = decision.user, ", ".join(approval.groups)
     denial = f"{user.name} may not decide on step {decision.step}"
     if not approval.allow_requester and user.name in (run.spec.user, *run.spec.earlier_users):
+        hint = f"`decube jobs cancel {run.metadata.name}` withdraws the request"
         raise Denied(
             f"{denial}: it needs a member of {groups} who did not request the run",
-            hint=f"`decube jobs cancel {run.metadata.name}` withdraws the request",
+            hint=f"{hint}. {_OWNER_HINT}" if user.name == OWNER.name else hint,
         )
     if set(approval.groups).isdisjoint(user.groups):
         raise Denied(f"{denial}: only members of {groups} may")

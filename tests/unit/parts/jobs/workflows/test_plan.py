@@ -144,6 +144,16 @@ def test_values_and_files_reach_the_steps_that_take_them() -> None:
     assert [taken.path for taken in report.inputs] == ["db/a.log"]
 
 
+def test_the_owner_learns_how_to_approve_without_other_users() -> None:
+    """Without access control nobody could decide, and the error only offered to cancel."""
+    flow = PlannedRun(release())
+    flow.end("build")
+    flow.run = replace(flow.run, spec=replace(flow.run.spec, user=OWNER.name))
+    with pytest.raises(Denied) as denied:
+        flow.decide(OWNER)
+    assert "allow_requester: true" in denied.value.details["hint"]
+
+
 def test_only_another_member_of_the_group_decides_once() -> None:
     flow = PlannedRun(release())
     with pytest.raises(Conflict, match="have not ended yet"):
