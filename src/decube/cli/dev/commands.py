@@ -87,14 +87,14 @@ def envtest_assets(
 ) -> None:
     """Write programs that make DeCube the control plane of controller-runtime's envtest.
 
-    They replace etcd and kube-apiserver, and tests need no change. As with those, no
-    controllers run by default. Prints the directory, for KUBEBUILDER_ASSETS.
+    They replace etcd and kube-apiserver, and tests need no change. As with those,
+    no controllers run by default. Prints the directory, for KUBEBUILDER_ASSETS.
 
     For example:
 
         KUBEBUILDER_ASSETS=$(decube dev envtest-assets bin/envtest) go test ./...
         decube dev envtest-assets bin/envtest --controllers
-        decube dev envtest-assets bin/envtest --controller garbage-collector-controller
+        decube dev envtest-assets bin/envtest --controller namespace-controller
     """
     from decube.cli.dev.envtest_assets import write_envtest_assets
     from decube.cli.terminal.output import print_line
