@@ -4,13 +4,18 @@ import math
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import Annotated, Any, NamedTuple
+from typing import Annotated, Any, Final, NamedTuple
 
 from decube.cli.parsing.declarations import Parameter
 from decube.cli.resources import Object
 from decube.cli.terminal.inputs import read_documents
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
 
+_EMPTY_FIELD_HINTS: Final = {
+    "fan_out": "write `fan_out: {}` to run on all matching machines, or remove it to run on one",
+    "approval": "write `approval: {groups: [GROUP]}`, or remove it to run without an approval",
+}
+"""The fields of a step that change what it does merely by being present."""
 JobFile = Annotated[
     Path,
     Parameter(
@@ -88,7 +93,31 @@ def parse_jobs(name: str, documents: Sequence[Any]) -> list[JobFromFile]:
             _validate_json_types(jobs[-1].job, "")
             if not isinstance(job.get("name"), str) or not job["name"]:
                 raise Invalid("name is missing", field="name")
+            _validate_command(job, "command")
+            _validate_steps(job.get("steps"))
     return jobs
+
+
+def _validate_steps(steps: object) -> None:
+    """Reject the mistakes in steps that are typical of YAML. The server checks the rest."""
+    for index, step in enumerate(steps if isinstance(steps, list) else ()):
+        if not isinstance(step, dict):
+            continue
+        _validate_command(step, f"steps[{index}].command")
+        for name, hint in _EMPTY_FIELD_HINTS.items():
+            if name in step and step[name] is None:
+                field = f"steps[{index}].{name}"
+                message = f"{field} has no value, which YAML reads as null: it would have no effect"
+                raise Invalid(message, field=field, hint=hint)
+
+
+def _validate_command(task: Object, field: str) -> None:
+    if isinstance(task.get("command"), str):
+        raise Invalid(
+            f"{field}: expected a list, got text",
+            field=field,
+            hint="write `command: [echo, hello]`, or for a shell `command: [sh, -c, 'ls | wc']`",
+        )
 
 
 def _extract_jobs(document: Any) -> list[Any]:  # noqa: ANN401 - what YAML holds

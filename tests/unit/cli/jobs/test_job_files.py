@@ -45,6 +45,27 @@ def test_texts_need_no_quotes(tmp_path: Path) -> None:
     assert (dry["default"], none["default"]) == ("true", None)
 
 
+@pytest.mark.parametrize(
+    ("text", "field", "remedy"),
+    [
+        ("steps:\n- name: a\n  command: [ls]\n  fan_out:", "steps[0].fan_out", "fan_out: {}"),
+        ("steps:\n- name: a\n  command: [ls]\n  approval:", "steps[0].approval", "groups"),
+        ("steps: [3, {name: a, command: ls -l}]", "steps[1].command", "[sh, -c, "),
+        ("command: ls -l", "command", "[sh, -c, "),
+    ],
+)
+def test_a_typical_mistake_gets_its_remedy(
+    tmp_path: Path, text: str, field: str, remedy: str
+) -> None:
+    """A step with a bare `fan_out:` ran on one machine, and one with `approval:` at once."""
+    file = tmp_path / "job.yaml"
+    file.write_text(f"name: a\n{text}\n")
+    with pytest.raises(Invalid) as raised:
+        read_jobs(file)
+    assert raised.value.field == field
+    assert remedy in str(raised.value.details["hint"])
+
+
 def test_json_may_have_numbers_for_texts(tmp_path: Path) -> None:
     file = tmp_path / "job.json"
     file.write_text('{"name": "a", "env_vars": {"args": [{"name": "b", "default": 3}]}}')
