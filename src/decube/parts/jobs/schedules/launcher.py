@@ -166,8 +166,9 @@ class ScheduleLauncher:
         # A run that is replaced before it could start leaves its time without a result.
         is_lost = bool(stall) and spec.overlap == "replace"
         replaced = [_Miss(schedule.status.last_time or due, stall)] if is_lost else []
+        delayed = await self._delay_of_only_run(schedule, due)
         try:
-            await self._launch_run(schedule, time, None, unfinished, [*misses, *replaced])
+            await self._launch_run(schedule, time, None, unfinished, [*misses, *replaced, *delayed])
         except (NotFound, Invalid, Denied, Corrupt, KeyMissing) as error:
             if isinstance(error, KeyMissing) and not misses:
                 raise  # retried, because the key can arrive before the next time
@@ -201,6 +202,16 @@ class ScheduleLauncher:
         metadata = schedule.metadata
         await self._schedules.delete("", metadata.name, expected=metadata.resource_version)
         _log.info("a schedule whose date has passed was deleted", schedule=metadata.name)
+
+    async def _delay_of_only_run(self, schedule: Schedule, due: str) -> Sequence[_Miss]:
+        """Return a miss if a one-time run will wait for a secret: no later time would tell."""
+        job = schedule.spec.job
+        if not schedule.spec.at or not (unset := await self._runs.unset_secrets(job)):
+            return ()
+        command = f"decube jobs secrets set {job} {unset[0]}"
+        return [
+            _Miss(due, f"its run waits for the secret {unset[0]}, and starts after `{command}`")
+        ]
 
     async def _unfinished_run_ids(
         self, schedule: Schedule, *, is_needed: bool = False

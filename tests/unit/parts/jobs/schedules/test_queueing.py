@@ -193,6 +193,17 @@ async def test_times_are_missed_while_a_run_cannot_start(
     assert "is still waiting: no executor is connected" in reasons[-1]
 
 
+async def test_a_one_time_run_that_waits_for_a_secret_is_notified(product: Product) -> None:
+    """Only a later time noticed a run that waits, and there was none."""
+    change = ScheduleChange(job="backup", at="2026-01-01T13:00:00Z")
+    await product.schedules.create("hourly", change, ADA)
+    await change_variables(product, EnvVars((SecretName("KEY"),)))
+    status = await launch_after(product)
+    assert (await product.rows.get(status.last_run)).status.state == "PENDING"
+    (reason,) = await notified_failures(product)
+    assert reason.endswith("starts after `decube jobs secrets set backup KEY`")
+
+
 async def test_a_time_that_overlaps_a_running_run_is_only_counted(product: Product) -> None:
     await product.schedules.create("hourly", ScheduleChange(job="backup", cron="@hourly"), ADA)
     await launch_after(product)
