@@ -70,6 +70,8 @@ def add_pointer(error: DecubeError, pointer: str) -> DecubeError:
 
 def add_pointer_for_arguments(error: DecubeError, arguments: Sequence[str]) -> None:
     """Append the pointer for the command line that has failed."""
+    if "field" in error.details:  # the object exists, but an option names no part of it
+        return
     pointer = pointer_for_command(" ".join(arguments[:2]))
     if arguments and arguments[0] in ("get", "describe", "delete"):
         resources = [_singular(word) for word in arguments[1:]]

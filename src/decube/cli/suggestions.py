@@ -18,6 +18,7 @@ _SYNONYMS: Final = {
     **dict.fromkeys(("shell", "ssh"), "exec -it POD -- sh"),
     **dict.fromkeys(("schedule", "schedules", "cron"), "jobs schedule"),
     **dict.fromkeys(("trigger", "triggers", "webhook", "webhooks"), "jobs triggers"),
+    **dict.fromkeys(("workflow", "workflows", "pipeline", "pipelines"), "jobs"),
     **dict.fromkeys(("token", "tokens"), "access tokens"),
     "backup": "snapshots create",
     "restore": "snapshots restore",

@@ -55,6 +55,9 @@ def test_commands_and_calls_manage_a_trigger(node: NodeProcess) -> None:
         assert done.returncode == 0, done.stderr
         return done.stdout
 
+    strict = {**JOB, "name": "strict", "env_vars": {"args": [{"name": "tag", "required": True}]}}
+    owner.call("POST", JOBS, body=strict)
+    assert "--from-payload tag=PATH" in cli("jobs", "triggers", "create", "ci", "strict").stderr
     options = ("--from-payload", "version=after", "--if", "ref=main", "--if", "ref=v*")
     _, url, secret = triggers("create", "ci", "deploy", "--scheme=github", *options).splitlines()
     assert url == f"url: http://{node.rest_address}{TRIGGERS}/ci/deliveries"
@@ -66,6 +69,7 @@ def test_commands_and_calls_manage_a_trigger(node: NodeProcess) -> None:
         "ci",
         {"version": "abc"},
     )
+    assert f"trigger:{'':8}ci\n" in cli("jobs", "status", run["id"]).stdout
     assert deliver(node, secret, ref="other").status_code == 200
     described = triggers("describe", "ci")
     assert "ignored: ref is 'other', not main or v*" in described

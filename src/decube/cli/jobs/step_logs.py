@@ -55,6 +55,7 @@ class LogSelection:
             raise NotFound(
                 f"{f'step {self.step} of ' if self.step else ''}run {run_id} did not use the "
                 f'machine "{self.machine}"',
+                field="machine",
                 hint=f"its machines are {known}" if known else "it used no machine",
             )
 

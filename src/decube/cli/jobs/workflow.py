@@ -38,6 +38,7 @@ class Workflow(NamedTuple):
         if path not in entries:
             raise NotFound(
                 f'run {self.run["id"]} has no step "{path}"',
+                field="step",
                 hint=f"its steps are {', '.join(entries)}",
             )
         return entries[path]

@@ -237,7 +237,13 @@ class TriggerService:
             for name, parameter in parameters.items()
         )
         job = replace(job, spec=replace(job.spec, env_vars=replace(variables, args=others)))
-        arguments = await self._catalog.admit(job, spec.owner, spec.arguments)
+        try:
+            arguments = await self._catalog.admit(job, spec.owner, spec.arguments)
+        except Invalid as error:
+            if (missing := error.field) in parameters and missing not in spec.arguments:
+                hint = f"give {missing}=VALUE, or `--from-payload {missing}=PATH` for each delivery"
+                error.details = {**error.details, "hint": hint}
+            raise
         with suppress(Invalid):  # whether the arguments of steps are valid depends on the payload
             await self._catalog.admit_steps(job, spec.owner, arguments)
         for name in (*spec.arguments, *spec.from_payload):
