@@ -71,7 +71,7 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
     executors = []
     for number in range(options.count):
         suffix = f"-{number + 1}" if options.count > 1 else ""
-        files = FileServer(options.name + suffix, servers.connect, signed)
+        files = FileServer(options.name + suffix, servers.copy_client, signed)
         runtime = TransferringRuntime(_create_runtime(options, instance, user), files, transfers)
         labels = {"runtime": options.runtime, **options.labels}
         info = ExecutorInfo(instance + suffix, labels, options.capacity, options.runtime, features)

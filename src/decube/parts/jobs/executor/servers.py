@@ -8,6 +8,7 @@ count only while `--server` is the same, so that the token never goes to another
 from __future__ import annotations
 
 import asyncio
+import copy
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -66,6 +67,10 @@ class ServerTracker:
             client.token = validate_token(options.token, "--token")
             return client
         return with_token(client, options.token_file)
+
+    def copy_client(self) -> RestClient:
+        """Return a client without a token. It shares the TLS context, which is slow to create."""
+        return copy.copy(self._client)
 
     async def run(self) -> None:
         """Learn and save the servers until cancelled. Returns if the server cannot list them."""

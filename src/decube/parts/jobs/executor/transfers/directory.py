@@ -71,6 +71,8 @@ class ExchangeDirectory:
 
     def hand_over(self, *, to_any_user: bool) -> None:
         """Let the job write everything. An image can choose any user for its container."""
+        if not to_any_user and self._owner is None:
+            return
         # The top comes last: until then, no other job of that user can swap in a link.
         for path in (*self.path.rglob("*"), self.path):
             if to_any_user:
