@@ -30,6 +30,13 @@ JOBS = [
         ],
     },
     {"name": "endless", "max_running": 1, "steps": [{"name": "talk", "command": TALK}]},
+    {
+        "name": "tidy",
+        "steps": [
+            {"name": "ask", "approval": APPROVAL},
+            {"name": "clean", "when": "always", "command": TALK},
+        ],
+    },
     {"name": "outer", "steps": [{"name": "a", "job": "inner"}, {"name": "b", "job": "inner"}]},
     {
         "name": "chain",
@@ -99,6 +106,12 @@ def test_a_release_is_rolled_back_and_retried(decube: Cli, tmp_path: Path) -> No
     assert [path.read_text() for path in tmp_path.glob("*/current/index.txt")] == ["shop 2\n"] * 5
 
 
+def test_a_described_workflow_can_be_published_again(decube: Cli) -> None:
+    described = decube("jobs", "describe", "release", "-o", "yaml").stdout
+    applied = decube("apply", "-f", "-", typed=described)
+    assert applied.stdout == "job/release unchanged\n", applied.stderr
+
+
 def test_steps_of_nested_workflows_are_named_by_their_paths(decube: Cli) -> None:
     run_id = start(decube, "outer", approvals=2)
     ambiguous = decube("jobs", "approve", run_id)
@@ -120,6 +133,7 @@ def test_steps_of_nested_workflows_are_named_by_their_paths(decube: Cli) -> None
     ):
         done = decube("jobs", *arguments)
         assert (done.returncode, message in done.stderr) == (code, True), done.stderr
+        assert "POD" not in done.stderr
 
 
 def test_waiting_prints_the_logs_and_exits_with_the_code_of_the_failed_step(decube: Cli) -> None:
@@ -135,6 +149,17 @@ def test_waiting_prints_the_logs_and_exits_with_the_code_of_the_failed_step(decu
     last_tree = shown.rpartition("\x1b[J")[2]
     assert "\x1b[32mSUCCEEDED" in last_tree
     assert "\x1b[1;31mFAILED" in last_tree
+
+
+def test_only_a_forced_cancellation_stops_the_clean_up(decube: Cli) -> None:
+    """A request that the network made a client repeat stopped it."""
+    run_id = start(decube, "tidy")
+    for _ in range(2):
+        assert decube("jobs", "cancel", run_id).returncode == 0
+    wait_until(lambda: "again" in decube("jobs", "logs", run_id).stdout, "it cleans up")
+    assert "RUNNING" in decube("jobs", "steps", run_id).stdout
+    assert decube("jobs", "cancel", run_id, "--force").returncode == 0
+    assert decube("jobs", "steps", run_id, "--watch").returncode == 130
 
 
 def test_ctrl_c_only_stops_waiting_and_a_limit_is_named(decube: Cli) -> None:

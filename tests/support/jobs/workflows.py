@@ -132,9 +132,9 @@ class PlannedRun:
         self.run = decide(self.run, Decision("approve", user, is_approved), self.now)
         self.settle()
 
-    def cancel(self, user: User = ANN) -> list[str]:
+    def cancel(self, user: User = ANN, *, is_forced: bool = False) -> list[str]:
         """Cancel the run, and return the children that are to be cancelled."""
-        self.run = cancel(self.run, user.name, self.now)
+        self.run = cancel(self.run, user.name, self.now, is_forced=is_forced)
         self.settle()
         stopped = self.plan.cancellations
         return [name for name, child in self.children.items() if child.metadata.name in stopped]

@@ -148,24 +148,31 @@ def status(run: str, /, *, server: Server = Server(), output: Output = "table") 
 
 
 def cancel(
-    *runs: str, in_doubt: InDoubt = False, server: Server = Server(), output: Output = "table"
+    *runs: str,
+    force: Annotated[
+        bool, Parameter(negative=(), help="Also cancel the steps with which a workflow cleans up.")
+    ] = False,
+    in_doubt: InDoubt = False,
+    server: Server = Server(),
+    output: Output = "table",
 ) -> int:
     """Cancel runs. Their executors stop them first. Exit code 3 if one does not exist.
 
-    A workflow stops all steps, and then runs those with `when: always`. Cancel it
-    again to stop these too.
+    A workflow stops all steps, and then runs those with `when: always`. With
+    --force, these are stopped too, or do not start.
 
     For example:
 
         decube jobs cancel 1851234567890123456
         decube jobs cancel --in-doubt
     """
+    query = {"force": "true"} if force else {}
     identities = _select_runs(runs, server, in_doubt=in_doubt)
     client = job_client(server)
     codes = []
     for run in identities:
         try:
-            cancelled = client.call("POST", f"{RUN.path(run)}/cancel")["run"]
+            cancelled = client.call("POST", f"{RUN.path(run)}/cancel", query=query)["run"]
         except (Denied, Invalid, NotFound) as error:
             codes.append(report_error(error))
             continue

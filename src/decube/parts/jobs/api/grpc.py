@@ -138,7 +138,8 @@ class RunRpcHandlers:
 
     async def cancel_run(self, request: pb.CancelRunRequest, caller: Caller) -> pb.RunResponse:
         """Cancel a run."""
-        return self._to_response(await self._runs.cancel(request.id, self._user_of(caller)))
+        run = await self._runs.cancel(request.id, self._user_of(caller), is_forced=request.force)
+        return self._to_response(run)
 
     async def retry_run(self, request: pb.RetryRunRequest, caller: Caller) -> pb.RunResponse:
         """Queue a finished run again."""

@@ -118,9 +118,12 @@ class RunService:
         """Read a run. Raises `Invalid` and `NotFound`."""
         return await self._storage.get(run_id)
 
-    async def cancel(self, run_id: str, user: User) -> Run:
-        """Cancel a run. An active run ends once its executor has stopped it. Raises `NotFound`."""
-        transition = partial(cancel, user=user.name, now=self._clock.now())
+    async def cancel(self, run_id: str, user: User, *, is_forced: bool = False) -> Run:
+        """Cancel a run. An active run ends once its executor has stopped it. Raises `NotFound`.
+
+        If `is_forced`, a workflow does not clean up.
+        """
+        transition = partial(cancel, user=user.name, now=self._clock.now(), is_forced=is_forced)
         return await self._storage.update(RunUpdate(run_id, transition))
 
     async def retry(

@@ -298,14 +298,15 @@ def supersede(run: Run, user: str, now: datetime) -> Run:
     return _finish_run(run, _close_attempt(run, "LOST", now, reason=reason))
 
 
-def cancel(run: Run, user: str, now: datetime) -> Run:
+def cancel(run: Run, user: str, now: datetime, *, is_forced: bool = False) -> Run:
     """Cancel a run: at once if it is not active, otherwise once its executor has stopped it.
 
-    A workflow ends with its steps. Cancelling it again also stops the steps that clean up.
+    A workflow ends with its steps. If `is_forced`, those that clean up are cancelled too. Repeating
+    a cancellation changes nothing, because clients retry requests.
     """
+    if is_forced and run.spec.is_workflow and not (is_finished(run) or run.status.is_aborted):
+        run = _with_status(run, replace(run.status, is_aborted=True))
     status = run.status
-    if run.spec.is_workflow and status.cancelled_by and not is_finished(run):
-        return run if status.is_aborted else _with_status(run, replace(status, is_aborted=True))
     if is_finished(run) or (status.cancelled_by and status.state != "LOST"):
         return run
     run = _with_status(run, replace(status, cancelled_by=user))

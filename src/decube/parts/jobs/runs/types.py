@@ -155,7 +155,7 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     dispatched. `is_notified` says that its notifications were sent before the rollback.
 
     A workflow has `steps`, in the order of `RunSpec.steps`. It `is_aborted` once it was cancelled
-    twice.
+    by force, which also stops its clean-up.
     """
 
     state: State = "PENDING"

@@ -217,7 +217,10 @@ class WorkflowEngine:
         await self._storage.update(update, cached_row(self._runs, run_id))
 
     async def _stop_children(self, planned: Plan, now: datetime) -> None:
-        cancellation = partial(_cancel_child, parent=planned.run, now=now)
+        parent = planned.run.status
+        cancellation = partial(
+            cancel, user=parent.cancelled_by, now=now, is_forced=parent.is_aborted
+        )
         updates = {child: RunUpdate(child, cancellation) for child in planned.cancellations}
         for child, reason in planned.expirations.items():
             expiration = partial(give_up_pending, reason=reason, now=now)
@@ -238,12 +241,3 @@ class WorkflowEngine:
 
         with suppress(DecubeError):
             await self._storage.update(RunUpdate(run_id, apply))
-
-
-def _cancel_child(child: Run, parent: Run, now: datetime) -> Run:
-    """Cancel a child once, or twice if its parent was, which also stops the child's clean-up."""
-    user = parent.status.cancelled_by
-    if child.spec.is_workflow and child.status.cancelled_by and not parent.status.is_aborted:
-        return child
-    child = cancel(child, user, now)
-    return cancel(child, user, now) if parent.status.is_aborted else child

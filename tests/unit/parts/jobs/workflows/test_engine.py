@@ -200,7 +200,7 @@ async def test_cancelling_reaches_the_steps_of_a_nested_workflow(server: Server)
     for name in ("a", "clean"):
         assignment = await take(executor)
         assert assignment.task.command == (name,)
-        await server.runs.cancel(run_id, ANN)
+        await server.runs.cancel(run_id, ANN, is_forced=name == "clean")
         assert [stop.run for stop in (await executor.work(wait_s=WAIT_S)).stop] == [assignment.run]
         await executor.report(assignment, "CANCELLED")
     assert (await server.ended(run_id)).status.state == "CANCELLED"

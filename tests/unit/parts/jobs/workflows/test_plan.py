@@ -182,7 +182,7 @@ def test_an_approval_times_out_also_before_the_leader_notices() -> None:
         decide(unnoticed, Decision("approve", BOB, is_approved=True), flow.now)
 
 
-def test_cancelling_stops_all_steps_then_cleans_up_and_a_second_time_stops_that() -> None:
+def test_cancelling_stops_all_steps_then_cleans_up_and_only_force_stops_that() -> None:
     flow = PlannedRun(
         workflow(
             step("a", requires={"role": "web"}, fan_out={"parallel_max": 1}),
@@ -195,7 +195,8 @@ def test_cancelling_stops_all_steps_then_cleans_up_and_a_second_time_stops_that(
     assert flow.cancel() == flow.active == ["a@web1"]
     flow.end("a@web1", state="CANCELLED", exit_code=None)
     assert (flow.active, flow.plan.cancellations) == (["clean"], ())
-    assert flow.cancel() == ["clean"]
+    assert flow.cancel() == [], "a client's retry"
+    assert flow.cancel(is_forced=True) == ["clean"]
     flow.end("clean", state="CANCELLED", exit_code=None)
     assert {flow.run.status.state, *flow.states.values()} == {"CANCELLED"}
 
@@ -271,7 +272,7 @@ def test_random_graphs_end_and_no_step_overlaps_an_ancestor(seed: int) -> None:
                 assert all(flow.status(need).finished_at for need in declared.needs)
         flow.end(dice.choice(flow.active), exit_code=int(dice.random() < 0.1))
         if dice.random() < 0.03:
-            flow.cancel()
+            flow.cancel(is_forced=dice.random() < 0.5)
     assert flow.run.status.finished_at
 
 

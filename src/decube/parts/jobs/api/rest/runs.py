@@ -31,6 +31,7 @@ StateFilter = Annotated[
     Query("Only runs in this state, such as `RUNNING`. `IN_DOUBT`: runs that wait for a decision."),
 ]
 FromFailed = Annotated[bool, Query("Reuse the results of the steps that have succeeded.")]
+Force = Annotated[bool, Query("Also cancel the steps of a workflow that have `when: always`.")]
 WaitSeconds = Annotated[
     int,
     Query(
@@ -244,13 +245,14 @@ class RunRoutes:
         needs("update", "runs", name="id"),
         errors=(404, 409, *STORE_ERRORS),
     )
-    async def cancel_run(self, scope: Scope, run_id: RunId) -> RunFound:
+    async def cancel_run(self, scope: Scope, run_id: RunId, *, force: Force = False) -> RunFound:
         """Cancel a run.
 
         An active run ends once its executor has stopped it. A workflow stops all its steps and then
-        runs those with `when: always`; cancelling it again stops these too.
+        runs those with `when: always`, unless `force` is set. The request can safely be repeated.
         """
-        return RunFound(self._to_run_view(await self._runs.cancel(run_id, user_of(scope))))
+        run = await self._runs.cancel(run_id, user_of(scope), is_forced=force)
+        return RunFound(self._to_run_view(run))
 
     @post(
         "/api/v1/runs/{id}/retry",

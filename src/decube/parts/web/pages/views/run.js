@@ -29,13 +29,17 @@ export function Run({ path: [id], query }) {
   const button = (name, action, style = "") =>
     html` <button class=${style} onClick=${() => void act(action)}>${name}</button>`;
   const canContinue = run.is_workflow && run.finished_at && run.state !== "SUCCEEDED";
+  const cancelButton =
+    run.is_workflow && run.cancelled_by
+      ? button("Cancel the clean-up", "cancel?force=true", "danger")
+      : button("Cancel", "cancel", "danger");
   const parent = run.parent && to(["runs", run.parent], { step: run.step });
   return html`
     <nav class="path"><a href=${to(["jobs", run.job])}>${run.job}</a>
       ${parent && html` · step ${run.step} of <a href=${parent}>run ${run.parent}</a>`}</nav>
     <${Heading} title="Run ${id}">
       ${canContinue && button("Retry from the failed step", "retry?from_failed=true", "primary")}
-      ${run.finished_at ? button("Run again", "retry") : button("Cancel", "cancel", "danger")}
+      ${run.finished_at ? button("Run again", "retry") : cancelButton}
     <//>
     ${failure && html`<${Problem} failure=${failure} />`}
     <${DescriptionList} entries=${[
