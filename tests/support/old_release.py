@@ -29,6 +29,9 @@ def extract_old_program(directory: Path) -> Path:
     subprocess.run(["bash", "-o", "pipefail", "-c", extract], cwd=ROOT, check=True)
     for module in ROOT.glob("src/decube/_native*.so"):
         (directory / "src/decube" / module.name).symlink_to(module)
+    # Its executor needs `posix_spawn` with `setsid`, which portable builds of Python lack.
+    for module in directory.glob("src/decube/parts/jobs/executor/**/*.py"):
+        module.write_text(module.read_text().replace("setsid=True", "setpgroup=0"))
     program = directory / "decube"
     program.write_text(PROGRAM.format(python=sys.executable, source=directory / "src"))
     program.chmod(0o755)

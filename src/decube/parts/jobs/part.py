@@ -143,7 +143,9 @@ class JobsPart(Part):
             dispatcher=dispatcher,
             schedules=ScheduleService(stored_schedules, submitter, launcher, clock),
             triggers=triggers,
-            workflows=WorkflowService(storage, runs, dispatcher, clock, needs.is_leader),
+            workflows=WorkflowService(
+                storage, runs, dispatcher, clock, is_leader=needs.is_leader, file_size=files.size
+            ),
             logs=logs,
             artifacts=artifacts,
             environment=environment,

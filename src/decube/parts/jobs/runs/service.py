@@ -127,7 +127,7 @@ class RunService:
         return await self._storage.update(RunUpdate(run_id, transition))
 
     async def retry(
-        self, run_id: str, user: User, *, adapt: Callable[[Run, Run], Run] | None = None
+        self, run_id: str, user: User, *, adapt: Callable[[Run, Run], Awaitable[Run]] | None = None
     ) -> Run:
         """Queue a new run with the arguments of a finished one, and the job's current definition.
 
@@ -158,7 +158,7 @@ class RunService:
         )
         draft = await self._build_run(user, request)
         if adapt is not None:
-            draft = adapt(run, draft)
+            draft = await adapt(run, draft)
         if not is_finished(run):
             transition = partial(supersede, user=user.name, now=self._clock.now())
             await self._storage.update(RunUpdate(run_id, transition))

@@ -12,7 +12,9 @@ from typing import TYPE_CHECKING, Final
 from msgspec.structs import replace
 
 from decube.parts.jobs.definitions.steps import ancestors_of, jobs_named_by, task_of_step
+from decube.parts.jobs.file_names import selects
 from decube.parts.jobs.runs.types import StepStatus
+from decube.parts.jobs.types import InputFile
 from decube.parts.jobs.workflows.conditions import is_satisfied
 from decube.parts.jobs.workflows.inputs import used_products
 
@@ -45,6 +47,21 @@ def resume_from_failure(earlier: Run, run: Run) -> Run:
             done = tuple(entry for entry in result.runs if entry.state == "SUCCEEDED")
             statuses[step.name] = StepStatus(step.name, runs=done)
     return replace(run, status=replace(run.status, steps=tuple(statuses.values())))
+
+
+def reused_files(run: Run) -> dict[str, InputFile]:
+    """Return one file of each reused step whose files the remaining steps of a retry take."""
+    statuses = {status.name: status for status in run.status.steps}
+    remaining = (step for step in run.spec.steps if not statuses[step.name].finished_at)
+    return {
+        taken.step: InputFile(file.name, file, entry.id)
+        for step in remaining
+        for taken in step.inputs
+        if taken.file
+        for entry in statuses[taken.step].runs
+        for file in entry.files
+        if selects(taken.file, file.name)
+    }
 
 
 def _was_vetoed(run: Run) -> bool:

@@ -7,18 +7,19 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from decube.kit.errors import Conflict, Invalid
+from decube.kit.errors import Conflict, Invalid, NotFound
+from decube.model.names import quoted
 from decube.parts.jobs.runs.states import awaits_decision, is_finished
 from decube.parts.jobs.runs.storage import RunUpdate
 from decube.parts.jobs.runs.types import Run
 from decube.parts.jobs.workflows.approvals import decide
 from decube.parts.jobs.workflows.engine import WorkflowEngine
 from decube.parts.jobs.workflows.plan import active_children
-from decube.parts.jobs.workflows.resuming import resume_from_failure
+from decube.parts.jobs.workflows.resuming import resume_from_failure, reused_files
 from decube.parts.jobs.workflows.views import step_views_of
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from decube.access.users import User
     from decube.kit.clock import Clock
@@ -32,20 +33,26 @@ _log = structlog.get_logger("decube.jobs")
 
 
 class WorkflowService:
-    """Reads the steps of runs, records approvals, and retries runs. `engine` executes the steps."""
+    """Reads the steps of runs, records approvals, and retries runs. `engine` executes the steps.
 
-    def __init__(
+    `file_size` finds a stored file by its run and SHA-256, or raises `NotFound`.
+    """
+
+    def __init__(  # noqa: PLR0913 - its dependencies
         self,
         storage: RunStorage,
         runs: RunService,
         dispatcher: Dispatcher,
         clock: Clock,
+        *,
         is_leader: Callable[[], bool],
+        file_size: Callable[[str, str], Awaitable[int]],
     ) -> None:
         self._storage = storage
         self._runs = runs
         self._dispatcher = dispatcher
         self._clock = clock
+        self._file_size = file_size
         self.engine = WorkflowEngine(storage, dispatcher, clock, is_leader, runs.new_id)
 
     async def steps_of(self, run: Run) -> list[StepView]:
@@ -79,11 +86,25 @@ class WorkflowService:
                     f"step {child.spec.step} of run {run_id} may still be running: wait for its "
                     "end, or cancel the run"
                 )
-        adapt = resume_from_failure if is_from_failed else None
+        adapt = self._resume if is_from_failed else None
         queued = await self._runs.retry(run_id, user, adapt=adapt)
         for child in children:
             await self._runs.cancel(child.metadata.name, user)
         return queued
+
+    async def _resume(self, earlier: Run, run: Run) -> Run:
+        """Return a retry with the results that it reuses. Raises `Conflict` if files are gone."""
+        resumed, run_id = resume_from_failure(earlier, run), earlier.metadata.name
+        for step, entry in reused_files(resumed).items():
+            try:
+                await self._file_size(entry.run, entry.file.sha256)
+            except NotFound as error:
+                raise Conflict(
+                    f"later steps need the file {quoted(entry.path)} of step {step}, which has "
+                    "expired, or is on a server that is gone",
+                    hint=f"`decube jobs retry {run_id}` runs all steps again",
+                ) from error
+        return resumed
 
     async def _active_children(self, run: Run) -> list[Run]:
         children = await self._storage.get_all(active_children(run))

@@ -80,6 +80,10 @@ class Server(NamedTuple):
         return executor
 
 
+async def any_size(_run: str, _sha256: str) -> int:
+    return 1
+
+
 @pytest.fixture
 async def server(tmp_path: Path) -> AsyncIterator[Server]:
     unreadable, clock, is_leader = UnreadableRows(), SystemClock(), asyncio.Event()
@@ -93,7 +97,9 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
             runs = RunService(store, storage, catalog, clock)
             environment = EnvironmentBuilder(catalog).build
             dispatcher = await stack.enter_async_context(dispatching(store, environment))
-            workflows = WorkflowService(storage, runs, dispatcher, clock, is_leader.is_set)
+            workflows = WorkflowService(
+                storage, runs, dispatcher, clock, is_leader=is_leader.is_set, file_size=any_size
+            )
             stack.push_async_callback(cancel_and_wait, asyncio.create_task(workflows.engine.run()))
         yield Server(store, jobs, runs, dispatcher, workflows, is_leader)
 
