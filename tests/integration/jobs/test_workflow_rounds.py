@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from random import Random  # noqa: TID251 - with a seed
 from typing import TYPE_CHECKING
 
@@ -15,11 +16,13 @@ if TYPE_CHECKING:
 
 pytestmark = pytest.mark.slow
 
+SEED = int(os.environ.get("TEST_SEED", "40"))
+
 
 @pytest.mark.timeout(3 * 3600)
 def test_workflows_survive_many_failures(tmp_path: Path) -> None:
     with Fleet(tmp_path, servers=3) as fleet:
-        rounds = WorkflowRounds(fleet, tmp_path, Random(40))  # noqa: S311 - not for secrets
+        rounds = WorkflowRounds(fleet, tmp_path, Random(SEED))  # noqa: S311 - not for secrets
         for number in range(tries(quick=10, slow=200)):
             rounds.run(number)
             print(f"round {number}: {dict(rounds.counts)}")  # noqa: T201 - progress, with -s

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from tests.support.jobs.fleet import Fleet
 
 _FAULTS_MAX: Final = 4
-"""Fewer than there are machines, so that a fan-out always finds one."""
 _FAULT_CHANCE: Final = 0.25
 _CANCEL_CHANCE: Final = 0.1
 _POLL_S: Final = 0.15
@@ -39,8 +38,6 @@ class WorkflowRounds:
             fleet.add_executor(random.choice(fleet.servers).rest_address, name, "--label", label)
         job = traced_release(approvers="system:masters")
         job["retries"] = {"lost_max": 0, "delay_seconds_max": 1}
-        # A machine that is down when the deployment starts is left out.
-        del job["steps"][2]["fan_out"]["machines_min"]
         fleet.request("POST", "jobs", job)
 
     def run(self, number: int) -> None:

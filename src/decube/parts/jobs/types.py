@@ -175,9 +175,9 @@ class FanOut(msgspec.Struct, frozen=True, omit_defaults=True):
     """Runs a step once on each executor that has the labels of its `requires` when it starts.
 
     With `machines_of`, the machines are instead those on which that earlier step ran. The step
-    fails if fewer than `machines_min` match. `parallel_max` limits how many run at once; 0 means no
-    limit. After more than `failures_max` failures no further machine starts, and the step fails. A
-    machine fails if its executor stays disconnected for `wait_seconds`.
+    fails if fewer than `machines_min` match for `wait_seconds`. `parallel_max` limits how many run
+    at once; 0 means no limit. After more than `failures_max` failures no further machine starts,
+    and the step fails. A machine fails if its executor stays disconnected for `wait_seconds`.
     """
 
     parallel_max: int = 0

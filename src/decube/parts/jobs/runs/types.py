@@ -75,7 +75,8 @@ class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
 
     `is_bypassed`: its conditions skipped it, which does not hold up later steps. `is_clean_up`: it
     started after the workflow was cancelled. `reused_from` is the earlier run of the workflow that
-    executed it. `decided_by` and `comment` record the decision on an approval.
+    executed it. `decided_by` and `comment` record the decision on an approval. `waiting_since` is
+    when a fan-out first found too few machines.
     """
 
     name: str
@@ -89,6 +90,7 @@ class StepStatus(msgspec.Struct, frozen=True, omit_defaults=True):
     reused_from: str = ""
     decided_by: str = ""
     comment: str = ""
+    waiting_since: str = ""
 
 
 class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):

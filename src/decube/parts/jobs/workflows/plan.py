@@ -1,7 +1,7 @@
 """Plans the next write of a workflow's run. No I/O.
 
     WAITING -> RUNNING or AWAITING_APPROVAL -> SUCCEEDED, FAILED, CANCELLED, TIMED_OUT or LOST
-       +-----> SKIPPED or CANCELLED
+       +-----> SKIPPED or CANCELLED, or FAILED if a fan-out does not find its machines
 
 A step leaves WAITING only when all steps that it needs have ended, even to be cancelled. So a
 clean-up never overlaps a step that is still stopping. Steps are visited in execution order, so one
@@ -10,13 +10,13 @@ plan records a result and starts what waited for it. Planning again without news
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import msgspec
 from msgspec.structs import replace
 
-from decube.kit.errors import Invalid
+from decube.kit.errors import Invalid, Unavailable
 from decube.model.metadata import ObjectMeta
 from decube.model.timestamps import rfc3339, rfc3339_micro
 from decube.parts.jobs.definitions.step_validation import MACHINES_MAX
@@ -148,7 +148,7 @@ class _Planner:
             awaited = (
                 f"step {status.name} {status.reason}"
                 for status in statuses
-                if status.state == "AWAITING_APPROVAL"
+                if status.state in ("AWAITING_APPROVAL", "WAITING") and status.reason
             )
             return replace(new, reason=_IN_DOUBT_REASON if old.is_in_doubt else next(awaited, ""))
         new = replace(new, finished_at=self._timestamp, slots=(), is_in_doubt=False)
@@ -179,7 +179,8 @@ class _Planner:
 
     def _start(self, step: Step, status: StepStatus) -> StepStatus:
         is_clean_up = bool(self._run.status.cancelled_by)
-        status = replace(status, started_at=self._timestamp, is_clean_up=is_clean_up)
+        waiting = status
+        status = replace(status, started_at=self._timestamp, reason="", is_clean_up=is_clean_up)
         if step.approval is not None:
             reason = f"awaits approval by a member of {', '.join(step.approval.groups)}"
             return replace(status, state="AWAITING_APPROVAL", reason=_shortened(reason))
@@ -189,6 +190,8 @@ class _Planner:
         done = {entry.executor: entry for entry in status.runs}
         try:
             machines = self._select_machines(step, step.fan_out, set(done))
+        except Unavailable as error:
+            return self._await_machines(step.fan_out, waiting, error.message)
         except Invalid as error:
             return self._ended(status, "FAILED", error.message)
         if not machines:
@@ -197,8 +200,20 @@ class _Planner:
         runs = tuple(done.get(machine) or StepRun(executor=machine) for machine in machines)
         return replace(status, state="RUNNING", runs=runs)
 
+    def _await_machines(self, fan_out: FanOut, status: StepStatus, reason: str) -> StepStatus:
+        """Wait for missing machines: after an outage of the servers, they reconnect one by one."""
+        since = status.waiting_since or self._timestamp
+        if self._has_waited(fan_out, since):
+            return self._ended(replace(status, started_at=since), "FAILED", reason)
+        self._delays_s.append(_MACHINE_CHECK_INTERVAL_S)
+        return replace(status, waiting_since=since, reason=_shortened(f"waits: {reason}"))
+
+    def _has_waited(self, fan_out: FanOut, since: str) -> bool:
+        waited = self._snapshot.now - datetime.fromisoformat(since)
+        return waited.total_seconds() >= fan_out.wait_seconds
+
     def _select_machines(self, step: Step, fan_out: FanOut, done: set[str]) -> list[str]:
-        """Return the machines of a fan-out. Raises `Invalid` for too few or too many."""
+        """Return a fan-out's machines. Raises `Unavailable` for too few, `Invalid` for too many."""
         if fan_out.machines_of:
             earlier = self._statuses[fan_out.machines_of].runs
             machines = {entry.executor for entry in earlier if entry.attempt and entry.executor}
@@ -211,7 +226,7 @@ class _Planner:
                 name for name, offered in executors.items() if required.items() <= offered.items()
             }
             if len(machines) < fan_out.machines_min:
-                raise Invalid(
+                raise Unavailable(
                     no_executor_reason(required, executors.values())
                     or f"machines_min is {fan_out.machines_min}, but {len(machines)} match"
                 )
@@ -315,11 +330,11 @@ class _Planner:
 
     def _watch_machine(self, fan_out: FanOut, entry: StepRun) -> StepRun:
         """Track how long a machine has been unable to take its run, and give up after the limit."""
-        reason, now = self._snapshot.unservable.get(entry.id), self._snapshot.now
+        reason = self._snapshot.unservable.get(entry.id)
         if not reason:
             return replace(entry, absent_since="")
         since = entry.absent_since or self._timestamp
-        if now - datetime.fromisoformat(since) >= timedelta(seconds=fan_out.wait_seconds):
+        if self._has_waited(fan_out, since):
             self._expirations[entry.id] = f"{reason} (waited {fan_out.wait_seconds} seconds)"
         return replace(entry, absent_since=since)
 

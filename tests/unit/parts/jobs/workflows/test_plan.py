@@ -98,9 +98,26 @@ def test_tolerated_failures_need_one_success(failures: int, state: str) -> None:
 
 
 def test_a_fan_out_fails_with_too_few_machines() -> None:
-    assert deploying(machines_min=6).status("deploy").reason == "machines_min is 6, but 5 match"
-    flow = PlannedRun(workflow(step("a", requires={"role": "mail"}, fan_out={})))
-    assert "no connected executor has the labels role=mail" in flow.run.status.reason
+    flow = deploying(machines_min=6)
+    flow.settle(59)
+    assert flow.run.status.reason == "step deploy waits: machines_min is 6, but 5 match"
+    flow.settle(1)
+    assert flow.run.status.reason == "step deploy failed: machines_min is 6, but 5 match"
+    flow = PlannedRun(workflow(step("a", requires={"role": "mail"}, fan_out={"wait_seconds": 0})))
+    assert flow.run.status.reason.endswith("failed: no connected executor has the labels role=mail")
+
+
+def test_a_fan_out_waits_for_machines_that_reconnect() -> None:
+    flow = PlannedRun(release(machines_min=5))
+    flow.end("build")
+    connected, flow.executors = flow.executors, {}
+    flow.decide()
+    assert (flow.states["deploy"], flow.states["rollback"]) == ("WAITING", "WAITING")
+    assert flow.plan.requeue_after_s
+    flow.executors = connected
+    flow.settle(10)
+    assert flow.active == ["deploy@web1", "deploy@web2"]
+    assert flow.run.status.reason == flow.status("deploy").reason == ""
 
 
 def test_a_machine_is_given_up_only_if_it_stays_away() -> None:
