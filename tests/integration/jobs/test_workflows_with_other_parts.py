@@ -206,7 +206,8 @@ def test_the_clients_of_octavius_and_proctor_start_a_workflow(team: Team) -> Non
         )
         run_id = calls.Execute(request).status
         team.wait_for_success(run_id)
-        assert not calls.Logs(octavius.RequestToGetLogs(client_info=info, job_name=run_id)).log
+        log = calls.Logs(octavius.RequestToGetLogs(client_info=info, job_name=run_id)).log
+        assert "the workflow is SUCCEEDED" in log
 
     headers = {"Email-Id": "ann", "Access-Token": team.tokens["ann"], "Client-Version": "v2.0.0"}
     url = f"http://{team.server.rest_address}"

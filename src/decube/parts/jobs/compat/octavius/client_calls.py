@@ -81,6 +81,11 @@ class OctaviusClientCalls:
         reader = self._logs.reader
         log = (await reader.select(request.job_name)).id
         size = (await reader.state(log)).size
+        if not size and (run := await self._runs.get(request.job_name)).spec.is_workflow:
+            # Octavius' client has no other call that shows a result.
+            state = ": ".join(filter(None, (run.status.state, run.status.reason)))
+            hint = f"`decube jobs logs {log.run}` prints the logs of its steps"
+            return pb.Log(log=f"[DeCube: the workflow is {state}; {hint}]\n")
         start = max(0, size - LOG_BYTES_MAX)
         content = b"".join([chunk async for chunk in reader.chunks(log, start, size)])
         text = content.decode(errors="ignore")
