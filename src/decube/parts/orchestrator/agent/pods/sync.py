@@ -127,7 +127,8 @@ class PodSyncer:
         """Raise `ContainerStartError` for the first container, until the next attempt is due."""
         if remaining_s := self._sandbox_backoff.remaining_s:
             name, message = pod["spec"]["containers"][0]["name"], _SANDBOX_BACKOFF
-            if name not in self._waiting_reasons:
+            waiting = self._waiting_reasons.get(name)
+            if waiting is None or waiting.message != message:
                 self._node.events.record_pod_event(pod, "BackOff", message, is_warning=True)
             raise ContainerStartError(name, "ContainerCreating", message, remaining_s)
 
