@@ -206,7 +206,7 @@ class _Planner:
         if self._has_waited(fan_out, since):
             return self._ended(replace(status, started_at=since), "FAILED", reason)
         self._delays_s.append(_MACHINE_CHECK_INTERVAL_S)
-        return replace(status, waiting_since=since, reason=_shortened(f"waits: {reason}"))
+        return replace(status, waiting_since=since, reason=_shortened(f"lacks machines: {reason}"))
 
     def _has_waited(self, fan_out: FanOut, since: str) -> bool:
         waited = self._snapshot.now - datetime.fromisoformat(since)

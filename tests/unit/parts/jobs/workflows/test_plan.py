@@ -100,7 +100,7 @@ def test_tolerated_failures_need_one_success(failures: int, state: str) -> None:
 def test_a_fan_out_fails_with_too_few_machines() -> None:
     flow = deploying(machines_min=6)
     flow.settle(59)
-    assert flow.run.status.reason == "step deploy waits: machines_min is 6, but 5 match"
+    assert flow.run.status.reason == "step deploy lacks machines: machines_min is 6, but 5 match"
     flow.settle(1)
     assert flow.run.status.reason == "step deploy failed: machines_min is 6, but 5 match"
     flow = PlannedRun(workflow(step("a", requires={"role": "mail"}, fan_out={"wait_seconds": 0})))
