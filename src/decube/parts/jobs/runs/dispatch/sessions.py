@@ -135,21 +135,28 @@ class ExecutorSessions:
         session = self._ids.request_id()
         status = ExecutorStatus(session, self.ttl_s, is_resuming=bool(registration.resumed))
         desired = Executor(metadata, spec, status)
-        companions = Companions(lease=lease.id)
         try:
-            executor = await self._objects.create(desired, companions=companions)
-        except AlreadyExists:
-            executor = await self._take_over_session(desired, companions)
+            executor, old_lease = await self._write_session(desired, Companions(lease=lease.id))
         except BaseException:
             await self._store.lease_revoke(lease.id)
             raise
+        if old_lease:
+            with contextlib.suppress(NotFound):
+                await self._store.lease_revoke(old_lease)
         self._renewed_at[session] = granted_s
         _log.info("an executor is connected", executor=name, capacity=registration.capacity)
         return executor
 
-    async def _take_over_session(self, desired: Executor, companions: Companions) -> Executor:
-        """Replace the session of an executor's previous process, if it has the same instance id."""
+    async def _write_session(
+        self, desired: Executor, companions: Companions
+    ) -> tuple[Executor, LeaseId]:
+        """Store a session, and return it with the lease of the one that it replaces, or 0.
+
+        It replaces the session of the executor's previous process, which has the same instance id.
+        """
         old_lease = LeaseId(0)
+        with contextlib.suppress(AlreadyExists):
+            return await self._objects.create(desired, companions=companions), old_lease
 
         def change(current: Executor) -> Executor:
             nonlocal old_lease
@@ -165,12 +172,9 @@ class ExecutorSessions:
             executor = await self._objects.update(
                 "", desired.metadata.name, change, companions=companions
             )
-        except BaseException:
-            await self._store.lease_revoke(companions.lease)
-            raise
-        with contextlib.suppress(NotFound):
-            await self._store.lease_revoke(old_lease)
-        return executor
+        except NotFound:  # the previous session has just expired
+            executor = await self._objects.create(desired, companions=companions)
+        return executor, old_lease
 
     async def resumed(self, executor: Executor) -> None:
         """Mark an executor as reconnected, so that runs left in its old sessions count as lost."""

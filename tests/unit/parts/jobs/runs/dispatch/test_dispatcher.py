@@ -22,6 +22,8 @@ from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
+    from decube.store.types import Txn
+
 COMPETED_RUNS = 5000
 """For each unit of TEST_EFFORT: 100,000 in `make test-slow`."""
 
@@ -178,6 +180,26 @@ async def test_a_restarted_executor_keeps_what_still_runs(store: EmbeddedStore) 
         await dispatcher.handle_lost_executors()
         (again,) = (await back.work(wait_s=5)).assignments
         assert (again.run, again.attempt) == (left.run, 2)
+
+
+async def test_an_executor_registers_while_its_previous_session_expires(
+    store: EmbeddedStore, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async with dispatching(store) as dispatcher:
+        first = await FakeExecutor.connect(dispatcher)
+        commit = store.txn
+
+        async def expire_afterwards(txn: Txn) -> object:
+            monkeypatch.undo()
+            result = await commit(txn)
+            await dispatcher.sessions.end(first.name, first.session)
+            return result
+
+        monkeypatch.setattr(store, "txn", expire_afterwards)
+        back = await FakeExecutor.connect(dispatcher)
+        assert store.txn == commit
+        await queue(store)
+        assert (await back.work(wait_s=5)).assignments
 
 
 async def test_a_cancelled_run_is_stopped_at_once(store: EmbeddedStore) -> None:
