@@ -23,6 +23,7 @@ from decube.parts.jobs.definitions.step_validation import MACHINES_MAX
 from decube.parts.jobs.definitions.steps import task_of_step
 from decube.parts.jobs.file_names import selects
 from decube.parts.jobs.runs.dispatch.matching import no_executor_reason, required_labels
+from decube.parts.jobs.runs.index import FINISHED_STATES
 from decube.parts.jobs.runs.types import StepRun, StepStatus
 from decube.parts.jobs.types import Approval, FanOut, Step
 from decube.parts.jobs.workflows.approvals import deadline_of
@@ -348,10 +349,9 @@ class _Planner:
 def _record_of(child: Run, steps: Sequence[Step]) -> StepRun:
     """Return the result of a finished child, with the values and files that later steps use."""
     status, used = child.status, used_products(child.spec.step, steps)
-    is_unfinished = status.state in ("PENDING", "ASSIGNED", "RUNNING")
     return StepRun(
         id=child.metadata.name,
-        state="LOST" if is_unfinished else cast("StepState", status.state),
+        state=cast("StepState", status.state) if status.state in FINISHED_STATES else "LOST",
         executor=child.spec.executor or status.executor,
         attempt=status.attempt,
         started_at=status.started_at,

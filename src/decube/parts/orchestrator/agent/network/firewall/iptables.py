@@ -123,10 +123,11 @@ def list_closed_chains(table: FilterTable, traffic: PodTraffic) -> Iterator[Clos
     if not (pods := first_of_family(traffic.cluster_cidrs, table.family)):
         return
     port = traffic.tunnel_port
+    firewall = "ufw" if is_ufw(table) else "iptables"
     for chain, hook in _BUILT_IN_CHAINS.items():
         if not _is_closed(table, chain):
             continue
-        if is_ufw(table):
+        if firewall == "ufw":
             commands = {
                 "input": [f"ufw allow in on {BRIDGE}", f"ufw allow {port}/udp"],
                 "forward": [f"ufw route allow from {pods}", f"ufw route allow to {pods}"],
@@ -139,7 +140,7 @@ def list_closed_chains(table: FilterTable, traffic: PodTraffic) -> Iterator[Clos
                 "output": [f"-d {pods}", f"-p udp --dport {port}"],
             }[hook]
             commands = [f"{table.program} -I {chain} {match} -j ACCEPT" for match in matches]
-        yield ClosedChain("ufw" if is_ufw(table) else "iptables", hook, " && ".join(commands))
+        yield ClosedChain(firewall, hook, " && ".join(commands))
 
 
 def is_ufw(table: FilterTable) -> bool:
