@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from tests.support.api import RestApi
 
 
+@pytest.mark.timeout(600)
 @pytest.mark.requires("chromium", "Swagger UI")
 async def test_a_visitor_creates_a_pod_from_the_docs_page(api: RestApi) -> None:
     """Below a prefix the page stayed empty, and "Try it out" sent a body that was rejected."""
@@ -22,6 +23,8 @@ async def test_a_visitor_creates_a_pod_from_the_docs_page(api: RestApi) -> None:
             executable_path=require("chromium"), args=CHROMIUM_OPTIONS
         )
         page = await browser.new_page()
+        # Swagger UI takes seconds of CPU time to resolve the document, and the machine is busy.
+        page.set_default_timeout(240_000)
         problems: list[str] = []
         page.on("console", lambda message: problems.append(message.text))
         page.on("pageerror", lambda error: problems.append(str(error)))
