@@ -15,8 +15,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 EXECUTORS = 10
-ROUNDS = 2
-LONG_ROUNDS = 15
+ROUNDS = 15
 """For each unit of TEST_EFFORT: 300 in `make test-slow`."""
 
 
@@ -28,15 +27,8 @@ def rounds(tmp_path: Path) -> Iterator[Rounds]:
         yield Rounds(fleet, tmp_path, Random(22))  # noqa: S311 - not for secrets
 
 
-@pytest.mark.timeout(300)
-def test_runs_survive_a_few_failures(rounds: Rounds) -> None:
-    for number in range(ROUNDS):
-        rounds.run(number)
-    assert rounds.taken_max > 0
-
-
 @pytest.mark.slow
 def test_runs_survive_many_failures(rounds: Rounds) -> None:
-    for number in range(LONG_ROUNDS * EFFORT):
+    for number in range(ROUNDS * EFFORT):
         rounds.run(number)
     assert rounds.taken_max > 0

@@ -17,13 +17,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-DEPLOYMENTS = 5
-LONG_DEPLOYMENTS = 20
+DEPLOYMENTS = 20
 KILL_S_PER_DEPLOYMENT = 0.1
 """Times their number, the latest moment of a kill: more rollouts take longer."""
 REPLICAS = 5
-KILLS = 2
-LONG_KILLS = 5
+KILLS = 5
 """For each unit of TEST_EFFORT: 100 in `make test-slow`."""
 ROLLOUT_S_MAX = 300.0
 """A busy machine needs more than a minute for the start of a server and 100 pods."""
@@ -87,11 +85,6 @@ def kill_during_rollouts(server: Orchestrator, deployments: int, kills: int) -> 
         )
 
 
-@pytest.mark.timeout(900)
-def test_rollouts_survive_a_few_kills(server: Orchestrator) -> None:
-    kill_during_rollouts(server, DEPLOYMENTS, KILLS)
-
-
 @pytest.mark.slow
 def test_rollouts_survive_many_kills(server: Orchestrator) -> None:
-    kill_during_rollouts(server, LONG_DEPLOYMENTS, LONG_KILLS * EFFORT)
+    kill_during_rollouts(server, DEPLOYMENTS, KILLS * EFFORT)
