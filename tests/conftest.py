@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 pytest_plugins = (
     "tests.support.parts",
     "tests.support.skips",
+    "tests.support.waiting_first",
     "tests.support.warm_start",
     "tests.support.installation.release",
 )
