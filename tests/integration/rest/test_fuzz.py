@@ -17,7 +17,7 @@ from schemathesis.generation.hypothesis.builder import (
 )
 from schemathesis.specs.openapi.checks import negative_data_rejection, positive_data_acceptance
 from tests.support.api import WAIT_S_MAX, rest_api
-from tests.support.effort import tries
+from tests.support.effort import EFFORT, tries
 from tools.permission_tables import parts
 
 from decube.serving.rest.openapi.document import openapi_json
@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from schemathesis import APIOperation, Case
 
 EXAMPLES_PER_OPERATION = tries(quick=5, slow=1200)
+# The boundary values of all fields are most of the cases, so they are for `make test-slow`.
+MODES = [mode for mode in HypothesisTestMode if EFFORT > 1 or mode != HypothesisTestMode.COVERAGE]
 FUZZED_PARTS = {
     "NodePart",
     "PodsPart",
@@ -95,7 +97,7 @@ def test_every_response_is_described(operation: APIOperation, base_url: str) -> 
     def check(case: Case) -> None:
         _call_and_validate(case, base_url)
 
-    config = HypothesisTestConfig(project=SCHEMA.config, modes=list(HypothesisTestMode))
+    config = HypothesisTestConfig(project=SCHEMA.config, modes=MODES)
     create_test(operation=operation, test_func=check, config=config)()
 
 
