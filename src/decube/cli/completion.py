@@ -1,57 +1,45 @@
-"""`decube completion`: scripts that complete commands, options, names and ids."""
+"""`decube completion`: scripts that complete commands, options, names and ids.
 
-from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, Literal
+The scripts ask `decube __complete` for every candidate, so they stay valid after an upgrade.
+Without candidates they complete files.
+"""
 
-from decube.cli.orchestrator import OBJECT_COMMANDS
+from typing import Annotated, Final, Literal
+
 from decube.cli.parsing.declarations import App, Parameter
 from decube.kit.errors import Invalid
-
-if TYPE_CHECKING:
-    import cyclopts
 
 Shell = Literal["bash", "zsh", "fish"]
 
 app = App(name="completion", help="Print or install shell completion.")
 
-_WITH_NAMES: Final = (
-    *("pods", "jobs", "leases", "snapshots", "cluster", "access"),
-    *sorted(OBJECT_COMMANDS),
-)
-# Each script first asks for names and ids, and else completes commands and options.
-_BASH: Final = r"""
-_decube_with_names() {
-  local line="${COMP_LINE:0:COMP_POINT}" program="${COMP_WORDS[0]/#\~/$HOME}" name
+_BASH: Final = r"""# Completion of decube for bash
+_decube() {
+  local line="${COMP_LINE:0:COMP_POINT}" program="${COMP_WORDS[0]/#\~/$HOME}" candidate
   COMPREPLY=()
-  case "$line" in
-    @PATTERNS@)
-      while IFS= read -r name; do
-        COMPREPLY+=("$name")
-      done < <("$program" __complete bash "$line" 2>/dev/null)
-      ;;
-  esac
-  [[ ${#COMPREPLY[@]} -gt 0 ]] || _decube "$@"
+  while IFS= read -r candidate; do
+    COMPREPLY+=("$candidate")
+  done < <("$program" __complete bash "$line" 2>/dev/null)
 }
 
-complete -F _decube_with_names decube
+complete -o default -F _decube decube
 """
-_ZSH: Final = r"""
+# The function has the name of the file that `install` writes.
+_ZSH: Final = r"""#compdef decube
 _cyclopts_decube() {
   local -a lines names shown
   local line
-  if (( ${words[(I)(@NOUNS@)]} )); then
-    lines=("${(@f)$("${(Q)~words[1]}" __complete words "${(@Q)words[2,CURRENT]}" 2>/dev/null)}")
-    for line in $lines; do
-      names+=("${line%%$'\t'*}")
-      shown+=("${line/$'\t'/  -- }")
-    done
-    if (( $#names )); then
-      compset -P '--*='
-      compadd -l -d shown -a names
-      return
-    fi
+  lines=("${(@f)$("${(Q)~words[1]}" __complete words "${(@Q)words[2,CURRENT]}" 2>/dev/null)}")
+  for line in $lines; do
+    names+=("${line%%$'\t'*}")
+    shown+=("${line/$'\t'/  -- }")
+  done
+  compset -P '--*='
+  if (( $#names )); then
+    compadd -l -d shown -a names
+  else
+    _files
   fi
-  _decube_commands "$@"
 }
 
 if [[ "$funcstack[1]" == "_cyclopts_decube" ]]; then
@@ -60,41 +48,19 @@ else
   compdef _cyclopts_decube decube
 fi
 """
-_FISH: Final = r"""
-function __fish_decube_names
+_FISH: Final = r"""# Completion of decube for fish
+function __fish_decube_has_candidates
     set -l words (commandline -opc)
     set -l current (commandline -ct)
-    $words[1] __complete words $words[2..-1] "$current" 2>/dev/null
+    set -l option (string match -r -- '^--[^=]*=' "$current")
+    set -g __fish_decube_candidates \
+        "$option"($words[1] __complete words $words[2..-1] "$current" 2>/dev/null)
+    set -q __fish_decube_candidates[1]
 end
 
-complete -c decube -f \
-    -n 'string match -qr "@NOUNS@" -- (commandline -pc)' \
-    -a '(__fish_decube_names)'
-complete -c decube -s n -l namespace -x -a '(__fish_decube_names)'
+complete -c decube -f -n __fish_decube_has_candidates -a '$__fish_decube_candidates'
 """
-
-
-def completion_script(shell: Shell) -> str:
-    """Return the completion script of a shell."""
-    script: str = _all_commands().generate_completion(shell=shell)
-    if shell == "zsh":
-        return script.replace(
-            "_cyclopts_decube()", "_decube_commands()"
-        ) + _insert_dynamic_completion(_ZSH)
-    return script + _insert_dynamic_completion(_BASH if shell == "bash" else _FISH)
-
-
-def _all_commands() -> "cyclopts.App":
-    from decube.cli.command_list import app as root
-    from decube.cli.parsing.cyclopts_app import to_cyclopts
-
-    return to_cyclopts(root)
-
-
-def _insert_dynamic_completion(script: str) -> str:
-    """Insert the commands that have dynamic completion into a shell script."""
-    patterns = "|".join(rf"*{name}\ *" for name in _WITH_NAMES)
-    return script.replace("@PATTERNS@", patterns).replace("@NOUNS@", "|".join(_WITH_NAMES))
+_SCRIPTS: Final = {"bash": _BASH, "zsh": _ZSH, "fish": _FISH}
 
 
 @app.command(name="print")
@@ -106,7 +72,7 @@ def print_script(shell: Shell | None = None, /) -> None:
         decube completion print bash > /etc/bash_completion.d/decube
         source <(decube completion print zsh)
     """
-    print(completion_script(_detect_shell(shell)))
+    print(_SCRIPTS[_detect_shell(shell)], end="")
 
 
 @app.command
@@ -123,9 +89,12 @@ def install(
         decube completion install
         decube completion install zsh --no-startup
     """
+    import cyclopts
+
     detected = _detect_shell(shell)
-    path: Path = _all_commands().install_completion(shell=detected, add_to_startup=startup)
-    path.write_text(completion_script(detected), encoding="utf-8")
+    # cyclopts knows the directories and start-up files of the shells.
+    path = cyclopts.App(name="decube").install_completion(shell=detected, add_to_startup=startup)
+    path.write_text(_SCRIPTS[detected], encoding="utf-8")
     print(f"{path} written: open a new shell to use it")
 
 

@@ -1,7 +1,7 @@
-"""Dynamic completion: `decube __complete`, which the shell scripts call for names and ids.
+"""Dynamic completion: `decube __complete`, which the shell scripts call for all candidates.
 
-It runs at each Tab. So it does not import the argument parser, waits a second at most, and prints
-nothing if no server responds. Each line has a candidate and, after a tab, a description.
+It runs at each Tab. So it waits a second at most for names and ids, and prints nothing if no
+server responds. Each line has a candidate and, after a tab, a description.
 """
 
 import re
@@ -13,7 +13,9 @@ from os import environ
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.cli.command_list import app
 from decube.cli.orchestrator import OBJECT_COMMANDS, POD_COMMANDS
+from decube.cli.parsing.completion import declared_candidates
 from decube.cli.server_selection import open_client
 from decube.client.local_token import with_local_token
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
@@ -131,7 +133,9 @@ def print_candidates(arguments: Sequence[str]) -> int:
     form, *rest = arguments or ("words",)
     words, quote = split_bash_line(rest[0]) if form == "bash" and rest else (list(rest), "")
     try:
-        for candidate, description in completion_candidates(words):
+        for candidate, description in declared_candidates(app, words) or completion_candidates(
+            words
+        ):
             if form == "bash":
                 print(quote_for_bash(candidate, words[-1], quote))
             else:

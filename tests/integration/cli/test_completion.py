@@ -20,7 +20,7 @@ complete_line() {
   read -ra COMP_WORDS <<< "$COMP_LINE"
   [[ "$COMP_LINE" == *" " ]] && COMP_WORDS+=("")
   COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
-  _decube_with_names
+  _decube
   echo "${COMPREPLY[@]}"
 }
 """
@@ -51,7 +51,6 @@ def test_bash_completes_names_and_commands(cli_with_names: Cli, tmp_path: Path) 
     lines = ("pods get w", "pods delete -n prod ", "pods list -n p", "snapshots get be", "pods upd")
     calls = "\n".join(f"complete_line 'decube {line}'" for line in lines)
     script = tmp_path / "decube.bash"
-    # Longer than an argument of a command can be.
     script.write_text(cli_with_names("completion", "print", "bash").stdout)
     assert run_shell(cli_with_names, "bash", "-c", f"source {script}\n{BASH}\n{calls}") == [
         "web-1",
@@ -64,8 +63,13 @@ def test_bash_completes_names_and_commands(cli_with_names: Cli, tmp_path: Path) 
 
 @pytest.mark.requires("fish")
 def test_fish_completes_names(cli_with_names: Cli) -> None:
-    script = "decube completion print fish | source; complete -C 'decube pods get w'"
-    assert run_shell(cli_with_names, "fish", "-c", script) == ["web-1"]
+    lines = ("pods get w", "pods upd", "pods list --output=j", "up --config /etc/passw")
+    calls = "".join(f"; complete -C 'decube {line}'" for line in lines)
+    printed = run_shell(
+        cli_with_names, "fish", "-c", f"decube completion print fish | source{calls}"
+    )
+    found = [line.partition("\t")[0] for line in printed]
+    assert found[:4] == ["web-1", "update", "--output=json", "/etc/passwd"]
 
 
 @pytest.mark.requires("zsh")

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 from tests.support.cli import InnerCli
+from tools.servers import DECUBE
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -103,7 +104,7 @@ def test_config_check_reports_errors_with_file_and_line(cli: InnerCli, tmp_path:
 def test_the_completion_script_completes_in_a_shell(cli: InnerCli) -> None:
     script = cli("completion", "print", "bash").stdout
     typed = (
-        "COMP_WORDS=(decube pod); COMP_CWORD=1; COMP_LINE='decube pod'; COMP_POINT=10\n"
+        f"COMP_WORDS=({DECUBE} pod); COMP_CWORD=1; COMP_LINE='decube pod'; COMP_POINT=10\n"
         "$(complete -p decube | sed 's/.*-F \\([^ ]*\\).*/\\1/'); echo ${COMPREPLY[@]}"
     )
     done = subprocess.run(

@@ -70,7 +70,7 @@ def test_completion_prints_nothing_without_a_server(
     capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("DECUBE_ADDRESS", "127.0.0.1:1")
-    for words in (["pods", "get", ""], ["leases", "get", ""], ["pods", "list", "-n", ""], []):
+    for words in (["pods", "get", ""], ["leases", "get", ""], ["pods", "list", "-n", ""]):
         assert print_candidates(["words", *words]) == 0
     assert print_candidates(["bash", "decube snapshots get "]) == 0
     printed = capsys.readouterr()
