@@ -268,7 +268,8 @@ def test_a_deployment_has_the_reasons_of_its_unhealthy_pods(
     server.kubectl("patch", "deployment", "broken", "-p", json.dumps(patch))
     page.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments/default/broken")
     page.locator(".attention").get_by_text("ended with exit code 1").first.wait_for()
-    server.kubectl("delete", "deployment", "broken")
+    # Otherwise the next test's overview asks for a pod that disappears.
+    server.kubectl("delete", "deployment", "broken", "--cascade=foreground")
 
 
 def test_the_overview_shows_a_schedule_that_missed_its_time(
