@@ -27,6 +27,19 @@ def test_requests_are_repeated(server: JobServer, executor: ExecutorProcess) -> 
     assert not server.lost_responses
 
 
+def test_a_stopped_executor_ends_its_session_after_an_overtaken_poll(
+    server: JobServer, executor: ExecutorProcess
+) -> None:
+    """It waited for that poll instead, and its runs stayed RUNNING until the lease ended."""
+    server.lease_s = 600
+    server.delays_long_polls = True
+    executor.start()
+    wait_until(lambda: any("/work" in request for request in server.requests), "it polls")
+    executor.send(signal.SIGTERM)
+    assert executor.wait() == 0
+    assert not server.sessions
+
+
 def test_a_slow_server_does_not_slow_jobs(
     server: JobServer, executor: ExecutorProcess, tmp_path: Path
 ) -> None:

@@ -98,6 +98,8 @@ class JobServer:
         self.late_responses: list[str] = []
         """Parts of paths: the next request to each gets a response when `late` is set."""
         self.late = threading.Event()
+        self.delays_long_polls = False
+        """Whether a long poll is processed only after a later poll, as on a slow connection."""
         self.log_bytes_received = 0
         self.reports_with_work = 0
         """Reports that came with requests for work."""
@@ -190,8 +192,10 @@ class JobServer:
 
     def work(self, name: str, request: WorkRequest) -> Work:
         """Assign waiting runs, or wait for some."""
-        until_s = seconds_since_boot() + request.wait_seconds
         with self._changed:
+            if self.delays_long_polls and request.wait_seconds:
+                self._changed.wait_for(lambda: request.session in self._newest, self.lease_s)
+            until_s = seconds_since_boot() + request.wait_seconds
             self._renew(name, request.session)
             self.reports_with_work += len(request.reports)
             verdicts = tuple(self._report(report) for report in request.reports)

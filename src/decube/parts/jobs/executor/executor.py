@@ -230,9 +230,10 @@ class WorkPoller:
 
     async def finish(self) -> None:
         """End earlier long polls still in flight, and await them. Raises `DecubeError`."""
-        if self._superseded:
+        # Repeated, because an earlier poll can reach the server after the one that should end it.
+        while polls := set(self._superseded):
             await self._send_long_poll(await self._sessions.id(), 0, 0.0)
-            await asyncio.gather(*self._superseded, return_exceptions=True)
+            await asyncio.wait(polls, timeout=_FULL_POLL_DELAY_S)
 
     def close(self) -> None:
         """Cancel the polls that are still in flight."""
