@@ -70,6 +70,13 @@ def state_of(machine: Containerd) -> list[Any]:
     return [[link["ifname"] for link in links], reserved, rules, machine.pods()]
 
 
+def has_set_up_network(machine: Containerd) -> bool:
+    """Return whether the agent has loaded its tables and, later, learned of its peer."""
+    tables = set(run(machine, "nft", "list", "tables").split())
+    has_tunnel = "dev decube1" in run(machine, "ip", "route", "show", "proto", "77")
+    return has_tunnel and tables >= {"decube_pods", "decube_policies", "decube_services"}
+
+
 def problems_of(node: dict[str, Any]) -> dict[str, str]:
     """Return the reasons of the conditions that are True, without `Ready`, which must be."""
     found = {
@@ -85,8 +92,7 @@ def test_a_check_of_a_node_sends_traffic_and_leaves_nothing(cluster: Cluster) ->
     """It only started a pod without a network, and passed on a node where no Service worked."""
     agent = cluster.agents[0]
     machine = agent.containerd
-    wait_until(lambda: "decube_services" in run(machine, "nft", "list", "tables"), "it has rules")
-    wait_until(lambda: "decube_policies" in run(machine, "nft", "list", "tables"), "it has rules")
+    wait_until(lambda: has_set_up_network(machine), "the agent has its rules and its tunnel")
     before = state_of(machine)
     assert not failed_checks(machine)
     assert state_of(machine) == before
