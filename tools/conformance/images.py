@@ -105,7 +105,8 @@ class _E2EImages:
             add(key, nginx, Cmd=["nginx", "-g", "daemon off;"], StopSignal="SIGQUIT")
         sh = layer(_debian_programs("bash") | {"bin/sh": File(_SH)})
         add("BusyBox", [*shell, sh], Cmd=["sh"])
-        add("GlibcDnsTesting", [*tools, *coredns], Cmd=["bash"])
+        gnu_dd = layer(_debian_programs("dd"))  # Specs of block volumes need its `oflag=nocache`.
+        add("GlibcDnsTesting", [*tools, *coredns, gnu_dd], Cmd=["bash"])
         add("IpcUtils", tools, Cmd=["sh"])
         add("NonRoot", shell, Cmd=["sh"], User="1234")
         add("DistrolessIptables", [*tools, layer(_debian_programs("conntrack"))], Cmd=["sh"])

@@ -106,6 +106,7 @@ class PodWorkerDependencies:
             api=api,
             images=self.images,
             local=local,
+            node_name=name,
             cluster_domain=config.networks.cluster_domain,
         )
         self.isolation = SandboxIsolationManager(runtime, directory / "pods")

@@ -32,9 +32,11 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     is_recursive_read_only,
     is_volume_read_only,
     may_relabel,
+    verify_node_affinity,
     verify_volume_mode,
 )
 from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, volume_mount_sub_path
+from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.local_volumes import is_local_volume
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import all_containers, claim_name_of
@@ -90,8 +92,11 @@ class VolumeManager:
         api: KubernetesClient,
         images: ImageManager,
         local: LocalPersistentVolumeManager,
+        node_name: str,
         cluster_domain: str,
     ) -> None:
+        self._api = api
+        self._node_name = node_name
         self._cluster_domain = cluster_domain
         self._directories = PodDirectoryStore(directory)
         self._projected = ProjectedVolumeManager(api, self._directories, references, events, clock)
@@ -189,6 +194,9 @@ class VolumeManager:
         elif claim := claim_name_of(pod, volume):
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
             verify_volume_mode(pod, volume, bound.volume)
+            # A volume of the built-in provisioner has a directory only on its own node.
+            if "nodeAffinity" in bound.volume["spec"] and not is_local_volume(bound.volume):
+                verify_node_affinity(bound.volume, await self._api.get(NODES, "", self._node_name))
             self._claims.setdefault(uid_of(pod), {})[claim] = bound.volume
             if "csi" in bound.volume["spec"]:
                 is_read_only = is_volume_read_only(volume)

@@ -13,6 +13,8 @@ from decube.parts.orchestrator.agent.mounts import mount_hugetlbfs, mount_tmpfs
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.projected import is_projected_from_api_objects
 from decube.parts.orchestrator.model.local_volumes import is_local_volume
+from decube.parts.orchestrator.model.metadata import labels_of, name_of
+from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
 from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import huge_page_quantities, pod_requests
@@ -25,6 +27,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
         Container,
         HostPathVolumeSource,
+        Node,
         PersistentVolume,
         Pod,
         Volume,
@@ -61,6 +64,19 @@ def verify_volume_mode(pod: Pod, volume: Volume, persistent: PersistentVolume) -
             raise PodConfigError(f"{problem} is specified in {wrong_field}")
     if mode == "Block" and "local" in spec and not Path(spec["local"]["path"]).is_block_device():
         raise PodConfigError(f"{problem} {spec['local']['path']} is no block device")
+
+
+def verify_node_affinity(persistent: PersistentVolume, node: Node) -> None:
+    """Raise `PodConfigError` unless a volume can be used on a node, like `CheckNodeAffinity`.
+
+    A pod with a `nodeName` bypasses the scheduler, and would get this node's files at that path.
+    """
+    required = persistent["spec"].get("nodeAffinity", {}).get("required")
+    if required and not NodeSelectorMatcher(required).matches(name_of(node), labels_of(node)):
+        raise PodConfigError(
+            f"NodeAffinity check failed for volume {name_of(persistent)}: "
+            f"its nodeAffinity excludes the node {name_of(node)}"
+        )
 
 
 def needs_runtime_features(pod: Pod, container: Container) -> bool:

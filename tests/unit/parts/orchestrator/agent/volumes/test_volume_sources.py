@@ -20,6 +20,7 @@ from decube.parts.orchestrator.agent.volumes.sources import (
     huge_page_size_of_medium,
     is_recursive_read_only,
     may_relabel,
+    verify_node_affinity,
     verify_volume_mode,
 )
 from decube.parts.orchestrator.model.local_volumes import LOCAL_PROVISIONER, PROVISIONED_BY
@@ -118,3 +119,12 @@ def test_a_volume_is_used_only_in_its_mode(mode: str, field: str, problem: str) 
     persistent: Any = {"spec": {"volumeMode": mode, "local": {"path": "/"}}}
     with pytest.raises(PodConfigError, match=f"volume data has volumeMode {mode}, but {problem}"):
         verify_volume_mode(pod, {"name": "data"}, persistent)
+
+
+def test_a_volume_is_used_only_on_the_nodes_of_its_affinity() -> None:
+    term = {"matchExpressions": [{"key": "zone", "operator": "In", "values": ["east"]}]}
+    affinity = {"required": {"nodeSelectorTerms": [term]}}
+    persistent: Any = {"metadata": {"name": "data"}, "spec": {"nodeAffinity": affinity}}
+    verify_node_affinity(persistent, {"metadata": {"name": "one", "labels": {"zone": "east"}}})
+    with pytest.raises(PodConfigError, match="volume data: its nodeAffinity excludes the node two"):
+        verify_node_affinity(persistent, {"metadata": {"name": "two", "labels": {"zone": "west"}}})
