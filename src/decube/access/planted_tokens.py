@@ -16,7 +16,7 @@ from decube.access.authentication.bearer_tokens.types import TOKENS, Token
 from decube.access.guarded_mode import has_namespaces
 from decube.access.users import ANONYMOUS
 from decube.store.pages import read_all
-from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, Put, Txn
+from decube.store.types import Put, Txn, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -36,10 +36,5 @@ async def mark_planted_tokens(store: Store, write: Callable[[Txn], Awaitable[Txn
                 continue
             spec = msgspec.structs.replace(token.spec, created_by=ANONYMOUS.name)
             put = Put(row.key, msgspec.json.encode(msgspec.structs.replace(token, spec=spec)))
-            unchanged = Compare(
-                KeyRange(row.key),
-                CompareTarget.MOD_REVISION,
-                CompareOperator.EQUAL,
-                row.mod_revision,
-            )
+            unchanged = has_revision(row.key, row.mod_revision)
             await write(Txn(compares=(unchanged,), success=(put,)))

@@ -28,14 +28,22 @@ from decube.db.schema import (
     TableKeys,
     encoded_schema,
     first_schema,
-    is_at,
     must_wait,
     next_schema,
 )
 from decube.db.sequence import KeySequence
 from decube.kit.errors import AlreadyExists, Corrupt
 from decube.kit.text import escape_bytes
-from decube.store.types import Delete, DeleteResult, KeyRange, Put, RangeRequest, Revision, Txn
+from decube.store.types import (
+    Delete,
+    DeleteResult,
+    KeyRange,
+    Put,
+    RangeRequest,
+    Revision,
+    Txn,
+    has_revision,
+)
 
 if TYPE_CHECKING:
     from decube.db.definition import Definition
@@ -57,7 +65,7 @@ class OpenTable(Generic[Row]):
         self.schema = schema
         self.schema_revision = revision
         self.numbers = KeySequence(store, rows.keys, revision)
-        self.same_schema = is_at(rows.keys.schema, revision)
+        self.same_schema = has_revision(rows.keys.schema, revision)
         self.is_numbered = rows.definition.is_numbered
         self.entries = IndexEncoder(rows.definition, schema.indexes, rows.keys)
 
@@ -144,7 +152,7 @@ class Catalog:
                     return OpenTable(self._store, rows, schema, revision)
                 await TableMigration(self._store, rows, schema).check(read.revision)
             change = (Put(keys.schema, encoded_schema(schema)), Delete(KeyRange(keys.rewritten)))
-            unchanged = is_at(keys.schema, revision)
+            unchanged = has_revision(keys.schema, revision)
             await self._store.txn(Txn(compares=(unchanged,), success=change))
 
 

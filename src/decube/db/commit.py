@@ -8,7 +8,7 @@ import msgspec
 
 from decube.db.errors import LockLost, TooManyOperations
 from decube.db.locks import is_held
-from decube.db.schema import ABSENT, is_at
+from decube.db.schema import ABSENT
 from decube.kit.errors import Conflict, DecubeError, Invalid
 from decube.store.types import (
     Compare,
@@ -22,6 +22,8 @@ from decube.store.types import (
     RangeResult,
     Revision,
     Txn,
+    has_revision,
+    is_absent,
 )
 
 if TYPE_CHECKING:
@@ -96,14 +98,14 @@ class Footprint:
     def compares(self, revision: Revision) -> list[Compare]:
         """Return the compares that hold if nothing that was read at `revision` has changed."""
         table = self.table
-        compares = [is_at(table.keys.schema, table.schema_revision)]
+        compares = [has_revision(table.keys.schema, table.schema_revision)]
         ranges, exact = self.ranges, self.exact
         if len(exact) + len(ranges) > _COMPARES_MAX:
             ranges, exact = [table.keys.rows], set()
         exact = exact | (self.changes.keys() & self.rows.keys())
         for key in exact:
             row = self.rows[key]
-            compares.append(is_at(key, ABSENT if row is None else row.mod_revision))
+            compares.append(has_revision(key, ABSENT if row is None else row.mod_revision))
         if ranges:
             later = revision + 1
             compares += [
@@ -141,7 +143,7 @@ async def commit(
         compares += footprint.compares(revision)
         for key, row in absent.items():
             claims[key] = (footprint, row)
-            compares.append(is_at(key, ABSENT))
+            compares.append(is_absent(key))
     if not writes:
         return
     reasons = [footprint.table.keys.schema for footprint in footprints]
@@ -208,11 +210,11 @@ async def try_fast_insert(store: Store, table: OpenTable[Row], row: Row) -> Row 
     checked, text = table.rows.encode(row)
     primary = table.rows.primary(checked)
     key = table.keys.row + primary
-    compares = [table.same_schema, is_at(key, ABSENT)]
+    compares = [table.same_schema, is_absent(key)]
     writes = [Put(key, table.rows.seal(key, text))]
     for entry, is_unique in table.entries.of(primary, checked, text).items():
         if is_unique:
-            compares.append(is_at(entry, ABSENT))
+            compares.append(is_absent(entry))
         writes.append(Put(entry, primary))
     result = await store.txn(Txn(compares=tuple(compares), success=tuple(writes)))
     return checked if result.succeeded else None

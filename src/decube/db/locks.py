@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.db.errors import LockLost, LockTimeout
-from decube.db.schema import ABSENT, is_at
+from decube.db.schema import ABSENT
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Compacted, DecubeError, Invalid, NotFound, Unavailable
 from decube.store.types import (
@@ -26,6 +26,7 @@ from decube.store.types import (
     Revision,
     Txn,
     WatchRequest,
+    is_absent,
 )
 
 if TYPE_CHECKING:
@@ -132,7 +133,7 @@ async def _try_acquire(store: Store, lock: Lock, lease: LeaseId) -> Revision | N
     """Try to acquire a lock. Return None, or a revision at which another client holds it."""
     read = RangeRequest(range=KeyRange(lock.key))
     claim = Txn(
-        compares=(is_at(lock.key, ABSENT),), success=(Put(lock.key, b"", lease),), failure=(read,)
+        compares=(is_absent(lock.key),), success=(Put(lock.key, b"", lease),), failure=(read,)
     )
     try:
         result = await store.txn(claim)

@@ -16,12 +16,22 @@ import msgspec
 from decube.db.definition import Row
 from decube.db.errors import MigrationNeeded, UnreadableRow
 from decube.db.rows import IndexEncoder
-from decube.db.schema import ABSENT, encoded_schema, finished, is_at
+from decube.db.schema import ABSENT, encoded_schema, finished
 from decube.db.sequence import KeySequence
 from decube.kit.errors import Conflict, Internal, Invalid
 from decube.kit.text import escape_bytes
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
-from decube.store.types import Delete, KeyRange, KeyValue, Put, RangeRequest, RangeResult, Txn
+from decube.store.types import (
+    Delete,
+    KeyRange,
+    KeyValue,
+    Put,
+    RangeRequest,
+    RangeResult,
+    Txn,
+    has_revision,
+    is_absent,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -89,8 +99,8 @@ class TableMigration(Generic[Row]):
             rows = await self._read(KeyRange(start, self._keys.rows.end), schema.revision, limit)
             limit = min(next_page_key_limit(rows, _BATCH_BYTES), self._rows_max)
             compares = [
-                is_at(self._keys.schema, revision),
-                is_at(self._keys.rewritten, cursor[0].mod_revision if cursor else ABSENT),
+                has_revision(self._keys.schema, revision),
+                has_revision(self._keys.rewritten, cursor[0].mod_revision if cursor else ABSENT),
             ]
             if rows:
                 batch = self._batch(rows)
@@ -128,7 +138,7 @@ class TableMigration(Generic[Row]):
         writes: list[Operation] = [Put(self._keys.rewritten, batch[-1].kv.key)]
         claims: dict[bytes, bytes] = {}
         for row in batch:
-            compares.append(is_at(row.kv.key, row.kv.mod_revision))
+            compares.append(has_revision(row.kv.key, row.kv.mod_revision))
             if row.value != row.kv.value:
                 writes.append(Put(row.kv.key, row.value))
             writes += [Delete(KeyRange(key)) for key in row.before.keys() - row.after.keys()]
@@ -146,7 +156,7 @@ class TableMigration(Generic[Row]):
             if not isinstance(read, RangeResult):
                 raise Internal("a read returned another result")
             if not read.kvs:
-                compares.append(is_at(entry, ABSENT))
+                compares.append(is_absent(entry))
                 writes.append(Put(entry, primary))
             elif read.kvs[0].value != primary:
                 raise self._duplicate(self._keys.row + primary)

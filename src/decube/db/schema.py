@@ -19,7 +19,7 @@ import msgspec
 
 from decube.db.definition import Index
 from decube.db.errors import MigrationNeeded, UpgradeNeeded
-from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, Revision
+from decube.store.types import KeyRange, Revision
 
 if TYPE_CHECKING:
     from decube.db.definition import Definition
@@ -27,9 +27,6 @@ if TYPE_CHECKING:
 ROOT: Final = "/decube/tables/"
 ABSENT: Final = Revision(0)
 _SHAPES_MAX: Final = 16
-# Looking up an enum member takes as long as creating a compare.
-_MOD_REVISION: Final = CompareTarget.MOD_REVISION
-_EQUAL: Final = CompareOperator.EQUAL
 
 
 class Rewrite(msgspec.Struct, frozen=True):
@@ -54,11 +51,6 @@ class Schema(msgspec.Struct, frozen=True, omit_defaults=True):
         """Record that the class with this hash can read all rows."""
         shapes = (*(existing for existing in self.shapes if existing != shape), shape)
         return msgspec.structs.replace(self, shapes=shapes[-_SHAPES_MAX:])
-
-
-def is_at(key: bytes, revision: Revision) -> Compare:
-    """Return the compare that a key's mod revision is `revision`, or that it is `ABSENT`."""
-    return Compare(KeyRange(key), _MOD_REVISION, _EQUAL, revision)
 
 
 def encoded_schema(schema: Schema) -> bytes:

@@ -10,9 +10,9 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from decube.db.schema import ABSENT, is_at
+from decube.db.schema import ABSENT
 from decube.kit.errors import Conflict, Corrupt, Internal
-from decube.store.types import KeyRange, Put, RangeRequest, RangeResult, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, RangeResult, Txn, has_revision
 
 if TYPE_CHECKING:
     from decube.db.schema import TableKeys
@@ -28,7 +28,7 @@ class KeySequence:
     def __init__(self, store: Store, keys: TableKeys, schema_revision: Revision) -> None:
         self._store = store
         self._key = keys.last
-        self._same_schema = is_at(keys.schema, schema_revision)
+        self._same_schema = has_revision(keys.schema, schema_revision)
         self._block = 1
         self._next = 1
         self._end = 1
@@ -72,7 +72,7 @@ class KeySequence:
                 raise Corrupt("the last number of a table is not a number") from error
             end = start + self._block
             put = Put(self._key, b"%d" % (end - 1))
-            unchanged = is_at(self._key, kv.mod_revision if kv else ABSENT)
+            unchanged = has_revision(self._key, kv.mod_revision if kv else ABSENT)
             result = await self._store.txn(
                 Txn(compares=(self._same_schema, unchanged), success=(put,), failure=(read,))
             )

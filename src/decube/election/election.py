@@ -35,6 +35,7 @@ from decube.store.types import (
     Revision,
     Txn,
     WatchRequest,
+    has_revision,
 )
 
 if TYPE_CHECKING:
@@ -103,12 +104,7 @@ class Election:
 
     async def clear(self, leader: Leader) -> None:
         """Delete the key, unless it was written after it was observed."""
-        unchanged = Compare(
-            READ_HOLDER.range,
-            CompareTarget.MOD_REVISION,
-            CompareOperator.EQUAL,
-            leader.mod_revision,
-        )
+        unchanged = has_revision(ELECTION_KEY, leader.mod_revision)
         await self._store.txn(Txn(compares=(unchanged,), success=(Delete(READ_HOLDER.range),)))
 
 

@@ -17,14 +17,7 @@ import msgspec
 from decube.keyring.keys import Keys
 from decube.kit.crypto.encryption import SECRET_BYTES_MIN, Encryption
 from decube.kit.errors import Corrupt
-from decube.store.types import (
-    LATEST,
-    Compare,
-    CompareOperator,
-    CompareTarget,
-    KeyRange,
-    RangeRequest,
-)
+from decube.store.types import LATEST, KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from decube.store.protocol import Store
@@ -86,12 +79,6 @@ async def read_keyring_row(
     request = RangeRequest(range=KeyRange(KEY), serializable=serializable, revision=revision)
     result = await store.range(request)
     return result.kvs[0] if result.kvs else None
-
-
-def mod_revision_compare(key: bytes, row: KeyValue | None) -> Compare:
-    """Return the transaction guard that a key is still at this row's revision, or absent."""
-    revision = row.mod_revision if row else 0
-    return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision)
 
 
 def secret_id(secret: str) -> str:

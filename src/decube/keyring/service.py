@@ -33,7 +33,7 @@ from decube.keyring.values import list_encrypted_values, reencrypt_secrets, remo
 from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.files import replace_file, sync_directory
-from decube.store.types import Delete, KeyRange, Put, Txn
+from decube.store.types import Delete, KeyRange, Put, Txn, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -321,7 +321,7 @@ class Keyring:
         """Write the keyring with compare-and-swap; return False on a conflict."""
         if keys and not secret:
             raise Unavailable(f"cannot write the cluster secret to {self.sources.origin}")
-        unchanged = rows.mod_revision_compare(rows.KEY, row)
+        unchanged = has_revision(rows.KEY, row.mod_revision if row else 0)
         write = Put(rows.KEY, rows.encode(keys, secret)) if keys else Delete(KeyRange(rows.KEY))
         is_first_identity = keys.kubernetes and not self.stored.kubernetes
         extra = self.options.with_first_identity if is_first_identity else ()

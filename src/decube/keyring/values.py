@@ -13,12 +13,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from decube.keyring.keys import JOBS, KUBERNETES
-from decube.keyring.row import KEY, mod_revision_compare
+from decube.keyring.row import KEY
 from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue, secret_id
 from decube.kit.errors import Corrupt, Damaged
 from decube.kit.text import escape_bytes
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
-from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
+from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
@@ -147,9 +147,8 @@ async def remove_encrypted_values(
         row_values = list(group)
         while rows := (await store.range(RangeRequest(range=KeyRange(key)))).kvs:
             removal = _removal_operation(rows[0].value, row_values)
-            if (
-                await write(Txn(compares=(mod_revision_compare(key, rows[0]),), success=(removal,)))
-            ).succeeded:
+            unchanged = has_revision(key, rows[0].mod_revision)
+            if (await write(Txn(compares=(unchanged,), success=(removal,)))).succeeded:
                 break
 
 
@@ -165,7 +164,8 @@ async def reencrypt_secrets(store: Store, write: Write, encryption: Encryption) 
                 plain = encryption.decrypt(text, _SECRET_FIELD, row.key)
                 renewed = {"encrypted": encryption.encrypt(plain, _SECRET_FIELD, row.key)}
                 put = Put(row.key, msgspec.json.encode(renewed))
-                await write(Txn(compares=(mod_revision_compare(row.key, row),), success=(put,)))
+                unchanged = has_revision(row.key, row.mod_revision)
+                await write(Txn(compares=(unchanged,), success=(put,)))
 
 
 def _removal_operation(content: bytes, values: list[EncryptedValue]) -> Operation:

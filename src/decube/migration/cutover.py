@@ -22,15 +22,7 @@ from decube.migration.preflight import current_revision
 from decube.migration.record import OWN_KEYS, Stage
 from decube.migration.tasks import cancel_and_wait
 from decube.migration.users import copy_users, enable_authentication, read_users_to_migrate
-from decube.store.types import (
-    Compare,
-    CompareOperator,
-    CompareTarget,
-    Delete,
-    KeyRange,
-    RangeRequest,
-    Txn,
-)
+from decube.store.types import Delete, KeyRange, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -213,12 +205,7 @@ class LateDeleteReplayer:
             return
         if await self._has_lost_its_lease(kvs[0]):
             return
-        unchanged = Compare(
-            KeyRange(key),
-            CompareTarget.MOD_REVISION,
-            CompareOperator.EQUAL,
-            kvs[0].mod_revision,
-        )
+        unchanged = has_revision(key, kvs[0].mod_revision)
         done = await self._target.txn(Txn(compares=(unchanged,), success=(Delete(KeyRange(key)),)))
         self.deleted += done.succeeded
 

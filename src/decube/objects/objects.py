@@ -23,8 +23,6 @@ from decube.objects.watch import Watcher
 from decube.store.types import (
     NO_LEASE,
     Compare,
-    CompareOperator,
-    CompareTarget,
     Delete,
     KeyRange,
     LeaseId,
@@ -33,6 +31,8 @@ from decube.store.types import (
     RangeRequest,
     RangeResult,
     Txn,
+    has_revision,
+    is_absent,
 )
 
 if TYPE_CHECKING:
@@ -123,7 +123,7 @@ class Objects(Generic[T]):
                 if key not in rows
             }
             if new:
-                compares = tuple(_compare_revision(key, _ABSENT) for key in new)
+                compares = tuple(is_absent(key) for key in new)
                 puts = tuple(Put(key, self._codec.encode(item)) for key, item in new.items())
                 result = await self._store.txn(Txn(compares=compares, success=puts))
                 if not result.succeeded:
@@ -213,7 +213,7 @@ class Objects(Generic[T]):
             raise self._conflict_error(namespace, name, expected, row)
         current = self._codec.decode(row)
         write = self._write_of(row, current, self._successor(current, change(current)), row.lease)
-        return Companions(compares=(_compare_revision(row.key, row.mod_revision),), writes=(write,))
+        return Companions(compares=(has_revision(row.key, row.mod_revision),), writes=(write,))
 
     async def delete(
         self,
@@ -272,7 +272,7 @@ class Objects(Generic[T]):
         """Compare and swap: write if the key is at `mod_revision`, else read it."""
         return await self._store.txn(
             Txn(
-                compares=(_compare_revision(key, mod_revision), *companions.compares),
+                compares=(has_revision(key, mod_revision), *companions.compares),
                 success=(write, *companions.writes),
                 failure=(RangeRequest(range=KeyRange(key)),),
             )
@@ -366,10 +366,6 @@ def _companion_changed_error(title: str) -> Conflict:
 
 def _resource_version(row: KeyValue) -> ResourceVersion:
     return ResourceVersion(row.mod_revision)
-
-
-def _compare_revision(key: bytes, mod_revision: int) -> Compare:
-    return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, mod_revision)
 
 
 def _key_value_in(result: TxnResult) -> KeyValue | None:

@@ -154,6 +154,21 @@ class Compare(msgspec.Struct, frozen=True):
     operand: int | bytes
 
 
+# Looking up an enum member takes as long as creating a compare.
+_MOD_REVISION = CompareTarget.MOD_REVISION
+_EQUAL = CompareOperator.EQUAL
+
+
+def has_revision(key: bytes, mod_revision: int) -> Compare:
+    """Return the condition that a key was last changed at a revision; 0 means that it is absent."""
+    return Compare(KeyRange(key), _MOD_REVISION, _EQUAL, mod_revision)
+
+
+def is_absent(key: bytes) -> Compare:
+    """Return the condition that a key does not exist."""
+    return Compare(KeyRange(key), _MOD_REVISION, _EQUAL, 0)
+
+
 class Txn(msgspec.Struct, frozen=True, kw_only=True):
     """Conditions, and the operations for either outcome, evaluated atomically.
 

@@ -33,15 +33,7 @@ from decube.parts.jobs.schedules.types import SCHEDULES
 from decube.parts.leases.service import LEASES
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS
 from decube.store.pages import read_all
-from decube.store.types import (
-    Compare,
-    CompareOperator,
-    CompareTarget,
-    Delete,
-    KeyRange,
-    Put,
-    Txn,
-)
+from decube.store.types import Delete, KeyRange, Put, Txn, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -149,7 +141,7 @@ async def repair_rows(damaged: Sequence[DamagedRow], write: Write) -> None:
     """Delete or replace rows. Raises `Conflict` for one that has changed since it was read."""
     for row, _, value in damaged:
         keys = KeyRange(row.key)
-        same = Compare(keys, CompareTarget.MOD_REVISION, CompareOperator.EQUAL, row.mod_revision)
+        same = has_revision(row.key, row.mod_revision)
         change = Delete(keys) if value is None else Put(row.key, value)
         if not (await write(Txn(compares=(same,), success=(change,)))).succeeded:
             raise Conflict(f"{escape_bytes(row.key)} has just changed: run this command again")

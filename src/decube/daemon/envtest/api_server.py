@@ -31,15 +31,12 @@ from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_
 from decube.parts.orchestrator.identity.token_key import ISSUER, TokenSigningKey
 from decube.parts.orchestrator.options import ControlPlaneOptions, validate_controller_selection
 from decube.parts.orchestrator.part import KubernetesControlPlanePart
-from decube.parts.orchestrator.registry.networks import (
-    store_cluster_networks_if_absent,
-)
-from decube.parts.orchestrator.registry.storage.transactions import mod_revision_condition
+from decube.parts.orchestrator.registry.networks import store_cluster_networks_if_absent
 from decube.serving.certificate import ServerCertificate
 from decube.serving.part import Task
 from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
-from decube.store.types import KeyRange, Put, RangeRequest, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, Txn, is_absent
 
 if TYPE_CHECKING:
     import socket
@@ -113,7 +110,7 @@ async def serve_api(
 async def _ensure_secret(store: Store) -> str:
     """Return the cluster's secret. It is in the store, so that it lasts as long as the objects."""
     secret = Put(_SECRET_KEY, RandomIds().token().encode())
-    await store.txn(Txn(compares=(mod_revision_condition(_SECRET_KEY, 0),), success=(secret,)))
+    await store.txn(Txn(compares=(is_absent(_SECRET_KEY),), success=(secret,)))
     return (await store.range(RangeRequest(range=KeyRange(_SECRET_KEY)))).kvs[0].value.decode()
 
 

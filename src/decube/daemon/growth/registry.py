@@ -18,13 +18,12 @@ from msgspec.structs import replace
 from decube.daemon.growth.member import cluster_size, peer_url
 from decube.daemon.node_state import ServerGrant
 from decube.installation.server_list import write_server_state
-from decube.keyring.row import mod_revision_compare
 from decube.keyring.sources import SECRET_FILE, read_secret_lines, write_secrets
 from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
 from decube.kit.errors import AlreadyExists, Exhausted, Invalid, Unavailable, system_reason
 from decube.kit.net.addresses import Address
 from decube.model.joining import MEMBERS_MIN, SERVERS_MAX, Server, ServerList
-from decube.store.types import KeyRange, Put, RangeRequest, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -110,10 +109,7 @@ class ServerRegistry:
 
         With a `planned` number of servers, only return the size that the cluster would have.
         """
-        from decube.parts.etcd_clusters.etcd_api.shared_keys import (  # noqa: PLC0415 - slow
-            SETTINGS,
-            SharedSettings,
-        )
+        from decube.parts.etcd_clusters.etcd_api.shared_keys import SETTINGS, SharedSettings  # noqa: PLC0415 - slow
 
         size = 0
 
@@ -180,7 +176,8 @@ class ServerRegistry:
             row = next(iter((await self.store.range(RangeRequest(range=KeyRange(key)))).kvs), None)
             if (value := change(row.value if row else None)) is None:
                 return
-            write = Txn(compares=(mod_revision_compare(key, row),), success=(Put(key, value),))
+            unchanged = has_revision(key, row.mod_revision if row else 0)
+            write = Txn(compares=(unchanged,), success=(Put(key, value),))
             if (await self.store.txn(write)).succeeded:
                 return
         raise Unavailable("other servers are changing the list of servers: try again")

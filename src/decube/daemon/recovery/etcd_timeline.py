@@ -20,15 +20,7 @@ from decube.kit.errors import Conflict, DecubeError
 from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
-from decube.store.types import (
-    Compare,
-    CompareOperator,
-    CompareTarget,
-    KeyRange,
-    Put,
-    RangeRequest,
-    Txn,
-)
+from decube.store.types import KeyRange, Put, RangeRequest, Txn, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -92,9 +84,7 @@ class EtcdTimeline:
         cluster_id, timeline, revision = await self._read_cluster_id_and_timeline()
         if timeline.cluster_id == cluster_id:
             return
-        unchanged = Compare(
-            KeyRange(TIMELINE_KEY), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision
-        )
+        unchanged = has_revision(TIMELINE_KEY, revision)
         if not timeline.cluster_id:
             initial = Put(
                 TIMELINE_KEY, msgspec.json.encode(replace(timeline, cluster_id=cluster_id))

@@ -28,6 +28,7 @@ from decube.store.types import (
     Put,
     RangeRequest,
     Txn,
+    has_revision,
 )
 
 if TYPE_CHECKING:
@@ -72,9 +73,7 @@ async def free_name(store: Store, name_kv: KeyValue) -> None:
     The next lease must create the key again, because its create revision is the fencing token.
     """
     key = KeyRange(name_kv.key)
-    is_unchanged = Compare(
-        key, CompareTarget.MOD_REVISION, CompareOperator.EQUAL, name_kv.mod_revision
-    )
+    is_unchanged = has_revision(name_kv.key, name_kv.mod_revision)
     await store.txn(Txn(compares=(is_unchanged,), success=(Delete(key),)))
 
 

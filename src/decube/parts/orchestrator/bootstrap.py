@@ -31,9 +31,8 @@ from decube.parts.orchestrator.registry.networks import (
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.storage.containerless_pods import read_namespaces_with_pods
-from decube.parts.orchestrator.registry.storage.transactions import mod_revision_condition
 from decube.parts.orchestrator.registry.strategies.apiregistration import build_built_in_api_service
-from decube.store.types import Put, Txn
+from decube.store.types import Put, Txn, is_absent
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -56,7 +55,7 @@ async def create_system_objects(
         networks._asdict(), await store_cluster_networks_if_absent(store, networks)
     )
     secret = Put(KUBERNETES_SECRET_KEY, RandomIds().token().encode())
-    await store.txn(Txn(compares=(mod_revision_condition(secret.key, 0),), success=(secret,)))
+    await store.txn(Txn(compares=(is_absent(secret.key),), success=(secret,)))
     for priority_class in SYSTEM_PRIORITY_CLASSES:
         await _create_if_missing(registry, PRIORITY_CLASSES, priority_class)
     for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await read_namespaces_with_pods(store))):

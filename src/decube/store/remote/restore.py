@@ -43,6 +43,7 @@ from decube.store.types import (
     Put,
     RangeRequest,
     Txn,
+    has_revision,
 )
 
 if TYPE_CHECKING:
@@ -274,12 +275,7 @@ class RemoteRestore:
             if position is None
             else Put(PROGRESS_KEY, msgspec.json.encode(position))
         )
-        unchanged = Compare(
-            _POSITION,
-            CompareTarget.MOD_REVISION,
-            CompareOperator.EQUAL,
-            int(self._progress_revision),
-        )
+        unchanged = has_revision(PROGRESS_KEY, int(self._progress_revision))
         request = Txn(compares=(unchanged,), success=(*puts, operation))
         backoff = Backoff(_BACKOFF, clock=self._clock)
         while True:

@@ -24,14 +24,7 @@ from decube.parts.jobs.runs.index import (
 )
 from decube.parts.jobs.runs.revisions import REVISIONS_PREFIX, split_revision
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
-from decube.parts.jobs.runs.transactions import (
-    RunWrite,
-    has_revision,
-    in_batches,
-    is_absent,
-    operations_of,
-    read_ranges,
-)
+from decube.parts.jobs.runs.transactions import RunWrite, in_batches, operations_of, read_ranges
 from decube.store.types import (
     Compare,
     CompareOperator,
@@ -41,6 +34,8 @@ from decube.store.types import (
     Put,
     RangeRequest,
     Txn,
+    has_revision,
+    is_absent,
 )
 
 if TYPE_CHECKING:

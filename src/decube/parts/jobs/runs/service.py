@@ -20,16 +20,10 @@ from decube.parts.jobs.runs.dispatch.matching import required_features
 from decube.parts.jobs.runs.ids import RunIdGenerator
 from decube.parts.jobs.runs.states import awaits_decision, cancel, is_finished, supersede
 from decube.parts.jobs.runs.storage import RunUpdate, idempotency_key
-from decube.parts.jobs.runs.transactions import (
-    BATCH_MAX,
-    RunWrite,
-    in_batches,
-    is_absent,
-    operations_of,
-)
+from decube.parts.jobs.runs.transactions import BATCH_MAX, RunWrite, in_batches, operations_of
 from decube.parts.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.parts.jobs.types import PRIORITY_MAX, InputFile, Job, Task
-from decube.store.types import KeyRange, Put, RangeRequest, RangeResult, Txn, TxnResult
+from decube.store.types import KeyRange, Put, RangeRequest, RangeResult, Txn, TxnResult, is_absent
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence

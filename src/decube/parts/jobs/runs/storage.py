@@ -29,14 +29,22 @@ from decube.parts.jobs.runs.states import is_finished
 from decube.parts.jobs.runs.transactions import (
     BATCH_MAX,
     RunWrite,
-    has_revision,
     in_batches,
-    is_absent,
     operations_of,
     read_ranges,
 )
 from decube.parts.jobs.runs.types import Run, RunSpec
-from decube.store.types import Delete, KeyRange, Put, RangeRequest, RangeResult, Txn, TxnResult
+from decube.store.types import (
+    Delete,
+    KeyRange,
+    Put,
+    RangeRequest,
+    RangeResult,
+    Txn,
+    TxnResult,
+    has_revision,
+    is_absent,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

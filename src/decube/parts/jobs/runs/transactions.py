@@ -8,16 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 
-from decube.store.types import (
-    REQUEST_BYTES_MAX,
-    Compare,
-    CompareOperator,
-    CompareTarget,
-    KeyRange,
-    Put,
-    RangeResult,
-    Txn,
-)
+from decube.store.types import REQUEST_BYTES_MAX, Put, RangeResult, Txn, is_absent
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -79,13 +70,3 @@ async def read_ranges(store: Store, requests: Sequence[RangeRequest]) -> list[Ra
         response = await store.txn(Txn(success=tuple(requests[start : start + BATCH_MAX])))
         results += [result for result in response.results if isinstance(result, RangeResult)]
     return results
-
-
-def is_absent(key: bytes) -> Compare:
-    """Return a transaction condition that holds if a key does not exist."""
-    return has_revision(key, 0)
-
-
-def has_revision(key: bytes, mod_revision: int) -> Compare:
-    """Return a transaction condition that holds if a key was last changed at a revision."""
-    return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, mod_revision)

@@ -16,10 +16,10 @@ from decube.parts.jobs.runs.dispatch.queue import run_id_of, run_key
 from decube.parts.jobs.runs.ids import created_at
 from decube.parts.jobs.runs.states import fail_pending, is_finished
 from decube.parts.jobs.runs.storage import RUNS
-from decube.parts.jobs.runs.transactions import is_absent
 from decube.parts.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.parts.jobs.schedules.types import StoredArguments
 from decube.parts.jobs.types import Job, Notification
+from decube.store.types import is_absent
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

@@ -23,7 +23,6 @@ from decube.model.names import Namespace, quoted
 from decube.model.timestamps import rfc3339
 from decube.objects.objects import Companions
 from decube.parts.jobs.runs.storage import RUNS
-from decube.parts.jobs.runs.transactions import is_absent
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.triggers.payloads import Payload, matches
 from decube.parts.jobs.triggers.types import (
@@ -34,7 +33,7 @@ from decube.parts.jobs.triggers.types import (
     delivery_key,
 )
 from decube.parts.jobs.webhook_signatures import verify_github, verify_standard
-from decube.store.types import KeyRange, Put, RangeRequest, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, Txn, is_absent
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -17,7 +17,6 @@ from decube.parts.orchestrator.registry.storage.rows import (
     encode_for_storage,
     encode_update_for_storage,
 )
-from decube.parts.orchestrator.registry.storage.transactions import mod_revision_condition
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.types import (
     NO_LEASE,
@@ -29,6 +28,8 @@ from decube.store.types import (
     RangeRequest,
     RangeResult,
     Txn,
+    has_revision,
+    is_absent,
 )
 
 if TYPE_CHECKING:
@@ -92,7 +93,7 @@ async def _update_batch(
             return [0] * len(updates)
         reads = tuple(RangeRequest(range=KeyRange(rows[index].key)) for index in writes)
         compares = tuple(
-            mod_revision_condition(rows[index].key, rows[index].mod_revision) for index in writes
+            has_revision(rows[index].key, rows[index].mod_revision) for index in writes
         )
         result = await store.txn(
             Txn(compares=compares, success=tuple(writes.values()), failure=reads)
@@ -137,7 +138,7 @@ async def create_many(
                 key = kind.key(metadata.get("namespace", ""), metadata["name"])
                 compares |= {
                     compare.range.key: compare
-                    for compare in (mod_revision_condition(key, 0), *namespace_conditions)
+                    for compare in (is_absent(key), *namespace_conditions)
                 }
                 puts.append(Put(key, encode_for_storage(kind, item), lease))
             if not puts:

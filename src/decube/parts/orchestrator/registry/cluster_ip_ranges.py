@@ -10,9 +10,8 @@ import msgspec
 from decube.kit.net.ip_families import ip_family_of
 from decube.parts.orchestrator.model.kinds import SERVICE_CIDRS
 from decube.parts.orchestrator.model.networks import AllocationRange, cluster_ip_range
-from decube.parts.orchestrator.registry.storage.transactions import mod_revision_condition
 from decube.store.pages import read_all
-from decube.store.types import Compare, KeyRange
+from decube.store.types import Compare, KeyRange, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -48,7 +47,7 @@ class ClusterIpRanges:
                 item = msgspec.json.decode(row.value, type=_PartialServiceCidr)
                 for cidr in () if item.metadata.deletion_timestamp else item.spec.cidrs:
                     if cluster_ip_range(cidr).size > 0:
-                        unchanged = mod_revision_condition(row.key, row.mod_revision)
+                        unchanged = has_revision(row.key, row.mod_revision)
                         self._conditions.setdefault(cidr, unchanged)
 
     def of_family(self, family: str) -> list[AllocationRange]:

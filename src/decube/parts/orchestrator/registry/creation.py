@@ -37,7 +37,6 @@ from decube.parts.orchestrator.registry.storage.transactions import (
     ExtraTxnOperations,
     NamespaceLifecycle,
     key_value_from_failed_txn,
-    mod_revision_condition,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.parts.orchestrator.registry.storage.versioned_store import (
@@ -46,11 +45,8 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
     written_object_in_request_version,
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
-from decube.parts.orchestrator.validation.metadata import (
-    generate_name,
-    init_system_metadata,
-)
-from decube.store.types import KeyRange, KeyValue, Put, RangeRequest, Txn, TxnResult
+from decube.parts.orchestrator.validation.metadata import generate_name, init_system_metadata
+from decube.store.types import KeyRange, KeyValue, Put, RangeRequest, Txn, TxnResult, is_absent
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -125,7 +121,7 @@ class ObjectCreator:
                     raise _name_in_use_error(kind, rows[0])
                 unwritten = await dry_run_object_in_request_version(store, allocated)
                 return with_default_status(kind, unwritten)
-            conditions = ExtraTxnOperations((mod_revision_condition(key, 0), *namespace_conditions))
+            conditions = ExtraTxnOperations((is_absent(key), *namespace_conditions))
             result = await self._commit_new_object(
                 store, kind, allocated, conditions.combined_with(extra)
             )
@@ -210,7 +206,7 @@ class ObjectCreator:
                 for name in names
             ]
             compares = (
-                *(mod_revision_condition(put.key, 0) for put in puts),
+                *(is_absent(put.key) for put in puts),
                 *namespace_conditions,
             )
             result = await self._store.txn(Txn(compares=compares, success=tuple(puts)))

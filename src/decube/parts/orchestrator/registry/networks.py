@@ -21,9 +21,8 @@ from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks, des
 from decube.model.free_networks import CANDIDATES, choose_free_networks
 from decube.model.reserved_keys import NAMESPACES_PREFIX
 from decube.parts.orchestrator.model.kinds import NODES, SERVICES
-from decube.parts.orchestrator.registry.storage.transactions import mod_revision_condition
 from decube.store.pages import read_all
-from decube.store.types import KeyRange, Put, RangeRequest, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, Txn, is_absent
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Collection, Mapping
@@ -122,7 +121,7 @@ async def store_cluster_networks_if_absent(
     if recorded := await read_cluster_networks(store):
         return recorded
     put = _operation_to_store_cluster_networks(networks)
-    await store.txn(Txn(compares=(mod_revision_condition(NETWORKS_KEY, 0),), success=(put,)))
+    await store.txn(Txn(compares=(is_absent(NETWORKS_KEY),), success=(put,)))
     return await read_cluster_networks(store) or networks
 
 

@@ -28,19 +28,14 @@ from decube.parts.orchestrator.model.errors import StatusError, internal_error, 
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES, ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, ObjectKey, name_of, uid_of
-from decube.parts.orchestrator.model.networks import (
-    CLUSTER_IPS,
-    NODE_PORTS,
-    AllocationRange,
-)
+from decube.parts.orchestrator.model.networks import CLUSTER_IPS, NODE_PORTS, AllocationRange
 from decube.parts.orchestrator.registry.cluster_ip_ranges import ClusterIpRanges
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.transactions import (
     NO_EXTRA_OPERATIONS,
     ExtraTxnOperations,
-    mod_revision_condition,
 )
-from decube.store.types import Delete, KeyRange, Operation, Put, RangeRequest
+from decube.store.types import Delete, KeyRange, Operation, Put, RangeRequest, is_absent
 
 if TYPE_CHECKING:
     from decube.model.cluster_networks import ClusterNetworks
@@ -93,7 +88,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
         *(_operation_to_create_ip_address(address, service) for address in addresses),
         *_operations_to_delete_reservations(removed),
     )
-    compares = tuple(mod_revision_condition(key, 0) for key in keys)
+    compares = tuple(is_absent(key) for key in keys)
     compares += ranges.conditions_for(addresses)
     return cast("Object", allocator.service), ExtraTxnOperations(compares, writes)
 
@@ -145,7 +140,7 @@ def _operations_to_reserve_pod_cidrs(node: Node, old: Node | None) -> ExtraTxnOp
         return NO_EXTRA_OPERATIONS
     keys = _pod_cidr_reservation_keys(node)
     return ExtraTxnOperations(
-        tuple(mod_revision_condition(key, 0) for key in keys),
+        tuple(is_absent(key) for key in keys),
         tuple(Put(key, name_of(node).encode()) for key in keys),
     )
 

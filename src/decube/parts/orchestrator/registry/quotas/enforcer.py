@@ -40,9 +40,8 @@ from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.transactions import (
     NO_EXTRA_OPERATIONS,
     ExtraTxnOperations,
-    mod_revision_condition,
 )
-from decube.store.types import Put
+from decube.store.types import Put, has_revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -129,8 +128,7 @@ class QuotaEnforcer:
         keyed = [(quota, RESOURCE_QUOTAS.key(*key_of(quota))) for quota in changed]
         return ExtraTxnOperations(
             tuple(
-                mod_revision_condition(key, int(quota["metadata"]["resourceVersion"]))
-                for quota, key in keyed
+                has_revision(key, int(quota["metadata"]["resourceVersion"])) for quota, key in keyed
             ),
             tuple(Put(key, encode_for_storage(RESOURCE_QUOTAS, quota)) for quota, key in keyed),
         )

@@ -16,12 +16,11 @@ from decube.parts.orchestrator.registry.storage.unreadable import require_readab
 from decube.store.types import (
     NO_LEASE,
     Compare,
-    CompareOperator,
-    CompareTarget,
     KeyRange,
     RangeRequest,
     RangeResult,
     Txn,
+    has_revision,
 )
 
 if TYPE_CHECKING:
@@ -62,16 +61,11 @@ async def compare_and_swap(
     if the store exceeds its size quota.
     """
     read = RangeRequest(range=KeyRange(row.key))
-    compares = (mod_revision_condition(row.key, row.mod_revision), *extra.compares)
+    compares = (has_revision(row.key, row.mod_revision), *extra.compares)
     writes = (write, *extra.writes)
     request = Txn(compares=compares, success=writes, failure=(read,), beyond_quota=frees_space)
     result = await store.txn(request)
     return result.revision if result.succeeded else key_value_from_failed_txn(result.results)
-
-
-def mod_revision_condition(key: bytes, revision: int) -> Compare:
-    """Return the transaction condition that a key was last modified at `revision` (0: absent)."""
-    return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision)
 
 
 def key_value_from_failed_txn(results: tuple[object, ...]) -> KeyValue | None:
@@ -118,7 +112,7 @@ class NamespaceLifecycle:
             if len(self._active_revisions) >= _NAMESPACES_MAX:
                 self._active_revisions.clear()
             self._active_revisions[name] = row.mod_revision
-        return (mod_revision_condition(key, self._active_revisions[name]),)
+        return (has_revision(key, self._active_revisions[name]),)
 
     def invalidate_cached_namespace(self, name: str) -> None:
         """Forget that a namespace is active, so that the next create reads it from the store."""
