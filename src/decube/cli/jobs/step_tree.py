@@ -18,8 +18,8 @@ from decube.cli.terminal.live_region import LiveRegion
 from decube.cli.terminal.output import can_stdout_encode
 from decube.cli.terminal.table import Columns, escape_controls, format_table, print_table, truncate
 from decube.kit.durations import Duration
+from decube.model.run_states import FAILED_RUN_STATES
 
-FAILURES: Final = frozenset({"FAILED", "TIMED_OUT", "LOST"})
 _COLUMNS: Final = Columns(("STEP", "STATE", "TIME", "DETAILS"), required=2, free_text="DETAILS")
 _COLOURS: Final = {
     "SUCCEEDED": "32",
@@ -27,7 +27,7 @@ _COLOURS: Final = {
     "AWAITING_APPROVAL": "1;33",
     "WAITING": "2",
     "SKIPPED": "2",
-    **dict.fromkeys(FAILURES, "1;31"),
+    **dict.fromkeys(FAILED_RUN_STATES, "1;31"),
 }
 _QUIET_STATES: Final = frozenset({"WAITING", "SUCCEEDED", "SKIPPED"})
 """Rows in these states are the first to be hidden on a terminal that is too low."""
@@ -121,7 +121,7 @@ def _describe_step(step: Object) -> str:
     elif runs and not step["is_fan_out"]:
         run = {**runs[0], "reason": runs[0]["reason"] or step["reason"]}
         details = [run["executor"] and f"on {run['executor']}", *_run_details(run)]
-    if step["allow_failure"] and step["state"] in FAILURES:
+    if step["allow_failure"] and step["state"] in FAILED_RUN_STATES:
         details.append("allowed to fail")
     return _join(step["reused_from"] and f"reused from {step['reused_from']}", *details)
 

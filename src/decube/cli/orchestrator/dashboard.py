@@ -14,6 +14,7 @@ from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
+from decube.model.run_states import FAILED_RUN_STATES
 
 if TYPE_CHECKING:
     from rich.console import RenderableType
@@ -25,7 +26,6 @@ _SHOWN_MAX: Final = 10
 _SAMPLES_MAX: Final = 60
 _PODS_MAX: Final = 500
 _BARS: Final = " ▁▂▃▄▅▆▇█"
-_FAILED: Final = ("FAILED", "TIMED_OUT", "LOST")
 _HEALTHY: Final = ("Running", "Completed", "Succeeded", "Terminating")
 _RECENT: Final = timedelta(days=1)
 
@@ -98,7 +98,9 @@ def _read_objects(client: RestClient) -> dict[str, Any]:
         runs = client.call("GET", "/api/v1/runs")["runs"]
         overview["runs"] = {
             "running": sum(run["state"] == "RUNNING" for run in runs),
-            "failed": [run for run in runs if run["state"] in _FAILED and _is_recent(run)],
+            "failed": [
+                run for run in runs if run["state"] in FAILED_RUN_STATES and _is_recent(run)
+            ],
         }
     return overview
 

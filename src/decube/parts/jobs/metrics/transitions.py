@@ -15,6 +15,7 @@ from prometheus_client import Counter, Histogram
 from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily
 from prometheus_client.registry import Collector
 
+from decube.model.run_states import FAILED_RUN_STATES
 from decube.parts.jobs.runs.ids import created_at, is_run_id
 
 if TYPE_CHECKING:
@@ -31,8 +32,7 @@ OTHER_JOBS: Final = "(other)"
 """The `job_name` of jobs beyond that limit. No job can have this name."""
 _IDLE_S: Final = 24 * 3600
 """After this time without a finished run, a job gives up its series if another one needs them."""
-_FAILURES: Final = ("FAILED", "TIMED_OUT", "LOST")
-_RESULTS: Final = ("SUCCEEDED", "CANCELLED", *_FAILURES)
+_RESULTS: Final = ("SUCCEEDED", "CANCELLED", *FAILED_RUN_STATES)
 _STEP_RESULTS: Final = (*_RESULTS, "SKIPPED")
 _DURATION_BUCKETS_S: Final = (0.1, 1, 5, 15, 60, 300, 900, 3600, 4 * 3600, 24 * 3600)
 _WAIT_BUCKETS_S: Final = (0.01, 0.05, 0.25, 1, 5, 15, 60, 300, 900, 3600)
@@ -146,7 +146,7 @@ class TransitionMetrics(Collector):
         # The workflow decides whether the failure of a step matters.
         if not spec.parent and status.state == "SUCCEEDED":
             results.succeeded_s = now_s
-        elif not spec.parent and status.state in _FAILURES:
+        elif not spec.parent and status.state in FAILED_RUN_STATES:
             results.failed_s = now_s
         if status.started_at:
             start, end = map(datetime.fromisoformat, (status.started_at, status.finished_at))

@@ -109,9 +109,7 @@ class RunStorage:
     async def get(self, run_id: str) -> Run:
         """Read a run, finished or not. Raises `Invalid`, `NotFound` and `Corrupt`."""
         (row,) = await self.rows([validate_run_id(run_id).encode()])
-        if row is None:
-            raise NotFound(f"run {run_id} not found")
-        return await self._complete_if_possible(self._codec_of(row).decode(row))
+        return await self._run_of(run_id, row)
 
     async def rows(self, run_ids: Sequence[bytes]) -> list[KeyValue | None]:
         """Read the rows of runs, finished or not, with None for those that do not exist."""
@@ -148,8 +146,14 @@ class RunStorage:
 
     async def get_all(self, run_ids: Sequence[str]) -> list[Run | DecubeError]:
         """Read runs, finished or not, and return them or their errors in order."""
-        reads = [(RunUpdate(run_id, lambda run: run), None) for run_id in run_ids]
-        return await self.update_all(reads)
+        rows = await self.rows([run_id.encode() for run_id in run_ids])
+        runs: list[Run | DecubeError] = []
+        for run_id, row in zip(run_ids, rows, strict=True):
+            try:
+                runs.append(await self._run_of(run_id, row))
+            except DecubeError as error:
+                runs.append(error)
+        return runs
 
     async def create(self, run: Run) -> None:
         """Store a run, unless one with its id exists."""
@@ -231,6 +235,12 @@ class RunStorage:
     def _codec_of(self, row: KeyValue) -> Codec[Run]:
         return self.codec if row.key.startswith(RUNS.prefix()) else self._finished
 
+    async def _run_of(self, run_id: str, row: KeyValue | None) -> Run:
+        """Decode what was read for a run. Raises `NotFound` and `Corrupt`."""
+        if row is None:
+            raise NotFound(f"run {run_id} not found")
+        return await self._complete_if_possible(self._codec_of(row).decode(row))
+
     async def _commit(
         self,
         writes: Sequence[_PendingWrite],
@@ -277,10 +287,8 @@ class RunStorage:
     async def _result_for_finished_run(
         self, update: RunUpdate, row: KeyValue | None
     ) -> Run | DecubeError:
-        if row is None:
-            return NotFound(f"run {update.run_id} not found")
         try:
-            run = await self._complete_if_possible(self._finished.decode(row))
+            run = await self._run_of(update.run_id, row)
             changed = update.apply(run)
         except DecubeError as error:
             return error

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.model.names import quoted
+from decube.model.run_states import FAILED_RUN_STATES
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -12,7 +13,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.types import StepStatus
     from decube.parts.jobs.types import Step, StepCondition
 
-FAILED_STATES: Final = frozenset({"FAILED", "TIMED_OUT", "LOST", "CANCELLED"})
+FAILED_STATES: Final = frozenset({*FAILED_RUN_STATES, "CANCELLED"})
 """The states in which a step, or its run on a machine, counts as a failure."""
 _OUTCOMES: Final = {
     "SUCCEEDED": "succeeded",

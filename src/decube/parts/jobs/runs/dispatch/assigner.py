@@ -31,10 +31,6 @@ _BLOCKED_RETRY_DELAY: Final = timedelta(seconds=30)
 """The delay before retrying a run that lacks a prerequisite, such as an encryption key."""
 
 
-def _leave_run_unchanged(run: Run) -> Run:
-    return run
-
-
 class RunAssigner:
     """Assigns pending runs to executors in the store, and builds their start and stop messages.
 
@@ -127,12 +123,12 @@ class RunAssigner:
     async def unacknowledged(self, session: str) -> list[Assignment]:
         """Return the run assignments that an executor has not confirmed and that need resending."""
         due = [
-            RunUpdate(run_id_of(entry), _leave_run_unchanged)
+            run_id_of(entry)
             for entry in self._runs.select("session", session)
             if entry.view.status.state == "ASSIGNED" and self._is_resend_due(entry)
         ]
         # The cache may be stale: the executor may have reported to another server.
-        current = await self._storage.update_all([(update, None) for update in due]) if due else []
+        current = await self._storage.get_all(due) if due else []
         return [
             self._build_assignment(run, await self._environment(run))
             for run in current
