@@ -85,7 +85,8 @@ class CacheEvent(msgspec.Struct, Generic[V], frozen=True):
     @property
     def size_bytes(self) -> int:
         """The size of the old and new values, which the event keeps in memory."""
-        return sum(len(entry.row.value) for entry in (self.before, self.after) if entry is not None)
+        before_bytes = 0 if self.before is None else len(self.before.row.value)
+        return before_bytes if self.after is None else before_bytes + len(self.after.row.value)
 
 
 class CacheHistory(Generic[V]):

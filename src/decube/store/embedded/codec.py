@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import repeat
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Internal, Invalid
@@ -40,23 +41,23 @@ def encode_txn(
 
 
 def _encode_operation(operation: Operation) -> _native._Operation:
-    match operation:
-        case Put(key=key, value=value, lease=lease, prev_kv=prev_kv):
-            return ("put", key, value, lease, prev_kv)
-        case RangeRequest():
-            return (
-                "range",
-                operation.range.key,
-                operation.range.end,
-                operation.limit,
-                operation.revision,
-                operation.keys_only,
-                operation.count_only,
-            )
-        case Delete(range=keys, prev_kv=prev_kv):
-            return ("delete", keys.key, keys.end, prev_kv)
-        case Txn():
-            return ("txn", *encode_txn(operation))
+    # A class pattern of `match` takes several times as long as `isinstance`.
+    if isinstance(operation, Put):
+        return ("put", operation.key, operation.value, operation.lease, operation.prev_kv)
+    if isinstance(operation, Txn):
+        return ("txn", *encode_txn(operation))
+    keys = operation.range
+    if isinstance(operation, Delete):
+        return ("delete", keys.key, keys.end, operation.prev_kv)
+    return (
+        "range",
+        keys.key,
+        keys.end,
+        operation.limit,
+        operation.revision,
+        operation.keys_only,
+        operation.count_only,
+    )
 
 
 def _encode_compare(compare: Compare) -> _native._Compare:
@@ -76,35 +77,29 @@ def _decode_txn(request: Txn, response: _native._TxnResponse, revision: Revision
     # As in etcd, nested responses have no revision: they share the outermost one.
     _, succeeded, results = response
     operations = request.success if succeeded else request.failure
-    return TxnResult(
-        revision,
-        succeeded,
-        tuple(
-            [
-                _decode_result(operation, result, revision)
-                for operation, result in zip(operations, results, strict=True)
-            ]
-        ),
-    )
+    if len(operations) != len(results):
+        raise Internal("the engine returned another number of operations")
+    decoded = map(_decode_result, operations, results, repeat(revision))
+    return TxnResult(revision, succeeded, tuple(decoded))
 
 
 def _decode_result(
     operation: Operation, result: _native._OperationResponse, outermost: Revision
 ) -> OperationResult:
-    match operation, result:
-        case _, ("put", revision, previous):
-            return PutResult(Revision(revision), previous and decode_key_value(previous))
-        case RangeRequest(keys_only=keys_only), ("range", revision, records, count, more):
-            # The engine returns complete records.
-            decode = _decode_key_only if keys_only else decode_key_value
-            kvs = tuple([decode(record) for record in records])
-            return RangeResult(Revision(revision), kvs, count, more)
-        case _, ("delete", revision, deleted, previous):
-            return DeleteResult(Revision(revision), deleted, decode_key_values(previous))
-        case Txn(), ("txn", revision, succeeded, results):
-            return _decode_txn(operation, (revision, succeeded, results), outermost)
-        case _:
-            raise Internal("the engine returned another kind of operation")
+    if result[0] == "put":
+        _, revision, replaced = result
+        return PutResult(Revision(revision), replaced and decode_key_value(replaced))
+    if result[0] == "txn" and isinstance(operation, Txn):
+        return _decode_txn(operation, result[1:], outermost)
+    if result[0] == "range" and isinstance(operation, RangeRequest):
+        _, revision, records, count, more = result
+        # The engine returns complete records.
+        decode = _decode_key_only if operation.keys_only else decode_key_value
+        return RangeResult(Revision(revision), tuple(map(decode, records)), count, more)
+    if result[0] == "delete":
+        _, revision, deleted, previous = result
+        return DeleteResult(Revision(revision), deleted, decode_key_values(previous))
+    raise Internal("the engine returned another kind of operation")
 
 
 def _decode_key_only(record: _native._KeyValue) -> KeyValue:
@@ -122,7 +117,7 @@ def decode_key_value(record: _native._KeyValue) -> KeyValue:
 
 def decode_key_values(records: list[_native._KeyValue]) -> tuple[KeyValue, ...]:
     """Convert key-value tuples of the engine to `KeyValue`s."""
-    return tuple([decode_key_value(record) for record in records])
+    return tuple(map(decode_key_value, records))
 
 
 def decode_event(event: _native._Event) -> Event:

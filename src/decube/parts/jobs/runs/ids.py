@@ -24,6 +24,7 @@ _AHEAD_MAX: Final = 60_000 << _SEQUENCE_BITS
 """Ids stay ordered if the clock is set back by up to a minute."""
 _RUN_ID: Final = re.compile(r"[1-9][0-9]{18}")
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_MILLISECOND: Final = timedelta(milliseconds=1)
 
 
 class RunIdGenerator:
@@ -57,7 +58,7 @@ def validate_run_id(run_id: str) -> Name:
 
 def created_at(run_id: str) -> datetime:
     """Return the creation time that is encoded in a run id."""
-    return _EPOCH + timedelta(milliseconds=int(run_id) >> _SEQUENCE_BITS)
+    return _EPOCH + _MILLISECOND * (int(run_id) >> _SEQUENCE_BITS)
 
 
 def lowest_id_at(time: datetime) -> str:
@@ -66,4 +67,4 @@ def lowest_id_at(time: datetime) -> str:
 
 
 def _lowest_numeric_id_at(time: datetime) -> int:
-    return (time - _EPOCH) // timedelta(milliseconds=1) << _SEQUENCE_BITS
+    return (time - _EPOCH) // _MILLISECOND << _SEQUENCE_BITS

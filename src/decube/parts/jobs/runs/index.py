@@ -10,6 +10,7 @@ so `indexer.py` verifies the index and repairs it.
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final, Literal
 from urllib.parse import quote
 
@@ -23,6 +24,7 @@ INDEX_PREFIX: Final = f"{ROOT}run-index/".encode()
 FINISHED_STATES: Final = ("SUCCEEDED", "FAILED", "CANCELLED", "TIMED_OUT", "LOST")
 
 
+@lru_cache(maxsize=1024)
 def index_prefix(index: IndexName, value: str | None = None) -> bytes:
     """Return the key prefix of an index, or of its entries for one job, state or revision."""
     path = "" if value is None else quote(value, safe="", errors="replace") + "/"

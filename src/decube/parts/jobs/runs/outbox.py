@@ -46,10 +46,12 @@ def receivers_of(run: Run) -> tuple[Notification, ...]:
 
 def outbox_writes(run: Run) -> tuple[Put, ...]:
     """Return the writes that queue a run's notifications, for the transaction that ends it."""
+    if run.status.is_notified or not (receivers := receivers_of(run)):
+        return ()
     return tuple(
         _write_of(OutboxItem(run.metadata.name, index))
-        for index, receiver in enumerate(receivers_of(run))
-        if _should_notify(receiver, run) and not run.status.is_notified
+        for index, receiver in enumerate(receivers)
+        if _should_notify(receiver, run)
     )
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -41,6 +42,7 @@ IDEMPOTENCY_KEY_LENGTH_MAX: Final = 256
 BATCH_RUNS_MAX: Final = 1000
 """The maximum number of runs in one batch request."""
 _RUNS_PER_YIELD: Final = 20
+_task_fields_of: Final = attrgetter(*Task.__struct_fields__)
 
 
 async def _no_inputs(_job: Job, _arguments: Mapping[str, str]) -> tuple[InputFile, ...]:
@@ -193,7 +195,7 @@ class RunService:
         secret, inputs = arguments.secret, await self.inputs_of(job, arguments.plain)
         spec = RunSpec(
             job=request.job,
-            task=_task_from_job(job),
+            task=Task(*_task_fields_of(job.spec)),
             arguments=dict(arguments.plain),
             secret_arguments=await self._catalog.seal(secret),
             secret_names=(*(declared.name for declared in job.spec.env_vars.secrets), *secret),
@@ -300,11 +302,6 @@ def _read_idempotency_key(run: Run) -> RangeRequest:
 def _with_run_id(run: Run, run_id: Name) -> Run:
     metadata = msgspec.structs.replace(run.metadata, name=run_id)
     return msgspec.structs.replace(run, metadata=metadata)
-
-
-def _task_from_job(job: Job) -> Task:
-    spec = job.spec
-    return Task(**{name: getattr(spec, name) for name in Task.__struct_fields__})
 
 
 def concurrency_limits(job: Job, request: RunRequest) -> dict[str, int]:

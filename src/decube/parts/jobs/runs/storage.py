@@ -14,6 +14,7 @@ steps (`revisions.py`): `get`, `decode` and updates add them, and `codec` does n
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
@@ -47,7 +48,7 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Sequence
 
     from decube.model.names import Name
     from decube.objects.codec import UnreadableRows
@@ -66,6 +67,8 @@ RUNS: Final = Kind("runs", "run", Run, _accept_any, is_namespaced=False, check_n
 FINISHED_RUNS: Final = Kind(
     "finished-runs", "run", Run, _accept_any, is_namespaced=False, check_name=validate_run_id
 )
+_PREFIX: Final = RUNS.prefix()
+_FINISHED_PREFIX: Final = FINISHED_RUNS.prefix()
 
 
 class SlotTaken(Conflict):
@@ -76,7 +79,7 @@ class ConditionFailed(Conflict):
     """No run was updated, because the precondition of the whole transaction failed."""
 
 
-class RunUpdate(NamedTuple):
+class RunUpdate(msgspec.Struct, frozen=True):
     """A state transition to apply to one run.
 
     `apply` is pure, and returns its argument to change nothing. A `DecubeError` that it raises
@@ -113,7 +116,7 @@ class RunStorage:
 
     async def rows(self, run_ids: Sequence[bytes]) -> list[KeyValue | None]:
         """Read the rows of runs, finished or not, with None for those that do not exist."""
-        prefixes = (RUNS.prefix(), FINISHED_RUNS.prefix())
+        prefixes = (_PREFIX, _FINISHED_PREFIX)
         keys = [KeyRange(prefix + run_id) for run_id in run_ids for prefix in prefixes]
         reads = await read_ranges(self.store, [RangeRequest(range=key) for key in keys])
         return [
@@ -132,16 +135,13 @@ class RunStorage:
     def creation(self, run: Run) -> RunWrite:
         """Return the write that stores a new run, even a finished one, unless its id is taken."""
         stored, revision = split_revision(run)
-        keys = [
-            kind.key(run.metadata.namespace, run.metadata.name) for kind in (RUNS, FINISHED_RUNS)
-        ]
-        has_ended = is_finished(run)
-        puts = (
-            Put(keys[1] if has_ended else keys[0], self.codec.encode(stored)),
-            *(Put(entry, b"") for entry in index_entries(stored, is_finished=has_ended)),
-            *(outbox_writes(run) if has_ended else ()),
-        )
-        txn = Txn(compares=tuple(map(is_absent, keys)), success=puts)
+        run_id, has_ended = run.metadata.name.encode(), is_finished(run)
+        key, finished_key = _PREFIX + run_id, _FINISHED_PREFIX + run_id
+        puts = [Put(finished_key if has_ended else key, self.codec.encode(stored))]
+        puts += [Put(entry, b"") for entry in index_entries(stored, is_finished=has_ended)]
+        if has_ended:
+            puts += outbox_writes(run)
+        txn = Txn(compares=(is_absent(key), is_absent(finished_key)), success=tuple(puts))
         return RunWrite(txn, () if revision is None else (revision,))
 
     async def get_all(self, run_ids: Sequence[str]) -> list[Run | DecubeError]:
@@ -233,7 +233,7 @@ class RunStorage:
             keys = KeyRange(page.kvs[-1].key + b"\0", keys.end)
 
     def _codec_of(self, row: KeyValue) -> Codec[Run]:
-        return self.codec if row.key.startswith(RUNS.prefix()) else self._finished
+        return self.codec if row.key.startswith(_PREFIX) else self._finished
 
     async def _run_of(self, run_id: str, row: KeyValue | None) -> Run:
         """Decode what was read for a run. Raises `NotFound` and `Corrupt`."""
@@ -276,9 +276,11 @@ class RunStorage:
     ) -> None:
         """Read the runs that are not cached from the store, and settle updates of finished ones."""
         missing = [index for index, row in rows.items() if row is None]
+        if not missing:
+            return
         stored = await self.rows([updates[index][0].run_id.encode() for index in missing])
         for index, row in zip(missing, stored, strict=True):
-            if row is not None and row.key.startswith(RUNS.prefix()):
+            if row is not None and row.key.startswith(_PREFIX):
                 rows[index] = row
             else:
                 results[index] = await self._result_for_finished_run(updates[index][0], row)
@@ -309,21 +311,21 @@ class RunStorage:
     async def _complete_if_possible(self, run: Run) -> Run:
         """Add a run's command and steps. One that has lost them can still be read and cancelled."""
         try:
-            return await self._revisions.complete(run)
+            return await self._revisions.complete(run) if run.spec.revision else run
         except Corrupt:
             return run
 
     def _build_update_transaction(self, row: KeyValue, old: Run, new: Run) -> Txn:
         """Return the transaction that stores an updated run, under a new key if it has finished."""
         value = self.codec.encode_change(row, without_revision(old), without_revision(new))
+        keys = KeyRange(row.key)
         success: tuple[Operation, ...] = (Put(row.key, value),)
         if is_finished(new):
-            key = FINISHED_RUNS.key(new.metadata.namespace, new.metadata.name)
+            key = _FINISHED_PREFIX + new.metadata.name.encode()
             entry = Put(state_entry(new), b"")
-            success = (Delete(KeyRange(row.key)), Put(key, value), entry, *outbox_writes(new))
+            success = (Delete(keys), Put(key, value), entry, *outbox_writes(new))
         elif new.status.steps:
             success += approval_writes(old, new)
-        keys = KeyRange(row.key)
         compares = [has_revision(row.key, row.mod_revision)]
         old_slots, new_slots = old.status.slots, new.status.slots
         if old_slots != new_slots:

@@ -6,7 +6,9 @@ twice.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
+
+import msgspec
 
 from decube.store.types import REQUEST_BYTES_MAX, Put, RangeResult, Txn, is_absent
 
@@ -25,7 +27,7 @@ _BATCH_BYTES_MAX: Final = REQUEST_BYTES_MAX * 2 // 3
 """Bytes of values per transaction. The rest of a request is for keys and comparisons."""
 
 
-class RunWrite(NamedTuple):
+class RunWrite(msgspec.Struct, frozen=True):
     """The nested transaction that writes a run, and the job revisions that must exist for it."""
 
     txn: Txn
@@ -45,11 +47,14 @@ def in_batches(items: Iterable[T], write_of: Callable[[T], RunWrite]) -> Iterato
     revisions: dict[bytes, int] = {}
     size_bytes = longest = 0
     for item in items:
-        txn, puts = write_of(item)
-        own_revisions = {put.key: len(put.value) for put in puts}
-        own_bytes = sum(len(write.value) for write in txn.success if isinstance(write, Put))
-        own_length = max(len(txn.compares), len(txn.success))
-        revisions |= own_revisions
+        write = write_of(item)
+        own_bytes = 0
+        for operation in write.txn.success:
+            if isinstance(operation, Put):
+                own_bytes += len(operation.value)
+        own_length = max(len(write.txn.compares), len(write.txn.success))
+        for put in write.revisions:
+            revisions[put.key] = len(put.value)
         size_bytes, longest = size_bytes + own_bytes, max(longest, own_length)
         if batch and (
             len(batch) == BATCH_MAX
@@ -57,7 +62,8 @@ def in_batches(items: Iterable[T], write_of: Callable[[T], RunWrite]) -> Iterato
             or size_bytes + sum(revisions.values()) > _BATCH_BYTES_MAX
         ):
             yield batch
-            batch, revisions, size_bytes, longest = [], own_revisions, own_bytes, own_length
+            batch, size_bytes, longest = [], own_bytes, own_length
+            revisions = {put.key: len(put.value) for put in write.revisions}
         batch.append(item)
     if batch:
         yield batch

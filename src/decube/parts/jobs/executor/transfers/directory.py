@@ -65,9 +65,11 @@ class ExchangeDirectory:
             raise Invalid(f"its name {reason}")
         path = self.path / INPUTS / name
         path.parent.mkdir(parents=True, exist_ok=True)
-        path.touch()
-        path.chmod(0o755 if is_executable else 0o644)
-        return path.open("wb")
+        # ext4 writes a file to the disk when it is closed, if it was truncated on opening.
+        path.unlink(missing_ok=True)
+        file = path.open("xb")
+        os.fchmod(file.fileno(), 0o755 if is_executable else 0o644)
+        return file
 
     def hand_over(self, *, to_any_user: bool) -> None:
         """Let the job write everything. An image can choose any user for its container."""

@@ -23,8 +23,8 @@ _FEATURE_PREFIX: Final = " feature "
 
 def required_features(task: Task, inputs: Sequence[InputFile]) -> tuple[str, ...]:
     """Return the features that an executor needs to run a task with these files."""
-    is_needed = {OUTPUTS_FEATURE: task.outputs, FILES_FEATURE: task.results or inputs}
-    return tuple(feature for feature, need in is_needed.items() if need)
+    features = (OUTPUTS_FEATURE,) if task.outputs else ()
+    return (*features, FILES_FEATURE) if task.results or inputs else features
 
 
 def offered_labels(executor: Executor) -> dict[str, str]:
@@ -38,7 +38,9 @@ def required_labels(
     labels: Mapping[str, str], executor: str, features: Iterable[str]
 ) -> dict[str, str]:
     """Return the labels that an executor must offer to a run. `executor` "" means any."""
-    required = {**labels, **{_FEATURE_PREFIX + feature: "" for feature in features}}
+    required = dict(labels)
+    for feature in features:
+        required[_FEATURE_PREFIX + feature] = ""
     if executor:
         required[_NAME_KEY] = executor
     return required

@@ -169,20 +169,22 @@ class RunQueue:
 
     def _apply_change(self, old: Entry[RunSummary] | None, new: Entry[RunSummary] | None) -> None:
         freed = old.view.status.slots if old is not None else ()
-        self._slots.difference_update(freed)
-        self._taken.subtract(map(_concurrency_limit_of_slot, freed))
+        for slot in freed:
+            self._slots.discard(slot)
+            self._taken[_concurrency_limit_of_slot(slot)] -= 1
         for entry, delta in ((old, -1), (new, 1)):
             if entry is not None and entry.view.status.state in ("ASSIGNED", "RUNNING"):
                 self._sessions[entry.view.status.session] += delta
         if new is None:
             if old is not None:
-                self._pending.remove(run_id_of(old))
+                run_id = run_id_of(old)
+                self._pending.remove(run_id)
                 self._record_duration(old.view)
-                if finished := self._finish_events.pop(run_id_of(old), None):
+                if finished := self._finish_events.pop(run_id, None):
                     finished.set()
         else:
-            self._taken.update(map(_concurrency_limit_of_slot, new.view.status.slots))
             for slot in new.view.status.slots:
+                self._taken[_concurrency_limit_of_slot(slot)] += 1
                 self._slots.add(slot)
                 self._reserved.pop(slot, None)
             self._enqueue_if_pending(new)
@@ -305,7 +307,8 @@ class FairQueue:
                 return
             self.remove(run_id)
         self._positions[run_id] = position
-        lane = self._lanes.setdefault(position.constraints, _SubQueue())
+        if (lane := self._lanes.get(position.constraints)) is None:
+            lane = self._lanes[position.constraints] = _SubQueue()
         queue_key = (-position.priority, position.user)
         queue = lane.queues.get(queue_key)
         if queue is None:
@@ -352,13 +355,12 @@ class FairQueue:
                     best = (head, constraints, lane)
             if best is None:
                 break
-            (priority, virtual_time, user), constraints, lane = best
-            run_id = next(iter(lane.queues[priority, user]))
-            self.remove(run_id)
+            (priority, virtual_time, user), _, lane = best
+            run_id, _ = lane.queues[priority, user].popitem(last=False)
             self._floor = max(self._floor, virtual_time)
             self._virtual_times[user] = virtual_time + 1
             count -= 1
-            yield run_id, QueuePosition(constraints, -priority, user)
+            yield run_id, self._positions.pop(run_id)
         self._prune_idle_entries()
 
     def _next_run_sort_key(self, lane: _SubQueue) -> tuple[int, float, str] | None:
