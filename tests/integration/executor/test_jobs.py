@@ -56,6 +56,13 @@ def test_a_signal_is_named(server: JobServer) -> None:
     assert run.reason == "ended by signal 11: segmentation fault"
 
 
+def test_a_command_inherits_no_ignored_signal(server: JobServer) -> None:
+    run = server.wait(server.submit("grep", "SigIgn", "/proc/self/status"))
+    ignored = int(run.log.split()[1], 16)
+    names = ("SIGHUP", "SIGINT", "SIGQUIT", "SIGTERM", "SIGPIPE", "SIGXFSZ")
+    assert not [name for name in names if ignored >> (signal.Signals[name] - 1) & 1]
+
+
 def test_a_command_that_cannot_run_is_named(server: JobServer) -> None:
     run = server.wait(server.submit("no-such-command", "x"))
     assert (run.state, run.exit_code) == ("FAILED", 127)

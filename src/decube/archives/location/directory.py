@@ -15,6 +15,7 @@ import functools
 import os
 from contextlib import ExitStack, asynccontextmanager
 from datetime import UTC, datetime
+from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, TypeVar
 
@@ -33,6 +34,8 @@ Result = TypeVar("Result")
 PARTIAL: Final = ".partial-"
 SYNC_BYTES: Final = 8 << 20
 RANGE_BYTES: Final = 2 << 20
+SMALL_BYTES_MAX: Final = 64 << 10
+"""Up to this size, switching to a thread and back for each step would take longer than the step."""
 
 _PRIVATE_DIRECTORY: Final = 0o700
 _PRIVATE_FILE: Final = 0o600
@@ -87,8 +90,14 @@ class DirectoryLocation:
 
     async def write(self, key: str, pieces: AsyncIterator[bytes]) -> None:
         """Write a file; see `Location.write`."""
+        head = b""
+        while len(head) <= SMALL_BYTES_MAX:
+            if (piece := await anext(pieces, None)) is None:
+                await self._run_in_thread("write", key, functools.partial(self._write_whole, head))
+                return
+            head += piece
         async with self._open_for_atomic_write(key) as (_, file):
-            await self._write_and_sync_pieces(key, file, pieces)
+            await self._write_and_sync_pieces(key, file, _prepended(head, pieces))
 
     async def fill(self, key: str, fill: Callable[[Path], Awaitable[None]]) -> None:
         """Create a file atomically, with content from a callback; see `LocalFiles.fill`."""
@@ -113,11 +122,30 @@ class DirectoryLocation:
         for key in keys:
             await self._run_in_thread("delete", key, _delete_file)
 
+    def _write_whole(self, content: bytes, path: Path) -> None:
+        """Write a file atomically and durably. Blocks."""
+        partial, created = self._partial_path(path), self._create_folders(path)
+        try:
+            with _create_private_file(partial) as file:
+                file.write(content)
+                _flush_and_fsync(file)
+            _rename_durably(partial, path)
+        except OSError:
+            with contextlib.suppress(OSError):
+                partial.unlink(missing_ok=True)
+            raise
+        finally:
+            # These come last, because the file's sync has usually done their work.
+            for folder in created:
+                _sync_directory(folder.parent)
+
+    def _partial_path(self, path: Path) -> Path:
+        return path.with_name(f"{path.name}{PARTIAL}{self._ids.request_id()}")
+
     @asynccontextmanager
     async def _open_for_atomic_write(self, key: str) -> AsyncIterator[tuple[Path, BinaryIO]]:
         """Yield a temporary file that is synced and renamed after the block, or else removed."""
-        path = self._root / key
-        partial = path.with_name(f"{path.name}{PARTIAL}{self._ids.request_id()}")
+        partial = self._partial_path(self._root / key)
         try:
             with ExitStack() as opened:
                 file = await self._run_in_thread(
@@ -133,19 +161,21 @@ class DirectoryLocation:
 
     def _create_file(self, path: Path, partial: Path, opened: ExitStack) -> BinaryIO:
         """Open a new file, and create its missing directories durably; `opened` closes it."""
-        folders = [path.parent, *path.parent.parents]
+        for folder in self._create_folders(path):
+            _sync_directory(folder.parent)
+        return opened.enter_context(_create_private_file(partial))
+
+    def _create_folders(self, path: Path) -> list[Path]:
+        """Create the missing directories above a file, and return them. Syncs nothing."""
+        missing = list(takewhile(lambda folder: not folder.exists(), path.parents))
         if self._must_exist:
-            folders = [folder for folder in folders if self._root in folder.parents]
-        for folder in reversed([folder for folder in folders if not folder.exists()]):
+            missing = [folder for folder in missing if self._root in folder.parents]
+        for folder in reversed(missing):
             try:
                 folder.mkdir(mode=_PRIVATE_DIRECTORY, exist_ok=True)
             except OSError as error:
                 raise translate_os_error("create the directory", folder, error) from error
-            _sync_directory(folder.parent)
-        descriptor = os.open(
-            partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, _PRIVATE_FILE
-        )
-        return opened.enter_context(os.fdopen(descriptor, "wb"))
+        return missing
 
     async def _write_and_sync_pieces(
         self, key: str, file: BinaryIO, pieces: AsyncIterator[bytes]
@@ -183,6 +213,17 @@ class DirectoryLocation:
             raise
         except OSError as error:
             raise translate_os_error(verb, path, error) from error
+
+
+async def _prepended(head: bytes, pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+    yield head
+    async for piece in pieces:
+        yield piece
+
+
+def _create_private_file(path: Path) -> BinaryIO:
+    flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC
+    return os.fdopen(os.open(path, flags, _PRIVATE_FILE), "wb")
 
 
 def _read_file_range(path: Path, offset: int, length: int) -> bytes:

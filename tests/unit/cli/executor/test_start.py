@@ -140,6 +140,4 @@ def test_the_supervisor_imports_next_to_nothing() -> None:
     executor = "decube.parts.jobs.executor"
     parents = {"decube.kit", "decube.parts", "decube.parts.jobs", "decube.kit.boot_clock", executor}
     assert {name for name in own if not name.startswith(f"{executor}.supervisor")} == parents
-    assert not {"asyncio", "dataclasses", "msgspec", "subprocess", "shutil"} & {
-        *done.stdout.split()
-    }
+    assert not {"asyncio", "dataclasses", "msgspec", "shutil"} & {*done.stdout.split()}

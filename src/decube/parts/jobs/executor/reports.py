@@ -39,12 +39,17 @@ class AttemptReporter:
         self._unsent: dict[tuple[str, int], Report] = {}
         self._taken: set[tuple[str, int]] = set()
         self._is_sending = False
+        self._is_urgent = False
         self._added = asyncio.Event()
         self._empty = asyncio.Event()
         self._empty.set()
 
-    def add(self, report: Report) -> None:
-        """Queue a status report, replacing any unsent one on the same attempt of a run."""
+    def add(self, report: Report, *, is_urgent: bool = False) -> None:
+        """Queue a status report, replacing any unsent one on the same attempt of a run.
+
+        An urgent one does not wait for further reports.
+        """
+        self._is_urgent |= is_urgent
         self._unsent[report.run, report.attempt] = report
         self._added.set()
         self._empty.clear()
@@ -81,7 +86,8 @@ class AttemptReporter:
         backoff = Backoff()
         while True:
             await self._added.wait()
-            await asyncio.sleep(_BATCH_DELAY_S)
+            await asyncio.sleep(0 if self._is_urgent else _BATCH_DELAY_S)
+            self._is_urgent = False
             waiting = [report for key, report in self._unsent.items() if key not in self._taken]
             if not waiting:
                 self._added.clear()

@@ -191,7 +191,7 @@ class AttemptTracker:
             if attempt.log_problem:
                 reasons = (report.reason, f"its log is incomplete: {attempt.log_problem}")
                 report = replace(report, reason="; ".join(filter(None, reasons)))
-            self.reporter.add(report)
+            self.reporter.add(report, is_urgent=attempt.is_urgent)
 
     def _on_log_uploaded(self, attempt: LocalAttempt) -> None:
         self._report_end(attempt)

@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.errors import Invalid
-from decube.parts.jobs.executor.transfers.directory import ExchangeDirectory
+from decube.parts.jobs.executor.transfers.directory import ExchangeDirectory, ExchangeState
 from decube.parts.jobs.executor.transfers.outputs import mask_values, parse_outputs
+from decube.parts.jobs.executor.transfers.recent import RecentFiles
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -100,3 +101,21 @@ def test_names_and_the_number_of_results_are_limited(exchange: ExchangeDirectory
 def test_an_input_stays_in_its_directory(exchange: ExchangeDirectory, name: str) -> None:
     with pytest.raises(Invalid, match="not a relative path"):
         exchange.create_input(name, is_executable=False)
+
+
+def test_the_outcome_of_an_upload_counts_once_it_is_complete(
+    exchange: ExchangeDirectory, tmp_path: Path
+) -> None:
+    declared, uploaded = (ExchangeState(("A",), (), 0, problem) for problem in (None, ""))
+    exchange.write_state(declared)
+    exchange.write_state(uploaded)
+    assert exchange.read_state() == uploaded
+    os.truncate(tmp_path / "uploaded.json", 5)
+    assert exchange.read_state() == declared
+
+
+def test_only_the_latest_small_files_stay_in_memory() -> None:
+    recent = RecentFiles()
+    for number in range(100):
+        recent.add(str(number), b"%d" % number)
+    assert (recent.get("0"), recent.get("99")) == (None, b"99")

@@ -20,7 +20,7 @@ from decube.kit.boot_clock import seconds_since_boot
 from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines
 from decube.parts.jobs.executor.supervisor.processes import ProcessTable
 from decube.parts.jobs.executor.supervisor.protocol import ExecutorConnection, Message
-from decube.parts.jobs.executor.supervisor.spawn import JobUser
+from decube.parts.jobs.executor.supervisor.spawn import OUTLIVED_SIGNALS, JobUser
 
 if TYPE_CHECKING:
     from decube.parts.jobs.executor.supervisor.process_job import ProcessJob
@@ -32,8 +32,8 @@ def main() -> None:
     """Run the supervisor. Arguments: `LISTENER DIRECTORY [UID GID GROUP...]`."""
     descriptor, directory, *ids = sys.argv[1:]
     # The executor decides when jobs end; a service manager sends SIGTERM to both.
-    for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
-        signal.signal(number, signal.SIG_IGN)
+    for number in OUTLIVED_SIGNALS:
+        signal.signal(number, lambda *_: None)
     user = None
     if ids:
         uid, gid, *groups = map(int, ids)

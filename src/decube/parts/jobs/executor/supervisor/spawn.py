@@ -1,7 +1,8 @@
 """Spawns a command in its own session, with its own directory, user and cgroup.
 
-`posix_spawn` does not copy the supervisor's memory, so it takes a third of the time of a fork. Only
-a fork can change the user or the cgroup.
+`subprocess` uses `vfork`, which does not copy the supervisor's memory and so takes a fraction of
+the time of a fork. Only a fork can change the user or the cgroup. `os.posix_spawn` cannot start a
+session in builds of Python for an old glibc.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import errno
 import os
 import signal
+import subprocess
 from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 
 if TYPE_CHECKING:
@@ -17,15 +19,9 @@ if TYPE_CHECKING:
 PATH_DEFAULT: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 _SHELL: Final = "/bin/sh"
 _HEAD_BYTES: Final = 80
-# Python and shells ignore some of them, and children inherit that.
-_RESET_SIGNALS: Final = (
-    signal.SIGPIPE,
-    signal.SIGXFSZ,
-    signal.SIGINT,
-    signal.SIGQUIT,
-    signal.SIGHUP,
-    signal.SIGTERM,
-)
+_IGNORED_BY_PYTHON: Final = (signal.SIGPIPE, signal.SIGXFSZ)
+OUTLIVED_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGTERM)
+"""The caller of `spawn` must catch them, and not ignore them, which commands would inherit."""
 
 
 class JobUser(NamedTuple):
@@ -55,30 +51,24 @@ def spawn(command: list[str], environment: Mapping[str, str], options: SpawnOpti
     """Start a command and return its pid. Raises `OSError` and `ValueError` if it cannot run."""
     if options.user is not None or options.cgroup:
         return _fork_and_exec(command, environment, options)
-    program = _find_program(command[0], environment, options.directory)
-    os.chdir(options.directory)
     try:
-        return os.posix_spawn(
-            program,
+        process = subprocess.Popen(  # noqa: S603 - the job's command
             command,
-            environment,
-            file_actions=[
-                (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
-                (os.POSIX_SPAWN_DUP2, options.output, 1),
-                (os.POSIX_SPAWN_DUP2, options.output, 2),
-            ],
-            setsid=True,
-            setsigmask=[],
-            setsigdef=_RESET_SIGNALS,
+            executable=_find_program(command[0], environment, options.directory),
+            env=environment,
+            cwd=options.directory,
+            stdin=subprocess.DEVNULL,
+            stdout=options.output,
+            stderr=options.output,
+            close_fds=False,  # all others are closed on exec
+            start_new_session=True,
         )
-    except NotImplementedError:  # builds of Python for an old glibc lack `setsid`
-        return _fork_and_exec(command, environment, options)
     except OSError as error:
         if error.errno != errno.ENOEXEC:
             raise
         return _fork_and_exec(command, environment, options)  # it may be a shell script
-    finally:
-        os.chdir("/")
+    process.returncode = 0  # otherwise `subprocess` would reap it, instead of the caller
+    return process.pid
 
 
 def _find_program(name: str, environment: Mapping[str, str], directory: str) -> str:
@@ -131,7 +121,7 @@ def _exec_in_child(
             os.fchown(options.output, options.user.uid, options.user.gid)
             options.user.assume()
         os.chdir(options.directory)
-        for number in _RESET_SIGNALS:
+        for number in (*_IGNORED_BY_PYTHON, *OUTLIVED_SIGNALS):
             signal.signal(number, signal.SIG_DFL)
         _exec_like_a_shell(command, environment, options.directory)
     except (OSError, ValueError) as error:

@@ -1,6 +1,7 @@
 """The directory through which a job exchanges values and files with its executor.
 
     runs/RUN.ATTEMPT/exchange.json       what the job declares, for a restarted executor
+    runs/RUN.ATTEMPT/uploaded.json       the same after the upload, with its outcome
     runs/RUN.ATTEMPT/exchange/inputs/    $DECUBE_INPUTS
     runs/RUN.ATTEMPT/exchange/outputs    $DECUBE_OUTPUTS
     runs/RUN.ATTEMPT/exchange/results/   $DECUBE_RESULTS
@@ -14,7 +15,7 @@ from __future__ import annotations
 
 import os
 import stat
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 import msgspec
@@ -49,7 +50,9 @@ class ExchangeDirectory:
 
     def __init__(self, run_directory: Path, owner: tuple[int, int] | None) -> None:
         self.path = run_directory / EXCHANGE
-        self._state = run_directory / "exchange.json"
+        # Two files, because ext4 writes a file to the disk at once if it replaces another.
+        self._declared = run_directory / "exchange.json"
+        self._uploaded = run_directory / "uploaded.json"
         self._owner = owner
 
     def create(self) -> None:
@@ -84,16 +87,15 @@ class ExchangeDirectory:
 
     def read_state(self) -> ExchangeState | None:
         """Return the saved state; None if the job declares nothing."""
-        try:
-            return msgspec.json.decode(self._state.read_bytes(), type=ExchangeState)
-        except (FileNotFoundError, msgspec.DecodeError):
-            return None
+        for path in (self._uploaded, self._declared):
+            with suppress(FileNotFoundError, msgspec.DecodeError):
+                return msgspec.json.decode(path.read_bytes(), type=ExchangeState)
+        return None
 
     def write_state(self, state: ExchangeState) -> None:
-        """Save the state atomically. It need not survive a power loss, as the job does not."""
-        partial = self._state.with_suffix(".partial")
-        partial.write_bytes(msgspec.json.encode(state))
-        partial.replace(self._state)
+        """Save the state. It need not survive a power loss, and half of it counts as none."""
+        path = self._declared if state.problem is None else self._uploaded
+        path.write_bytes(msgspec.json.encode(state))
 
     def read_outputs(self) -> bytes:
         """Read the file of outputs, up to one byte beyond its limit. Raises `Invalid`."""

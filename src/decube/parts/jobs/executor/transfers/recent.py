@@ -1,7 +1,12 @@
-"""Remembers the latest outputs and lists of files, to repeat them after a rollback of the store."""
+"""Remembers what the latest runs have produced.
+
+Outputs and lists of files are repeated after a rollback of the store. The content of small files
+spares the next step on this executor a download.
+"""
 
 from __future__ import annotations
 
+import threading
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -11,6 +16,8 @@ if TYPE_CHECKING:
 
 BYTES_MAX: Final = 256 << 10
 """All of them must fit into one registration, with the results."""
+SMALL_FILE_BYTES_MAX: Final = 64 << 10
+_SMALL_FILES_MAX: Final = 16
 
 
 class RecentArtifacts:
@@ -36,3 +43,23 @@ class RecentArtifacts:
 
     def _remove(self, run: str) -> None:
         self._size_bytes -= self._entries.pop(run)[1]
+
+
+class RecentFiles:
+    """The content of the latest small result files, by SHA-256. It is thread-safe."""
+
+    def __init__(self) -> None:
+        self._contents: dict[str, bytes] = {}
+        self._lock = threading.Lock()
+
+    def add(self, sha256: str, content: bytes) -> None:
+        """Remember a file instead of the oldest one."""
+        with self._lock:
+            self._contents[sha256] = content
+            if len(self._contents) > _SMALL_FILES_MAX:
+                del self._contents[next(iter(self._contents))]
+
+    def get(self, sha256: str) -> bytes | None:
+        """Return the content with a digest, or None if it must be downloaded."""
+        with self._lock:
+            return self._contents.get(sha256)

@@ -33,7 +33,7 @@ from decube.parts.jobs.executor.runtimes.interface import (
 )
 from decube.parts.jobs.executor.supervisor.directories import RunDirectory
 from decube.parts.jobs.executor.transfers.directory import ExchangeDirectory, ExchangeState
-from decube.parts.jobs.executor.transfers.recent import RecentArtifacts
+from decube.parts.jobs.executor.transfers.recent import RecentArtifacts, RecentFiles
 from decube.parts.jobs.executor.transfers.transfer import FileTransfer
 
 if TYPE_CHECKING:
@@ -76,6 +76,7 @@ class TransferringRuntime:
 
     def __init__(self, runtime: JobRuntime, server: FileServer, options: TransferOptions) -> None:
         self.recent = RecentArtifacts()
+        self._recent_files = RecentFiles()
         self._runtime = runtime
         self._server = server
         self._options = options
@@ -149,7 +150,7 @@ class TransferringRuntime:
             self._active[key].is_cancelled_job = result["cause"] == "cancelled"
 
     def _begin_transfer(self, key: str, run: Callable[[FileTransfer], Awaitable[None]]) -> None:
-        transfer = FileTransfer(self._server, key, self._exchange_of(key))
+        transfer = FileTransfer(self._server, key, self._exchange_of(key), self._recent_files)
         task = asyncio.ensure_future(run(transfer))
         self._active[key] = _ActiveTransfer(transfer, task)
 

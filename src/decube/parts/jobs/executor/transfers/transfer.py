@@ -34,6 +34,7 @@ from decube.kit.errors import (
 from decube.model.names import quoted
 from decube.parts.jobs.executor.runtimes.interface import parse_attempt_key
 from decube.parts.jobs.executor.transfers.outputs import mask_values, parse_outputs
+from decube.parts.jobs.executor.transfers.recent import SMALL_FILE_BYTES_MAX, RecentFiles
 from decube.parts.jobs.file_names import selects
 from decube.parts.jobs.protocol import Artifacts
 from decube.parts.jobs.types import StoredFile
@@ -68,12 +69,15 @@ class FileTransfer:
     After an upload, `recorded` is what the server has accepted.
     """
 
-    def __init__(self, server: FileServer, attempt: str, directory: ExchangeDirectory) -> None:
+    def __init__(
+        self, server: FileServer, attempt: str, directory: ExchangeDirectory, recent: RecentFiles
+    ) -> None:
         run, self._number = parse_attempt_key(attempt)
         self.aborted = threading.Event()
         self.recorded: Artifacts | None = None
         self._server = server
         self._directory = directory
+        self._recent = recent
         self._path = f"/api/v1/executors/{quote(server.executor, safe='')}/runs/{run}"
         self._client: RestClient | None = None
 
@@ -129,6 +133,8 @@ class FileTransfer:
                 status, digest = os.fstat(file.fileno()), hashlib.sha256()
                 for chunk in self._read_chunks(file, status.st_size):
                     digest.update(chunk)
+                    if len(chunk) == status.st_size <= SMALL_FILE_BYTES_MAX:
+                        self._recent.add(digest.hexdigest(), chunk)
                 is_executable = bool(status.st_mode & stat.S_IXUSR)
                 stored = StoredFile(name, digest.hexdigest(), status.st_size, is_executable)
                 try:
@@ -155,14 +161,15 @@ class FileTransfer:
 
     def _download_file(self, entry: InputFile, client: RestClient) -> None:
         digest, stored = hashlib.sha256(), entry.file
-        with (
-            self._directory.create_input(entry.path, is_executable=stored.is_executable) as file,
-            client.download(self._content_path(stored)) as (_, chunks),
-        ):
-            for chunk in chunks:
-                self._raise_if_aborted()
-                digest.update(chunk)
-                file.write(chunk)
+        with self._directory.create_input(entry.path, is_executable=stored.is_executable) as file:
+            if (content := self._recent.get(stored.sha256)) is not None:
+                file.write(content)
+                return
+            with client.download(self._content_path(stored)) as (_, chunks):
+                for chunk in chunks:
+                    self._raise_if_aborted()
+                    digest.update(chunk)
+                    file.write(chunk)
         if digest.hexdigest() != stored.sha256:
             raise Corrupt("the stored file is damaged: it has another SHA-256")
 
