@@ -112,6 +112,17 @@ def test_a_policy_without_rules_allows_only_the_node_and_the_pod_itself(cluster:
     assert cluster.sources() == "friend far"
 
 
+def test_allowing_all_differs_from_allowing_nothing(cluster: Cluster) -> None:
+    """Their chains had the same name, so a node applied one of them to the pods of both."""
+    cluster.apply(of_web({}))
+    assert cluster.sources() == "friend far"
+    cluster.apply(of_web({}), {"podSelector": {}})
+    assert cluster.sources() == "friend far"
+    assert not cluster.reaches(cluster.pods["far"], "friend")
+    cluster.apply(of_web())
+    assert not cluster.reaches(cluster.pods["far"], "web")
+
+
 def test_pods_are_allowed_by_any_of_the_policies(cluster: Cluster) -> None:
     cluster.apply(of_web({"from": [app("far")]}))
     assert cluster.sources() == "far"

@@ -103,7 +103,8 @@ def plan_nftables_chains(
 
 def _build_nftables_chain(rules: Sequence[NftablesAllowRule]) -> NftablesChain:
     expressions = tuple(sorted({rule.expression for rule in rules}))
-    name = "only_" + sha256("\n".join(expressions).encode()).hexdigest()[:20]
+    # Joined, no rules and one empty expression, which allows everything, would be the same text.
+    name = "only_" + sha256(repr(expressions).encode()).hexdigest()[:20]
     return NftablesChain(
         name, expressions, frozenset(group for rule in rules for group in rule.groups)
     )
