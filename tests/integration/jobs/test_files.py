@@ -106,6 +106,21 @@ def test_a_file_goes_to_the_job_and_its_results_come_back(site: Site, tmp_path: 
     wait_until(lambda: not any((site.executor.directory / "runs").iterdir()), "nothing is left")
 
 
+def test_a_step_gets_small_and_large_files_from_the_same_executor(site: Site) -> None:
+    """The small one comes from the executor's memory, and the large one from the server."""
+    write = 'cd "$DECUBE_RESULTS"; mkdir out; seq 3 > out/small; seq 30000 > out/large'
+    read = 'cd "$DECUBE_INPUTS/out"; seq 3 | cmp - small; seq 30000 | cmp - large'
+    first = {"name": "write", "command": ["sh", "-ec", write], "results": ["out"]}
+    second = {"name": "read", "command": ["sh", "-ec", read], "needs": ["write"]}
+    steps = [first, {**second, "inputs": [{"step": "write", "file": "out"}]}]
+    site.call("POST", "/api/v1/jobs", body={"name": "pass-on", "steps": steps})
+    queued = site.call("POST", "/api/v1/runs", body={"job": "pass-on"})["run"]
+    path = f"/api/v1/runs/{queued['id']}"
+    wait_until(lambda: site.call("GET", path)["run"]["finished_at"], "the workflow has ended")
+    run = site.call("GET", path)["run"]
+    assert run["state"] == "SUCCEEDED", run["reason"]
+
+
 @pytest.mark.parametrize(
     ("script", "reason"),
     [
