@@ -38,6 +38,8 @@ class JobCatalog:
     async def admit(self, job: Job, user: User, given: Mapping[str, str]) -> RunArguments:
         """Authorize a user to run a job and validate the arguments. Raises `Denied`, `Invalid`."""
         _authorize(job, user)
+        if not given and not job.spec.env_vars.args:
+            return RunArguments({}, {})
         return await offload(arguments_weight(job, given), resolve_arguments, job, given)
 
     async def admit_steps(

@@ -12,6 +12,7 @@ A transition that does not apply returns its argument. A report on an earlier at
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from msgspec.structs import replace
@@ -29,6 +30,8 @@ _REPORTED_STATES: Final = frozenset({"SUCCEEDED", "FAILED", "TIMED_OUT"})
 """The terminal states that only the executor's own report causes."""
 _FAILED_STATES: Final = frozenset({"FAILED", "TIMED_OUT"})
 _DECISION_HINT: Final = "decide with `decube jobs retry` or `decube jobs cancel`"
+_timestamp_of: Final = lru_cache(maxsize=1)(rfc3339_micro)
+"""All runs of a batch change at the same time."""
 
 
 class StaleAttempt(Conflict):
@@ -65,7 +68,7 @@ def assign(  # noqa: PLR0913 - the fields of one attempt
             attempt=status.attempt + 1,
             executor=executor,
             session=session,
-            assigned_at=rfc3339_micro(now),
+            assigned_at=_timestamp_of(now),
             failures=status.failures,
             losses=status.losses,
             attempts=status.attempts,
@@ -100,7 +103,7 @@ def apply_report(run: Run, report: Report, session: str, now: datetime, server: 
         state=report.state,
         executor=status.executor,
         started_at=started_at,
-        finished_at=_clamp_timestamp(report.finished_at, now) or rfc3339_micro(now),
+        finished_at=_clamp_timestamp(report.finished_at, now) or _timestamp_of(now),
         exit_code=report.exit_code,
         reason=report.reason,
     )
@@ -250,7 +253,7 @@ def adopt(  # noqa: PLR0913 - the fields of one attempt
     if not can_be_adopted(run, attempt):
         return run
     status = _with_current_attempt(run, attempt, executor).status
-    timestamp = rfc3339_micro(now)
+    timestamp = _timestamp_of(now)
     return _with_status(
         run,
         replace(
@@ -323,7 +326,7 @@ def _close_attempt(run: Run, state: State, now: datetime, *, reason: str) -> Att
         state=state,
         executor=status.executor,
         started_at=status.started_at,
-        finished_at=rfc3339_micro(now),
+        finished_at=_timestamp_of(now),
         reason=reason,
     )
 
@@ -333,6 +336,8 @@ def _clamp_timestamp(timestamp: str, now: datetime) -> str:
 
     A finish time in the future would keep the run in the history until then.
     """
+    if not timestamp:
+        return ""
     try:
         return rfc3339_micro(min(datetime.fromisoformat(timestamp), now).astimezone(UTC))
     except (ValueError, TypeError, OverflowError):

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -84,15 +84,16 @@ class RunUpdate(msgspec.Struct, frozen=True):
 
     `apply` is pure, and returns its argument to change nothing. A `DecubeError` that it raises
     becomes the result for this run. `children` are new runs, which are created if and only if the
-    change is stored.
+    change is stored. `decoded` is the run of the cached row, if the caller has it already.
     """
 
     run_id: str
     apply: Callable[[Run], Run]
     children: tuple[Run, ...] = ()
+    decoded: Run | None = None
 
 
-class _PendingWrite(NamedTuple):
+class _PendingWrite(msgspec.Struct, frozen=True):
     position: int
     old: Run
     new: Run
@@ -186,7 +187,8 @@ class RunStorage:
                     continue
                 update, cached = updates[index]
                 try:
-                    old = await self._complete_if_possible(self.codec.decode(row))
+                    old = update.decoded if row is cached else None
+                    old = old or await self._complete_if_possible(self.codec.decode(row))
                     new = update.apply(old)
                 except DecubeError as error:
                     if row is cached:
@@ -253,13 +255,14 @@ class RunStorage:
             response = await self.store.txn(Txn(compares=conditions, success=nested))
             if not response.succeeded:
                 raise ConditionFailed("a condition for these runs does not hold any more")
-            for (index, before, new, _), result in zip(batch, response.results, strict=False):
+            for pending, result in zip(batch, response.results, strict=False):
                 if not isinstance(result, TxnResult):
                     continue
+                index = pending.position
                 if result.succeeded:
-                    results[index] = new
+                    results[index] = pending.new
                     del rows[index]
-                    self.on_change(before, new)
+                    self.on_change(pending.old, pending.new)
                     continue
                 (read,) = result.results
                 current = read.kvs if isinstance(read, RangeResult) else ()

@@ -84,7 +84,7 @@ class RunAssigner:
         now, status = self._clock.now(), executor.status
         updates = []
         for claim in claims:
-            row = cached_row(self._runs, claim.run_id)
+            row, run = cached_row(self._runs, claim.run_id), None
             transition = partial(
                 assign,
                 executor=executor.metadata.name,
@@ -103,7 +103,7 @@ class RunAssigner:
                     transition = partial(
                         block, reason=error.message, until=now + _BLOCKED_RETRY_DELAY
                     )
-            updates.append((RunUpdate(claim.run_id, transition), row))
+            updates.append((RunUpdate(claim.run_id, transition, decoded=run), row))
         return updates
 
     def _build_assignment(self, run: Run, environment: dict[str, str]) -> Assignment:

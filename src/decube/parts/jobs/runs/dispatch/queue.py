@@ -66,6 +66,7 @@ class RunQueue:
         self._finish_events: dict[str, asyncio.Event] = {}
         # Jobs whose latest run was short.
         self._short_jobs: set[str] = set()
+        self._short_since = ""
         self._polls = LongPolls()
         self._delay_changed = asyncio.Event()
 
@@ -77,8 +78,10 @@ class RunQueue:
         claims = []
         count = min(count, self._polls.share_of(poll, len(self._pending)))
         for run_id, position in self._pending.take(poll.labels, count, self._has_free_slots):
-            slots = tuple(self._find_free_slot(*limit) for limit in position.constraints.limits)
-            self._reserved.update(dict.fromkeys(slots, run_id))
+            slots: tuple[str, ...] = ()
+            if limits := position.constraints.limits:
+                slots = tuple(self._find_free_slot(*limit) for limit in limits)
+                self._reserved.update(dict.fromkeys(slots, run_id))
             claims.append(RunClaim(run_id, slots))
         return claims
 
@@ -150,6 +153,7 @@ class RunQueue:
             self._rebuild_queue()
             try:
                 async for changes in self.runs.watch(self.runs.revision):
+                    self._short_since = rfc3339_micro(self._clock.now() - _SHORT_RUN)
                     for change in changes:
                         self._apply_change(change.before, change.after)
             except Compacted:
@@ -211,7 +215,7 @@ class RunQueue:
 
     def _record_duration(self, run: RunSummary) -> None:
         """Record whether the latest run of a job finished quickly."""
-        if run.status.assigned_at > rfc3339_micro(self._clock.now() - _SHORT_RUN):
+        if run.status.assigned_at > self._short_since:
             self._short_jobs.add(run.spec.job)
         else:
             self._short_jobs.discard(run.spec.job)
