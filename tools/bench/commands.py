@@ -15,8 +15,6 @@ from typing import TYPE_CHECKING
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
-from decube.store.remote import RemoteOptions, RemoteStore
-from decube.store.types import KeyRange, RangeRequest
 from tools.bench import processes
 from tools.bench.job_clients import Connection, queue
 from tools.ports import free_port
@@ -32,7 +30,6 @@ COMMANDS = 3000
 AT_ONCE = 8
 PROMPT = 30
 REDIS = processes.PEERS.parent / "redis" / "usr"
-_FINISHED = RangeRequest(range=KeyRange.prefix(b"/decube/finished-runs/"), count_only=True)
 _SECONDS_MAX = 300.0
 
 
@@ -94,7 +91,7 @@ def own_rate(bench: Bench) -> tuple[float, float]:
         client.call("POST", "/api/v1/jobs", body={"name": "true", "command": ["true"]})
         client.call("POST", "/api/v1/jobs", body={"name": "echo", "command": ["echo", "hi"]})
         delay_ms = statistics.median(first_output_ms(client) for _ in range(PROMPT))
-        rate = asyncio.run(_own_rate(server, client.token, number))
+        rate = _own_rate(server, client, number)
     return rate, delay_ms
 
 
@@ -107,19 +104,28 @@ def first_output_ms(client: RestClient) -> float:
         return 1000 * (time.monotonic() - begun_s)
 
 
-async def _own_rate(server: Server, token: str, number: int) -> float:
-    store = await RemoteStore.connect(RemoteOptions(endpoints=(server.address("etcd"),)))
+def _own_rate(server: Server, client: RestClient, number: int) -> float:
+    def is_idle() -> bool:
+        # In the order of a run's life, so that none is missed.
+        return not any(
+            client.call("GET", "/api/v1/runs", query={"state": state, "limit": "1"})["runs"]
+            for state in ("PENDING", "ASSIGNED", "RUNNING")
+        )
+
+    begun_s = time.monotonic()
+    asyncio.run(_queue_commands(server, client.token, number - 1))
+    last = client.call("POST", "/api/v1/runs", body={"job": "true"})["run"]["id"]
+    client.call("GET", f"/api/v1/runs/{last}", query={"wait": "50"})
+    wait_until(is_idle, 1)
+    return number / (time.monotonic() - begun_s)
+
+
+async def _queue_commands(server: Server, token: str, number: int) -> None:
     connection = Connection(server.address("rest"), token)
     try:
-        before = (await store.range(_FINISHED)).count
-        begun_s = time.monotonic()
         await queue(connection, "true", number)
-        while (await store.range(_FINISHED)).count < before + number:  # noqa: ASYNC110
-            await asyncio.sleep(0.02)
-        return number / (time.monotonic() - begun_s)
     finally:
         connection.close()
-        await store.close()
 
 
 @cache
