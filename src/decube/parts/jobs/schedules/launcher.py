@@ -306,6 +306,7 @@ class ScheduleLauncher:
             scheduled_at=scheduled_at,
             is_alone=spec.overlap in ("queue", "replace"),
             notify=spec.notify,
+            authors=spec.authors,
         )
 
 

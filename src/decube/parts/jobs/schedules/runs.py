@@ -43,6 +43,7 @@ class ScheduledRun(msgspec.Struct, frozen=True, kw_only=True):
     scheduled_at: str
     is_alone: bool = False
     notify: tuple[Notification, ...] = ()
+    authors: tuple[str, ...] = ()
 
 
 class RunSubmitter(Protocol):
@@ -132,6 +133,7 @@ class QueueSubmitter:
             scheduled_at=run.scheduled_at,
             is_alone=run.is_alone,
             notify=run.notify,
+            earlier_users=run.authors,
         )
         # The schedule must not refer to a run that another server created with the same id.
         is_new = is_absent(RUNS.key(Namespace(""), run.id))

@@ -184,7 +184,12 @@ class ScheduleService:
         admitted = await self._runs.admit(user, spec.job, given or {}, kept)
 
         def apply(current: Schedule) -> Schedule:
-            changed = replace(change.applied_to(current.spec), user=user.name, groups=user.groups)
+            changed = replace(
+                change.applied_to(current.spec),
+                user=user.name,
+                groups=user.groups,
+                earlier_users=tuple(name for name in current.spec.authors if name != user.name),
+            )
             if given is not UNSET:
                 changed = replace(changed, arguments=admitted)
             return self._with_spec_effective_now(current, changed)

@@ -44,7 +44,8 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     Either `cron` with its `time_zone` is set, or `at`, the date of a single run. After an outage,
     only the latest missed time is launched, and only if it is at most `catch_up_seconds` old. Runs
     belong to `user`, who last changed the schedule, with the `groups` that the user had then.
-    `notify` adds receivers to the job's.
+    `earlier_users` changed it before, and count as requesters of its runs. `notify` adds receivers
+    to the job's.
     """
 
     job: str = ""
@@ -58,6 +59,12 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     user: str = ""
     groups: tuple[str, ...] = ()
     notify: tuple[Notification, ...] = ()
+    earlier_users: tuple[str, ...] = ()
+
+    @property
+    def authors(self) -> tuple[str, ...]:
+        """The names of all users who have created or changed the schedule."""
+        return tuple(dict.fromkeys(filter(None, (*self.earlier_users, self.user))))
 
     @property
     def owner(self) -> User:

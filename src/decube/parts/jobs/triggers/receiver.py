@@ -144,7 +144,7 @@ class DeliveryReceiver:
             job=trigger.spec.job,
             arguments=arguments,
             trigger=trigger.metadata.name,
-            earlier_users=self._triggers.secret_users(trigger.spec),
+            earlier_users=trigger.spec.earlier_users,
         )
         companions = Companions(
             compares=(is_absent(delivery.key), is_absent(RUNS.key(Namespace(""), run_id))),

@@ -70,7 +70,8 @@ class TriggerChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fi
         """Return `spec` with this update applied, and with `user` as its owner."""
         names = TriggerChange.__struct_fields__
         given = {name: value for name in names if (value := getattr(self, name)) is not UNSET}
-        return replace(spec, user=user.name, groups=user.groups, **given)
+        earlier = tuple(sorted({*spec.earlier_users, spec.user} - {"", user.name}))
+        return replace(spec, user=user.name, groups=user.groups, earlier_users=earlier, **given)
 
 
 class TriggerCreation(TriggerChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -216,10 +217,6 @@ class TriggerService:
         names = (_CURRENT, _PREVIOUS) if self._has_previous_secret(spec) else (_CURRENT,)
         return tuple(secrets[name] for name in names if name in secrets)
 
-    def secret_users(self, spec: TriggerSpec) -> tuple[str, ...]:
-        """Return the users who set the valid secrets, and can therefore sign a delivery."""
-        return spec.secret_users if self._has_previous_secret(spec) else spec.secret_users[:1]
-
     def _has_previous_secret(self, spec: TriggerSpec) -> bool:
         return rfc3339(self._clock.now()) < spec.previous_secret_expires_at
 
@@ -283,7 +280,6 @@ class TriggerService:
             spec,
             secrets=await self._catalog.seal(secrets),
             secret_id=self._ids.request_id(),
-            secret_users=(spec.user, *spec.secret_users)[: len(secrets)],
             secret_created_at=rfc3339(now),
             previous_secret_expires_at=expires_at if _PREVIOUS in secrets else "",
         )

@@ -41,12 +41,12 @@ class TriggerSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     """Specifies which job a trigger runs, for which deliveries, and with which arguments.
 
     `from_payload` maps parameters to paths in the payload. Runs belong to `user`, who last changed
-    the trigger or its secret, with the `groups` that the user had then.
+    the trigger or its secret, with the `groups` that the user had then. `earlier_users` did so
+    before: they may have chosen its arguments or know its secret, so they count as requesters.
 
     `secrets` is the ciphertext of the signing secret, and of the previous one, which is valid until
     `previous_secret_expires_at`. It is "" after a rollback that would have undone its revocation.
     `secret_id` changes with the secret, unlike the ciphertext, which a key rotation changes too.
-    `secret_users` set the current secret and the previous one, in this order.
     """
 
     job: str = ""
@@ -57,9 +57,9 @@ class TriggerSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     paused: bool = False
     user: str = ""
     groups: tuple[str, ...] = ()
+    earlier_users: tuple[str, ...] = ()
     secrets: str = ""
     secret_id: str = ""
-    secret_users: tuple[str, ...] = ()
     secret_created_at: str = ""
     previous_secret_expires_at: str = ""
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from tests.support.access.keyring import keyring_of
 from tests.support.jobs.executors import FakeExecutor, dispatching
 from tests.support.store.backends import embedded
-from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
+from tests.unit.parts.jobs.schedules.conftest import ADA, BOB, Scene
 
 from decube.access.users import User
 from decube.kit.clock import SystemClock
@@ -26,7 +26,7 @@ from decube.parts.jobs.schedules.launcher import ScheduleLauncher
 from decube.parts.jobs.schedules.runs import QueueSubmitter
 from decube.parts.jobs.schedules.service import ScheduleChange, ScheduleService
 from decube.parts.jobs.schedules.types import due_time
-from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter, SecretName
+from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter, SecretName, Step
 from decube.store.types import RangeRequest
 
 if TYPE_CHECKING:
@@ -137,6 +137,19 @@ async def test_a_schedule_needs_a_user_who_may_run_the_job(product: Product) -> 
         await product.schedules.update("nightly", ScheduleChange(cron="@hourly"), eve)
     with pytest.raises(Denied):
         await product.schedules.trigger("nightly", eve)
+
+
+async def test_all_authors_of_a_schedule_are_requesters_of_its_workflow(product: Product) -> None:
+    """After an update or a manual start by a colleague, the author could approve their own run."""
+    await product.jobs.create("release", JobSpec(steps=(Step("a", command=("true",)),)), {})
+    change = ScheduleChange(job="release", cron="@hourly", overlap="allow")
+    await product.schedules.create("hourly", change, ADA)
+    await product.schedules.update("hourly", ScheduleChange(catch_up_seconds=600), BOB)
+    scheduled = (await product.rows.get((await launch_after(product)).last_run)).spec
+    assert {scheduled.user, *scheduled.earlier_users} == {"ada", "bob"}
+    run_id = await product.schedules.trigger("hourly", replace(BOB, name="carol"))
+    manual = (await product.rows.get(run_id)).spec
+    assert {manual.user, *manual.earlier_users} == {"ada", "bob", "carol"}
 
 
 async def launch_after(product: Product, hours: float = 1) -> ScheduleStatus:

@@ -276,8 +276,8 @@ async def test_what_was_signed_before_records_were_lost_is_rejected(server: Serv
     assert (await server.send("2")).result == "started"
 
 
-async def test_who_can_sign_a_delivery_is_a_requester_of_its_workflow(server: Server) -> None:
-    """An update by a colleague let the user who knew the secret approve their own run."""
+async def test_all_authors_of_a_trigger_are_requesters_of_its_workflow(server: Server) -> None:
+    """After a colleague's change, who knew the secret or chose the arguments could approve."""
     steps = (Step("a", command=("true",)),)
     await server.jobs.update("deploy", replace(JOB, command=(), steps=steps), {})
     carol = replace(ADA, name="carol")
@@ -289,8 +289,5 @@ async def test_who_can_sign_a_delivery_is_a_requester_of_its_workflow(server: Se
     await server.create()
     await server.triggers.update("ci", TriggerChange(arguments={"to": "prod"}), carol)
     assert await requesters("1", SECRET) == {ADA.name, "carol"}
-    rotation = SecretRotation(secret=NEW_SECRET, keep_previous_seconds=60)
-    await server.triggers.rotate("ci", rotation, carol)
-    assert await requesters("2", SECRET) == {ADA.name, "carol"}
-    await server.clock.advance(60)
-    assert await requesters("3", NEW_SECRET) == {"carol"}
+    await server.triggers.rotate("ci", SecretRotation(secret=NEW_SECRET), ADA)
+    assert await requesters("2", NEW_SECRET) == {ADA.name, "carol"}
