@@ -11,6 +11,8 @@ from decube.parts.jobs.file_names import file_name_error
 from decube.parts.jobs.types import FILES_MAX, OUTPUT_NAME, OUTPUTS_MAX
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from decube.parts.jobs.types import Parameter, Task
 
 _VARIABLES: Final = {"outputs": "DECUBE_OUTPUTS", "results": "DECUBE_RESULTS"}
@@ -39,6 +41,26 @@ def validate_artifacts(task: Task) -> None:
     for pattern in task.results:
         if reason := file_name_error(pattern):
             raise Invalid(f"results {quoted(pattern)} {reason}", field="results")
+
+
+def validate_runtime(
+    task: Task, parameters: Iterable[Parameter], files: Iterable[str] = ()
+) -> None:
+    """Raise `Invalid` if a task needs files and requires the runtime `kubernetes`, which has none.
+
+    It gets `parameters`, and the `files` of earlier steps.
+    """
+    if task.requires.get("runtime") != "kubernetes":
+        return
+    uses = [f"the result {quoted(name)}" for name in task.results]
+    uses += [f"the file parameter {given.name}" for given in parameters if given.type == "file"]
+    uses += [f"the input file {quoted(name)}" for name in files]
+    if uses:
+        raise Invalid(
+            f"{uses[0]} cannot be transferred on the runtime kubernetes: require the runtime "
+            "container or process, or pass a URL in a parameter or an output",
+            field="requires",
+        )
 
 
 def validate_file_parameter(parameter: Parameter) -> None:

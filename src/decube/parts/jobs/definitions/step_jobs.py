@@ -13,6 +13,7 @@ import msgspec
 from decube.kit.errors import Invalid, NotFound
 from decube.model.names import quoted
 from decube.parts.jobs.definitions.arguments import value_error
+from decube.parts.jobs.definitions.artifacts import validate_runtime
 from decube.parts.jobs.definitions.step_validation import errors_of_step, reject_fields
 from decube.parts.jobs.definitions.steps import OVERRIDES, jobs_named_by, task_of_step, variable_of
 from decube.parts.jobs.file_names import is_declared
@@ -69,6 +70,7 @@ class _StepJobReader:
         for step in spec.steps:
             with errors_of_step(step.name):
                 _validate_products(step, spec, self.jobs)
+                _validate_runtime_of(step, spec, self.jobs)
 
     async def _read_job(self, name: str, path: tuple[str, ...]) -> JobSpec:
         if name in path:
@@ -95,6 +97,20 @@ def _validate_products(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -
             raise Invalid(f"step {producer} has no {quoted(value)} in its outputs", field=field)
         if file and not is_declared(file, task.results):
             raise Invalid(f"step {producer} has no {quoted(file)} in its results", field=field)
+
+
+def _validate_runtime_of(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -> None:
+    """Raise `Invalid` if a step needs files on a runtime without them."""
+    if step.approval is not None or (step.job and jobs[step.job].spec.steps):
+        return
+    if step.job:
+        parameters = jobs[step.job].spec.env_vars.args
+    else:
+        own = {*step.arguments, *map(variable_of, step.inputs)}
+        replaced = own - {taken.parameter for taken in step.inputs}
+        parameters = tuple(given for given in spec.env_vars.args if given.name not in replaced)
+    files = (taken.file for taken in step.inputs if taken.file)
+    validate_runtime(task_of_step(step, spec, jobs), parameters, files)
 
 
 def _validate_call(step: Step, spec: JobSpec, jobs: Mapping[str, StepJob]) -> None:

@@ -18,7 +18,11 @@ from decube.model.labels import label_value_error as label_value_fault
 from decube.model.labels import validate_labels
 from decube.model.names import Name, quoted
 from decube.parts.jobs.definitions.arguments import match_weight, validate_pattern, value_error
-from decube.parts.jobs.definitions.artifacts import validate_artifacts, validate_file_parameter
+from decube.parts.jobs.definitions.artifacts import (
+    validate_artifacts,
+    validate_file_parameter,
+    validate_runtime,
+)
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.types import PRIORITY_MAX, Job, JobSpec, Notification, Parameter
 
@@ -70,6 +74,8 @@ def validate_job(job: Job) -> None:
     """Validate a job completely. Raises `Invalid`, naming the field as in the REST API."""
     validate_definition(job)
     validate_parameters(job.spec)
+    if not job.spec.steps:
+        validate_runtime(job.spec, job.spec.env_vars.args)
 
 
 def validate_definition(job: Job) -> None:

@@ -12,6 +12,8 @@ from decube.parts.jobs.definitions.validation import validate_job
 from decube.parts.jobs.file_names import selects
 from decube.parts.jobs.types import Job
 
+ON_KUBERNETES = {"runtime": "kubernetes"}
+
 
 def validate(**fields: Any) -> None:  # noqa: ANN401 - of a job
     job = {"metadata": {"name": "build"}, "spec": {"command": ["true"], **fields}}
@@ -27,6 +29,11 @@ def validate(**fields: Any) -> None:  # noqa: ANN401 - of a job
         ({"command": ["sh", "-c", "echo A=1 >${DECUBE_OUTPUTS}"]}, "only if outputs lists"),
         ({"env_vars": {"args": [{"name": "a", "type": "file", "secret": True}]}}, "not encrypted"),
         ({"env_vars": {"args": [{"name": "a", "type": "file", "default": "b"}]}}, "has no default"),
+        ({"results": ["app"], "requires": ON_KUBERNETES}, "result .app. cannot be transferred"),
+        (
+            {"env_vars": {"args": [{"name": "a", "type": "file"}]}, "requires": ON_KUBERNETES},
+            "file parameter a cannot be transferred on the runtime kubernetes",
+        ),
     ],
 )
 def test_an_invalid_declaration_is_rejected(fields: dict[str, Any], message: str) -> None:

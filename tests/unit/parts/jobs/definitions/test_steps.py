@@ -83,6 +83,22 @@ async def test_an_invalid_step_is_named(second: dict[str, Any], field: str, mess
     assert rejected.value.field == field
 
 
+async def test_a_step_on_kubernetes_takes_values_but_no_files() -> None:
+    """Its run waited forever for an executor."""
+    build = step("a", outputs=["V"], results=["app"])
+    pod = step("b", "a", requires={"runtime": "kubernetes"})
+    upload = {"args": [{"name": "data", "type": "file"}]}
+    await publish(workflow(build, pod | {"inputs": [{"step": "a", "value": "V"}]}))
+    await publish(workflow(build, pod | {"arguments": {"data": ""}}, env_vars=upload))
+    for spec, subject in (
+        (workflow(build, requires={"runtime": "kubernetes"}), "step a: the result"),
+        (workflow(build, pod | {"inputs": [{"step": "a", "file": "app"}]}), "step b: the input"),
+        (workflow(build, pod, env_vars=upload), "step b: the file parameter data"),
+    ):
+        with pytest.raises(Invalid, match=f"{subject} .*on the runtime kubernetes"):
+            await publish(spec)
+
+
 def test_a_cycle_is_spelled_out() -> None:
     with pytest.raises(Invalid, match="a needs b needs c needs a"):
         validate_steps(workflow(step("a", "b"), step("b", "c"), step("c", "a")))
