@@ -413,6 +413,13 @@ class ImageClient:
         response = await await_rpc_response(self._stub.ImageStatus(request, timeout=CALL_S_MAX))
         return _image_from_cri(response.image) if response.HasField("image") else None
 
+    async def stop_signal(self, name: str) -> str:
+        """Return the `STOPSIGNAL` of an image, "" if it has none or is not present."""
+        request = pb.ImageStatusRequest(image=pb.ImageSpec(image=name), verbose=True)
+        response = await await_rpc_response(self._stub.ImageStatus(request, timeout=CALL_S_MAX))
+        spec = json.loads(response.info.get("info", "{}")).get("imageSpec") or {}
+        return str((spec.get("config") or {}).get("StopSignal", ""))
+
     async def pull(self, name: str, auth: RegistryAuth | None = None) -> None:
         """Pull an image. Without `auth`, the runtime uses its configured credentials."""
         credentials = None if auth is None else _to_cri_auth_config(auth)

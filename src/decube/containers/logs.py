@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import ctypes
+import fcntl
 import os
 import struct
 from contextlib import suppress
@@ -21,6 +22,9 @@ if TYPE_CHECKING:
 READ_BYTES: Final = 1 << 18
 _HOLE_BYTES_MIN: Final = 1 << 24
 _KEEP_SIZE_PUNCH_HOLE: Final = 1 | 2
+_PIPE_FLAGS: Final = os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC
+_PIPE_BYTES: Final = 1 << 20
+"""containerd drops the output that it has not written a few seconds after the container's exit."""
 _LIBC: Final = ctypes.CDLL(None, use_errno=True)
 _IN_MODIFY: Final = 0x2
 _IN_CLOSE_WRITE: Final = 0x8
@@ -47,8 +51,7 @@ class LogFile:
         """Return the next output of the container, b"" if there is none now. Raises `OSError`."""
         while True:
             data = self._read_from_file()
-            *lines, self._partial = (self._partial + data).split(b"\n")
-            output = b"".join(map(parse_log_line, lines))
+            output, self._partial = _parse_lines(self._partial + data)
             if output or not data:
                 return output
 
@@ -72,6 +75,65 @@ class LogFile:
         if self._file is not None:
             os.close(self._file)
             self._file = None
+
+
+class LogPipe:
+    """A named pipe in the place of a log file, so that a full disk cannot drop output.
+
+    It must lose its name once the runtime has opened it. A restarted runtime opens the log again,
+    and would wait forever if the reader has been killed. Without the name, it creates a `LogFile`.
+    """
+
+    def __init__(self, path: Path) -> None:
+        """Create and open the pipe. Raises `OSError`."""
+        os.mkfifo(path, 0o600)
+        self._pipe = os.open(path, _PIPE_FLAGS)
+        with suppress(OSError):  # above the limit of this user
+            fcntl.fcntl(self._pipe, fcntl.F_SETPIPE_SZ, _PIPE_BYTES)
+        self._partial = b""
+        self.has_writer = True
+
+    def read(self) -> bytes:
+        """Return the next output of the container, b"" if there is none now."""
+        output = b""
+        with suppress(BlockingIOError):
+            while self.has_writer and not output:
+                data = os.read(self._pipe, READ_BYTES)
+                self.has_writer = bool(data)
+                output, self._partial = _parse_lines(self._partial + data)
+        return output
+
+    async def wait(self, seconds_max: float) -> bool:
+        """Wait for more output or for its end, and return whether that came in time."""
+        loop, readable = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(self._pipe, readable.set)
+        try:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(seconds_max):
+                    await readable.wait()
+        finally:
+            loop.remove_reader(self._pipe)
+        return readable.is_set()
+
+    def close(self) -> None:
+        """Close the pipe. The runtime discards further output."""
+        os.close(self._pipe)
+
+
+def unlink_log_pipe(path: Path) -> None:
+    """Remove the name of a `LogPipe` if it has one, and wake a runtime that waits to open it."""
+    if path.is_fifo():
+        pipe = os.open(path, _PIPE_FLAGS)
+        try:
+            path.unlink()
+        finally:
+            os.close(pipe)
+
+
+def _parse_lines(data: bytes) -> tuple[bytes, bytes]:
+    """Return the container's output in the complete lines, and the incomplete last line."""
+    *lines, partial = data.split(b"\n")
+    return b"".join(map(parse_log_line, lines)), partial
 
 
 def parse_log_line(line: bytes) -> bytes:

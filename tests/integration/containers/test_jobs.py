@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import os
 import signal
+import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.jobs.executor_process import is_alive
 from tests.support.nodes.containerd import IMAGE
+from tests.support.nodes.images import Image
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -61,7 +63,7 @@ def test_a_command_that_is_not_in_the_image_is_named(server: JobServer) -> None:
 
 
 def test_timeouts_cancellation_and_memory(server: JobServer) -> None:
-    script = f"trap 'echo cleaned; exit 5' TERM; {READY}"
+    script = f"trap 'echo cleaned; exit 5' TERM; exec 2>/dev/null; {READY}"
     cancelled = server.submit("sh", "-c", script, image_name=IMAGE)
     timed_out = server.submit("sh", "-c", script, image_name=IMAGE, timeout_seconds=1)
     memory = "x=$(head -c 60000000 /dev/zero | tr '\\0' x); echo ${#x}"
@@ -73,6 +75,43 @@ def test_timeouts_cancellation_and_memory(server: JobServer) -> None:
     assert cancelled.log == b"ready\ncleaned\n"
     assert server.wait(timed_out).state == "TIMED_OUT"
     assert server.wait(greedy).reason == "it used more than its limit of 20971520 bytes of memory"
+
+
+def test_all_processes_get_the_grace_period(server: JobServer) -> None:
+    """Only the shell got SIGTERM, and ignored it. Its script must not continue either."""
+    tool = f"trap 'sleep 0.3; echo cleaned; exit' TERM; exec 2>/dev/null; {READY}"
+    run = server.submit("sh", "-c", 'sh -c "$0"; echo continued', tool, image_name=IMAGE)
+    wait_until(lambda: run.log == b"ready\n", "the job runs")
+    server.cancel(run)
+    assert (server.wait(run).state, run.log) == ("CANCELLED", b"ready\ncleaned\n")
+
+
+@pytest.mark.slow
+def test_the_stop_signal_of_an_image_is_used(server: JobServer, containerd: Containerd) -> None:
+    containerd.add(Image(settings={"StopSignal": "SIGUSR1"}), "localhost/stopped:1")
+    script = f"trap 'exit 6' USR1; {READY}"
+    run = server.submit("sh", "-c", script, image_name="localhost/stopped:1")
+    wait_until(lambda: run.log == b"ready\n", "the job runs")
+    server.cancel(run)
+    assert server.wait(run).exit_code == 6
+
+
+@pytest.mark.slow
+def test_a_full_disk_leaves_a_note_and_the_end_of_the_log(
+    server: JobServer, executor: ExecutorProcess, containerd: Containerd
+) -> None:
+    """The runtime dropped the lines that it could not write to its file."""
+    executor.stop()
+    executor.close()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "x", executor.directory], check=True)
+    try:
+        executor.start("--runtime", "container", "--containerd", str(containerd.socket))
+        run = server.wait(server.submit("seq", "300000", image_name=IMAGE))
+        assert b"bytes are missing here" in run.log
+        assert run.log.endswith(b"\n299999\n300000\n")
+    finally:
+        executor.close()
+        subprocess.run(["umount", "--lazy", executor.directory], check=True)
 
 
 def test_a_job_outlives_its_executor_but_not_its_lease(

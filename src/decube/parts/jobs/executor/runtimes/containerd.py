@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import re
+from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.client import ContainerRuntime
 from decube.containers.image_names import pull_failure_reason
-from decube.containers.logs import LogFile, LogWatch, LogWatcher
+from decube.containers.logs import LogFile, LogPipe, LogWatch, LogWatcher, unlink_log_pipe
+from decube.containers.processes import terminate_processes
 from decube.containers.registries.puller import ImagePuller
 from decube.containers.types import ContainerConfig, ContainerExit, Mount, Resources, SandboxConfig
 from decube.kit.backoff import Backoff, BackoffPolicy
@@ -17,18 +20,19 @@ from decube.parts.jobs.executor.runtimes.interface import EXCHANGE, POD_EXCHANGE
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
-    from pathlib import Path
 
     from decube.parts.jobs.executor.supervisor.protocol import StartRequest
 
 _OWNER_LABEL: Final = "decube-executor"
 _ATTEMPT_LABEL: Final = "decube-attempt"
-"""Sandbox labels: the instance id of the executor, and the key of the attempt."""
+_LOG_LABEL: Final = "decube-log"
+"""Sandbox labels: the instance id of the executor, the key of the attempt, and its log's path."""
 _LOG: Final = "log"
 _STATUS_POLL_S: Final = 5.0
 """The interval at which the status of a container without output is polled."""
 _POLLS: Final = BackoffPolicy(initial_s=0.005, max_s=_STATUS_POLL_S)
 _POLLS_MAX: Final = 10
+_SIGTERM_NAMES: Final = ("", "SIGTERM", "TERM", "15")
 _TAGGED: Final = re.compile(r":[^/]+$|@")
 
 
@@ -70,6 +74,8 @@ class ContainerdBackend:
                 hint="add a CNI configuration to /etc/cni/net.d, or start with --network host",
             )
         for pod in await self.runtime.list_sandboxes({_OWNER_LABEL: self.owner}):
+            if log := pod.labels.get(_LOG_LABEL):
+                unlink_log_pipe(Path(log))
             await self.runtime.remove_sandbox(pod.id)
 
     def create(self, request: StartRequest, directory: Path) -> ContainerdPod:
@@ -94,6 +100,7 @@ class ContainerdPod:
         self._container_id = ""
         self._exit: ContainerExit | None = None
         self._changes: LogWatch | None = None
+        self._pipe: LogPipe | None = None
 
     async def prepare(self, note: Callable[[str], None]) -> None:
         """Pull the image if it is absent, or if its tag is `latest`."""
@@ -116,13 +123,13 @@ class ContainerdPod:
 
     async def start(self) -> None:
         """Start the sandbox and its container."""
-        request = self._request
+        request, log = self._request, self._directory / _LOG
         pod = SandboxConfig(
             namespace="decube-jobs",
             name=request["id"].replace(".", "-"),
             uid=request["id"],
             log_directory=self._directory,
-            labels=self._labels,
+            labels=self._labels | {_LOG_LABEL: str(log)},
             uses_host_network=self._backend.uses_host_network,
         )
         exchange = self._directory.with_name(EXCHANGE)
@@ -140,12 +147,32 @@ class ContainerdPod:
         self._changes = self._backend.changes.watch(self._directory)
         try:
             pod_id = await self._runtime.run_sandbox(pod)
+            self._pipe = LogPipe(log)
             self._container_id = await self._runtime.run_container(pod_id, pod, container)
         except DecubeError as error:
             raise Internal(f"cannot start the container: {error.message}") from error
+        finally:
+            unlink_log_pipe(log)
 
     async def output(self) -> AsyncIterator[bytes]:
-        """Follow the container's log file until the container has exited."""
+        """Yield the container's output until it has exited."""
+        pipe = self._pipe
+        while pipe is not None and pipe.has_writer:
+            has_ended = self._exit is not None
+            while data := pipe.read():
+                yield data
+                await asyncio.sleep(0)
+            if has_ended:
+                break
+            if pipe.has_writer and not await pipe.wait(_STATUS_POLL_S):
+                await self._poll_container_exit()
+        if self._changes is not None:
+            self._changes.is_closed = True
+        async for data in self._follow_log_file():
+            yield data
+
+    async def _follow_log_file(self) -> AsyncIterator[bytes]:
+        """Wait for the container's exit. A runtime that was restarted writes to a file."""
         log = LogFile(self._directory / _LOG, punches_holes=True)
         changes, polls = self._changes, Backoff(_POLLS)
         try:
@@ -182,11 +209,22 @@ class ContainerdPod:
         return self._exit.code, reason if self._exit.is_out_of_memory else self._exit.message
 
     async def stop(self, grace_s: float) -> None:
-        """Stop the container, killing it after the grace period."""
+        """Stop all processes of the container. An image's `STOPSIGNAL` goes only to its command."""
+        if grace_s and await self._has_default_stop_signal():
+            kill = partial(self._runtime.stop_container, self._container_id, 0)
+            if await terminate_processes(self._container_id, kill):
+                return
         await self._runtime.stop_container(self._container_id, grace_s)
+
+    async def _has_default_stop_signal(self) -> bool:
+        name = await self._runtime.images.stop_signal(self._request["image"])
+        return name.upper() in _SIGTERM_NAMES
 
     async def remove(self) -> None:
         """Remove the sandbox and its log file."""
+        if self._pipe is not None:
+            self._pipe.close()
+            self._pipe = None
         if self._changes is not None:
             self._backend.changes.forget(self._changes)
             self._changes = None

@@ -322,7 +322,7 @@ class JobPod(Protocol):
         ...
 
     async def stop(self, grace_s: float) -> None:
-        """Stop the pod with SIGTERM, and with SIGKILL after the grace period."""
+        """Begin to stop the pod with SIGTERM, or kill it if there is no grace period."""
         ...
 
     async def remove(self) -> None:
