@@ -101,14 +101,15 @@ def test_a_full_disk_leaves_a_note_and_the_end_of_the_log(
     server: JobServer, executor: ExecutorProcess, containerd: Containerd
 ) -> None:
     """The runtime dropped the lines that it could not write to its file."""
+    script = "yes $(printf %02000d 0) | head -n 1000; echo the end"
     executor.stop()
     executor.close()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "x", executor.directory], check=True)
     try:
         executor.start("--runtime", "container", "--containerd", str(containerd.socket))
-        run = server.wait(server.submit("seq", "300000", image_name=IMAGE))
+        run = server.wait(server.submit("sh", "-c", script, image_name=IMAGE))
         assert b"bytes are missing here" in run.log
-        assert run.log.endswith(b"\n299999\n300000\n")
+        assert run.log.endswith(b"0\nthe end\n")
     finally:
         executor.close()
         subprocess.run(["umount", "--lazy", executor.directory], check=True)
