@@ -157,14 +157,14 @@ class ContainerdPod:
     async def output(self) -> AsyncIterator[bytes]:
         """Yield the container's output until it has exited."""
         pipe = self._pipe
-        while pipe is not None and pipe.has_writer:
+        while pipe is not None:
             has_ended = self._exit is not None
             while data := pipe.read():
                 yield data
                 await asyncio.sleep(0)
-            if has_ended:
+            if has_ended or not pipe.has_writer:
                 break
-            if pipe.has_writer and not await pipe.wait(_STATUS_POLL_S):
+            if not await pipe.wait(_STATUS_POLL_S):
                 await self._poll_container_exit()
         if self._changes is not None:
             self._changes.is_closed = True
