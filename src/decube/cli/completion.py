@@ -63,6 +63,11 @@ complete -c decube -f -n __fish_decube_has_candidates -a '$__fish_decube_candida
 _SCRIPTS: Final = {"bash": _BASH, "zsh": _ZSH, "fish": _FISH}
 
 
+def completion_script(shell: Shell) -> str:
+    """Return the completion script of a shell."""
+    return _SCRIPTS[shell]
+
+
 @app.command(name="print")
 def print_script(shell: Shell | None = None, /) -> None:
     """Print the completion script of a shell, by default of the current one.
@@ -72,7 +77,7 @@ def print_script(shell: Shell | None = None, /) -> None:
         decube completion print bash > /etc/bash_completion.d/decube
         source <(decube completion print zsh)
     """
-    print(_SCRIPTS[_detect_shell(shell)], end="")
+    print(completion_script(_detect_shell(shell)), end="")
 
 
 @app.command
@@ -94,7 +99,7 @@ def install(
     detected = _detect_shell(shell)
     # cyclopts knows the directories and start-up files of the shells.
     path = cyclopts.App(name="decube").install_completion(shell=detected, add_to_startup=startup)
-    path.write_text(_SCRIPTS[detected], encoding="utf-8")
+    path.write_text(completion_script(detected), encoding="utf-8")
     print(f"{path} written: open a new shell to use it")
 
 

@@ -133,9 +133,8 @@ def print_candidates(arguments: Sequence[str]) -> int:
     form, *rest = arguments or ("words",)
     words, quote = split_bash_line(rest[0]) if form == "bash" and rest else (list(rest), "")
     try:
-        for candidate, description in declared_candidates(app, words) or completion_candidates(
-            words
-        ):
+        candidates = declared_candidates(app, words) or completion_candidates(words)
+        for candidate, description in candidates:
             if form == "bash":
                 print(quote_for_bash(candidate, words[-1], quote))
             else:
