@@ -108,7 +108,7 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
     definitions in `step_jobs`, and passes on the arguments named in `secret_parameters`. The run of
     a `step` has the id of that run as its `parent`; it `is_inline` unless the step names another
     job. `held_limits` are the concurrency limits that its ancestors hold. `earlier_users` count as
-    requesters of a workflow too: those of the runs that it retries, or who know a trigger's secret.
+    requesters of a workflow too: those of retried runs, and the authors of a schedule or trigger.
     """
 
     job: str = ""

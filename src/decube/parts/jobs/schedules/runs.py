@@ -199,6 +199,7 @@ class QueueSubmitter:
             job=run.job,
             arguments=run.arguments.plain,
             secret_arguments=run.arguments.secret,
+            earlier_users=run.authors,
             user=user.name,
             priority=job.spec.priority,
             schedule=run.schedule,
