@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import hashlib
 import os
 import sys
 import tempfile
@@ -13,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from tools.dist import debian, interpreter
 from tools.dist.architectures import ARCHITECTURES, host_architecture
-from tools.dist.archive import write_archive
+from tools.dist.archive import write_archive, write_checksums
 from tools.dist.deb import write_package
 from tools.dist.layers import CACHE, ROOT, BuildError
 from tools.dist.notices import write_notices, write_sources
@@ -91,13 +90,7 @@ def _build_for_users(output: Path, architecture: Architecture, *, has_sources: b
             notices,
             wheel,
         ]
-    return [*files, _write_checksums(files, output / "SHA256SUMS")]
-
-
-def _write_checksums(files: list[Path], checksums: Path) -> Path:
-    lines = (f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in files)
-    checksums.write_text("".join(lines))
-    return checksums
+    return [*files, write_checksums(files, output / "SHA256SUMS")]
 
 
 if __name__ == "__main__":

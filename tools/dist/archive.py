@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import tempfile
 from datetime import UTC, datetime
 from pathlib import Path
@@ -31,6 +32,13 @@ def pack_directory(directory: Path, archive: Path, time: str, *options: str) -> 
         content = ("--directory", scratch, directory.name)
         run("tar", "--create", "--file", partial, *owner, *stable, *options, *content)
         partial.rename(archive)
+
+
+def write_checksums(files: list[Path], checksums: Path) -> Path:
+    """Write the file for `sha256sum --check`, and return it."""
+    lines = (f"{hashlib.sha256(file.read_bytes()).hexdigest()}  {file.name}\n" for file in files)
+    checksums.write_text("".join(lines))
+    return checksums
 
 
 def epoch_seconds(time: str) -> int:
