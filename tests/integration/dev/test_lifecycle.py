@@ -16,6 +16,8 @@ from tests.support.dev import descendants, is_running
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.waiting import wait_until
 
+from decube.cli.dev.directory import temporary_directory
+
 if TYPE_CHECKING:
     import subprocess
 
@@ -47,6 +49,7 @@ def test_kill_leaves_nothing_running_and_the_next_start_cleans_up(tmp_path: Path
         wait_until(lambda: "RUNNING" in decube("jobs", "runs").stdout, "the job runs")
         parts = descendants(killed.pid)
         killed.kill()
+    assert not cluster["address"].endswith(":8080"), "a temporary cluster has free ports"
     assert len(parts) == 6, "server, simulation, executor, supervisor, job and command"
     wait_until(lambda: not any(map(is_running, parts)), "all parts have ended")
 
@@ -62,6 +65,11 @@ def test_kill_leaves_nothing_running_and_the_next_start_cleans_up(tmp_path: Path
         dev.terminate()
         assert dev.wait(60) == 42
     assert not Path(kubeconfig).parents[2].exists()
+
+
+def test_a_temporary_cluster_leaves_the_files_of_a_running_one() -> None:
+    with temporary_directory(lambda _: None) as first, temporary_directory(lambda _: None):
+        assert first.exists()
 
 
 def test_busy_ports_are_replaced_and_a_failed_part_ends_the_cluster(tmp_path: Path) -> None:

@@ -176,3 +176,10 @@ def test_the_first_server_joins_itself_and_stays_embedded(
     (tmp_path / "etcd").mkdir()
     with pytest.raises(Conflict, match="data of another cluster"):
         prepare_joining_server(tmp_path, request, response)
+
+
+def test_a_token_is_sent_only_to_the_cluster_that_created_it(server: Orchestrator) -> None:
+    """The id and the secret are valid, so the join would succeed if the server got them."""
+    of_another_ca = f"{token_for(server, 'node').rpartition('.')[0]}.{'0' * 64}"
+    with pytest.raises(Denied, match="is not the server that created this token"):
+        join(server, of_another_ca, "node", "e")

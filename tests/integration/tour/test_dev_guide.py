@@ -67,13 +67,18 @@ def test_pytest_finds_the_fixture_by_its_entry_point(tmp_path: Path) -> None:
         "def test_an_unused_plugin_imports_nothing():\n"
         f"    assert {{name for name in sys.modules if 'decube.' in name}} == {{{plugin!r}}}\n"
     )
+    (tmp_path / "test_token.py").write_text(
+        "import os\n"
+        "def test_the_token_of_another_server_is_unset(decube_cluster):\n"
+        "    assert 'DECUBE_TOKEN' not in os.environ\n"
+    )
     done = subprocess.run(
         [sys.executable, "-m", "pytest", "-q", "--disable-plugin-autoload", "-p", "decube"],
         cwd=tmp_path,
-        env={"PATH": path_with_kubectl(), "HOME": str(tmp_path)},
+        env={"PATH": path_with_kubectl(), "HOME": str(tmp_path), "DECUBE_TOKEN": "other"},
         capture_output=True,
         text=True,
         check=False,
         timeout=100,
     )
-    assert "2 passed" in done.stdout, done.stdout + done.stderr
+    assert "3 passed" in done.stdout, done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""The error of a manifest file goes to the log and to an event."""
+"""Which manifest file wins, and what its errors tell the log and events."""
 
 from __future__ import annotations
 
@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.manifests.files import read_manifest_file
+from decube.parts.orchestrator.manifests.applying import choose_manifest_origin_to_apply
+from decube.parts.orchestrator.manifests.files import ManifestOrigin, read_manifest_file
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -19,3 +20,11 @@ def test_a_syntax_error_does_not_quote_a_password(tmp_path: Path) -> None:
     with pytest.raises(Invalid, match=r"not valid YAML or JSON \(line 3") as raised:
         read_manifest_file(file, file.name, "one")
     assert "hunter2" not in raised.value.message
+
+
+def test_an_old_copy_on_another_server_does_not_undo_a_change() -> None:
+    old = ManifestOrigin("a:app.yaml", "2026-01-01T00:00:00.000000Z", "first")
+    new = ManifestOrigin("b:app.yaml", "2026-01-02T00:00:00.000000Z", "second")
+    assert choose_manifest_origin_to_apply(old, stored=new) is None
+    assert choose_manifest_origin_to_apply(new, stored=old) == new
+    assert choose_manifest_origin_to_apply(new._replace(digest="first"), stored=old) == old

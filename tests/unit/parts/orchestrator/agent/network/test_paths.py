@@ -15,7 +15,10 @@ from decube.parts.orchestrator.agent.network.desired import (
     Route,
     VxlanConfig,
 )
-from decube.parts.orchestrator.agent.network.paths.mtu import find_underlay_mtu
+from decube.parts.orchestrator.agent.network.paths.mtu import (
+    find_underlay_mtu,
+    tunnel_overhead_bytes,
+)
 from decube.parts.orchestrator.agent.network.paths.peers import Peer, parse_peer
 from decube.parts.orchestrator.agent.network.paths.plan import LocalNode, PathPlan, plan_paths
 from decube.parts.orchestrator.agent.network.paths.prober import PeerProbeState
@@ -151,3 +154,8 @@ def test_the_older_node_keeps_its_wireguard_key() -> None:
     planned = plan_paths(LOCAL._replace(mode="wireguard"), (newer, older), {}, host)
     assert planned.wireguard_peers[b"key"].allowed_cidrs == set(NEAR.pod_cidrs)
     assert planned.errors == {"far": "its WireGuard key is also that of near"}
+
+
+@pytest.mark.parametrize(("ip", "mtu"), [("172.30.0.1", 1440), ("fd00::1", 1420)])
+def test_a_full_packet_still_fits_into_ethernet_with_wireguard(ip: str, mtu: int) -> None:
+    assert mtu + tunnel_overhead_bytes("wireguard", ip) == 1500
