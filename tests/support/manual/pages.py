@@ -49,10 +49,11 @@ class Block(NamedTuple):
             else:
                 delimiter = found[1] if (found := _HERE_DOCUMENT.search(line)) else ""
                 depth += line.startswith(("for ", "while ", "until "))
-                depth -= bool(re.search(r"(^|; )done\b", line))
+                depth -= bool(depth and re.search(r"(^|; )done\b", line))
             if not delimiter and not depth and not line.endswith(("\\", "|", "&&")):
                 commands += [Command(text)] if (text := "\n".join(lines).strip()) else []
                 lines = []
+        assert not lines, f"this command has no end: {lines}"
         return commands
 
 
