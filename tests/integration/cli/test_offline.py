@@ -173,3 +173,8 @@ def test_an_unreachable_location_is_not_reported_as_an_unreachable_server(tmp_pa
         assert done.returncode == 7, done.stderr
         assert done.stderr.startswith("decube: cannot list s3://bucket/prod"), done.stderr
         assert "is the server running?" not in done.stderr
+
+
+def test_the_completion_of_clusters_is_the_script_for_bash(cli: InnerCli) -> None:
+    script = cli("completion", "print", "bash").stdout
+    assert cli("cluster", "completion").stdout.strip() == script.strip() != ""
