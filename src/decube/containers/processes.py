@@ -8,6 +8,7 @@ Such a command is therefore stopped by SIGSTOP until the others have ended.
 
 from __future__ import annotations
 
+import asyncio
 import os
 import signal
 from contextlib import suppress
@@ -40,7 +41,8 @@ async def terminate_processes(container_id: str, kill: Callable[[], Awaitable[No
 
     Returns False if the command is not visible here, as in a virtual machine.
     """
-    command = next((process for process in _processes_of(container_id) if process.is_command), None)
+    processes = await _processes_of(container_id)
+    command = next((process for process in processes if process.is_command), None)
     if command is None or not _send(command.pid, signal.SIGSTOP):
         return False
     # While a process waits in `sigwait`, as tini does, its masks do not show the awaited signals.
@@ -50,7 +52,7 @@ async def terminate_processes(container_id: str, kill: Callable[[], Awaitable[No
         command = _read_process(command.pid, container_id)
     if command is None:
         return True
-    processes = _processes_of(container_id)
+    processes = await _processes_of(container_id)
     # Unlike the signal to a process, that to a group also reaches a child that is being forked.
     for group in {process.group for process in processes}:
         _send(-group, signal.SIGTERM)
@@ -58,7 +60,7 @@ async def terminate_processes(container_id: str, kill: Callable[[], Awaitable[No
         if command.handles_sigterm or not process.is_command:
             _send(process.pid, signal.SIGCONT)
     if not command.handles_sigterm:
-        while any(not process.is_command for process in _processes_of(container_id)):
+        while any(not process.is_command for process in await _processes_of(container_id)):
             await polls.pause()
         await kill()
     return True
@@ -72,9 +74,12 @@ def _send(target: int, number: int) -> bool:
     return True
 
 
-def _processes_of(container_id: str) -> list[_Process]:
-    pids = (int(path.name) for path in _PROC.iterdir() if path.name.isdigit())
-    return [process for pid in pids if (process := _read_process(pid, container_id))]
+async def _processes_of(container_id: str) -> list[_Process]:
+    def scan() -> list[_Process]:
+        pids = (int(path.name) for path in _PROC.iterdir() if path.name.isdigit())
+        return [process for pid in pids if (process := _read_process(pid, container_id))]
+
+    return await asyncio.to_thread(scan)
 
 
 def _read_process(pid: int, container_id: str) -> _Process | None:

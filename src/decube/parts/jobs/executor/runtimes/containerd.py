@@ -217,7 +217,10 @@ class ContainerdPod:
         await self._runtime.stop_container(self._container_id, grace_s)
 
     async def _has_default_stop_signal(self) -> bool:
-        name = await self._runtime.images.stop_signal(self._request["image"])
+        try:
+            name = await self._runtime.images.stop_signal(self._request["image"])
+        except (DecubeError, ValueError):
+            return False  # the runtime knows the signal
         return name.upper() in _SIGTERM_NAMES
 
     async def remove(self) -> None:

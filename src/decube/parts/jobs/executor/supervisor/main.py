@@ -34,6 +34,7 @@ def main() -> None:
     # The executor decides when jobs end; a service manager sends SIGTERM to both.
     for number in OUTLIVED_SIGNALS:
         signal.signal(number, lambda *_: None)
+    signal.pthread_sigmask(signal.SIG_SETMASK, ())  # jobs inherit the mask
     user = None
     if ids:
         uid, gid, *groups = map(int, ids)
