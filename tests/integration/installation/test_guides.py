@@ -14,38 +14,20 @@ from tests.support.installation.cluster import (
 )
 from tests.support.installation.machines import Lab
 from tests.support.installation.release import build_release, copy_source
+from tests.support.installation.root_shell import RootShell
 from tests.support.installation.upgrades import derive_release, selected_release
 from tests.support.manual.guide import Guide
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.installation.machines import Machine
     from tests.support.installation.release import Release
 
 pytestmark = [pytest.mark.slow, pytest.mark.requires("root"), pytest.mark.timeout(3_600)]
 
 NAMESPACE = "{apiVersion: v1, kind: Namespace, metadata: {name: shop}}"
-
-
-class RootShell:
-    """Root's shell on a machine, in a directory with the files that the reader has downloaded."""
-
-    def __init__(self, machine: Machine, *downloads: Path | None) -> None:
-        self.machine = machine
-        machine.run("""echo 'exec "$@"' > /usr/bin/sudo; chmod +x /usr/bin/sudo""")
-        for file in filter(None, downloads):
-            self.run(f"ln -s /media/{file.name} .")
-
-    def run(self, command: str, typed: Mapping[str, str] | None = None) -> str:
-        assert not typed, "it has no terminal"
-        return self.machine.run(f"cd /root; {command}").strip()
-
-    def start(self, command: str) -> None:
-        """Start a command that does not end."""
-        self.run(f"setsid --fork {command} >> log 2>&1 < /dev/null")
 
 
 @pytest.fixture(scope="module")

@@ -52,7 +52,7 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
     "jobs.md": {"decube jobs runs --state in_doubt": "its commands are alternatives for one run"},
     "networking.md": {"": "it needs real nodes; tests/integration/containers has its cases"},
     "nodes.md": {
-        "": "it needs packages and registries; tests/integration/containers has its cases"
+        "kubectl get csinodes": "see tests/integration/containers/test_csi_programs.py",
     },
     "releases.md": {
         "python3 -m venv": "it needs a package index; tests/integration/packaging does the same",
