@@ -13,7 +13,7 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import DecubeError
-from decube.kit.net.addresses import Address
+from decube.kit.net.addresses import Address, parse_address
 from decube.model.joining import Role
 
 if TYPE_CHECKING:
@@ -64,7 +64,10 @@ def create(
 
     destination = client_config.destination
     # Agents use the API's own port, also if this command goes through the REST port.
-    address = server or (connect(connection).address if destination.base.endswith(MOUNT) else "")
+    if not server and destination.base.endswith(MOUNT):
+        used = parse_address(connect(connection).address)
+    else:
+        used = Address(destination.host, destination.port or 443)
 
     async def request_token() -> tuple[dict[str, Any], str]:
         api = KubernetesClient(client_config)
@@ -73,8 +76,7 @@ def create(
             if role not in (None, "node"):  # older servers reject the field
                 body["role"] = role
             response: dict[str, Any] = await api.call("POST", "/decube/v1/node-tokens", body)
-            used = Address(destination.host, destination.port or 443)
-            return response, address or await _reachable_server_address(api, used)
+            return response, server or await _reachable_server_address(api, used)
         finally:
             api.close()
 
