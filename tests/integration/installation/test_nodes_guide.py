@@ -113,6 +113,7 @@ def resize_a_pod_and_manage_its_volume(guide: Guide, server: RootShell) -> None:
 def add_and_remove_a_node(guide: Guide, server: RootShell, worker: RootShell) -> None:
     up, create_token = guide.commands("decube up --agent --set")
     start(server, up)
+    expect(server, "kubectl get endpointslice kubernetes", server.machine.address)
     printed = expect(server, create_token).strip()
     guide.placeholders["TOKEN"] = printed.split()[-1]
     assert guide.commands("decube agent --server") == [printed]
