@@ -1,4 +1,4 @@
-"""The guide on nodes works as it is written, on blank machines.
+"""The guides on nodes and on networking work as they are written, on blank machines.
 
 They reach no mirror and no registry: a release stands in for the packages, and `web:1` for nginx.
 """
@@ -84,6 +84,21 @@ def start_one_machine(guide: Guide, server: RootShell) -> str:
     return stop
 
 
+def protect_a_database(networking: Guide, server: RootShell) -> None:
+    serve = "trap exit TERM; echo rows > index.html; httpd -p 5432; sleep 9999 & wait"
+    server.run(f"kubectl run db --image web:1 --labels app=db --command -- sh -c '{serve}'")
+    for name in ("web", "other"):
+        server.run(f"kubectl run {name} --image web:1 --labels app={name}")
+    server.run("kubectl wait --for condition=Ready pod/db pod/web pod/other --timeout 120s")
+    host = server.run("kubectl get pod db -o jsonpath={.status.podIP}")
+    query = f"timeout 3 wget -qO- http://{host}:5432/"
+    expect(server, f"kubectl exec other -- {query}", "rows")
+    networking.run("kubectl create", server)
+    expect(server, f"kubectl exec other -- sh -c '{query} || echo blocked'", "blocked")
+    expect(server, f"kubectl exec web -- {query}", "rows")
+    server.run("kubectl delete networkpolicy/database pod/db pod/web pod/other --now")
+
+
 def resize_a_pod_and_manage_its_volume(guide: Guide, server: RootShell) -> None:
     server.machine.run("kubectl create namespace shop; kubectl apply -f -", POD_WITH_CLAIM)
     expect(server, "kubectl get pod web", "Running")
@@ -152,6 +167,8 @@ def test_the_guide_on_nodes(release: Release, tmp_path: Path) -> None:
             "worker-1": worker.machine.name,
         }
         stop_server = start_one_machine(guide, server)
+        with Guide("networking.md", tmp_path) as networking:
+            protect_a_database(networking, server)
         resize_a_pod_and_manage_its_volume(guide, server)
         server.run(stop_server)
         add_and_remove_a_node(guide, server, worker)

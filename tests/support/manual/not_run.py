@@ -50,7 +50,6 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "pip install": "it installs a package, and needs the reader's Kubernetes cluster",
     },
     "jobs.md": {"decube jobs runs --state in_doubt": "its commands are alternatives for one run"},
-    "networking.md": {"": "it needs real nodes; tests/integration/containers has its cases"},
     "nodes.md": {
         "kubectl get csinodes": "see tests/integration/containers/test_csi_programs.py",
     },
