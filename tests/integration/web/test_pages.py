@@ -268,8 +268,11 @@ def test_a_deployment_has_the_reasons_of_its_unhealthy_pods(
     server.kubectl("patch", "deployment", "broken", "-p", json.dumps(patch))
     page.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments/default/broken")
     page.locator(".attention").get_by_text("ended with exit code 1").first.wait_for()
-    # Otherwise the next test's overview asks for a pod that disappears.
+    page.goto(f"http://{server.rest_address}/#/none")
     server.kubectl("delete", "deployment", "broken", "--cascade=foreground")
+    # The tab remembers these pods, so the next test's overview would ask for them and get a 404.
+    page.reload()
+    page.get_by_role("button", name="Sign out").wait_for()
 
 
 def test_the_overview_shows_a_schedule_that_missed_its_time(
