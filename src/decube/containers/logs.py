@@ -16,6 +16,8 @@ import struct
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.tasks import wait_at_most
+
 if TYPE_CHECKING:
     from pathlib import Path
 
@@ -108,9 +110,7 @@ class LogPipe:
         loop, readable = asyncio.get_running_loop(), asyncio.Event()
         loop.add_reader(self._pipe, readable.set)
         try:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(seconds_max):
-                    await readable.wait()
+            await wait_at_most(readable.wait(), seconds_max)
         finally:
             loop.remove_reader(self._pipe)
         return readable.is_set()

@@ -36,6 +36,8 @@ _FULL_POLL_DELAY_S: Final = 0.25
 _RETRY_S_MAX: Final = 1.0
 """The longest pause after a failed request while jobs run, whose lease may be about to end."""
 _FLUSH_S_MAX: Final = 10.0
+_POLL_END_S_MAX: Final = 0.25
+"""How long a stopping executor waits for its earlier polls before it ends them again."""
 _SUPERSEDED_POLLS_MAX: Final = 4
 _log = structlog.get_logger("decube.executor")
 
@@ -233,7 +235,7 @@ class WorkPoller:
         # Repeated, because an earlier poll can reach the server after the one that should end it.
         while polls := set(self._superseded):
             await self._send_long_poll(await self._sessions.id(), 0, 0.0)
-            await asyncio.wait(polls, timeout=_FULL_POLL_DELAY_S)
+            await asyncio.wait(polls, timeout=_POLL_END_S_MAX)
 
     def close(self) -> None:
         """Cancel the polls that are still in flight."""
