@@ -53,6 +53,7 @@ ATTEMPTS_MAX = 16
 
 _ABSENT = 0
 _CONTENTION = BackoffPolicy(initial_s=0.001, max_s=0.05)
+"""On the system clock: the pauses wait for other writers, which no injected clock paces."""
 
 
 class Companions(msgspec.Struct, frozen=True, kw_only=True):
@@ -173,7 +174,7 @@ class Objects(Generic[T]):
         """
         key = self.key(namespace, name)
         row = await self._read_key_value(key)
-        backoff = Backoff(_CONTENTION, clock=self._clock)
+        backoff = Backoff(_CONTENTION)
         for _ in range(ATTEMPTS_MAX):
             if row is None:
                 raise self._not_found_error(namespace, name)
@@ -233,7 +234,7 @@ class Objects(Generic[T]):
         row = await self._read_key_value(key)
         if row is None:
             self.key(namespace, name)
-        backoff = Backoff(_CONTENTION, clock=self._clock)
+        backoff = Backoff(_CONTENTION)
         for _ in range(ATTEMPTS_MAX):
             if row is None:
                 return False

@@ -8,7 +8,7 @@ import msgspec
 import pytest
 from tests.unit.objects.conftest import Scene, pod
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import ManualClock
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
 from decube.kit.ids import SequentialIds
 from decube.model.metadata import ObjectMeta, ResourceVersion
@@ -163,7 +163,7 @@ def objects_with_interruptions(
     scene: Scene, *interruptions: Callable[[], Awaitable[object]]
 ) -> Objects[Pod]:
     store = cast("Store", InterruptedStore(scene.store, *interruptions))
-    return Objects(store, PODS, UnreadableRows(), clock=SystemClock(), ids=SequentialIds())
+    return Objects(store, PODS, UnreadableRows(), clock=ManualClock(), ids=SequentialIds())
 
 
 async def test_an_update_is_applied_again_after_a_concurrent_change(scene: Scene) -> None:
