@@ -104,6 +104,7 @@ def test_a_full_disk_leaves_a_note_and_the_end_of_the_log(
     script = "yes $(printf %02000d 0) | head -n 1000; echo the end"
     executor.stop()
     executor.close()
+    executor.directory.mkdir(exist_ok=True)  # it may have stopped before it made one
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1m", "x", executor.directory], check=True)
     try:
         executor.start("--runtime", "container", "--containerd", str(containerd.socket))
