@@ -28,7 +28,7 @@ class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
 
     `kubeconfig` is the file that only the server's owner can read; "" for other machines.
     `signs_rest` says whether that CA has also issued the certificates of the REST APIs. `servers`
-    are the living servers of the store, this one first. `is_available` is false while this
+    are the running DeCube servers, the local one first. `is_available` is false while this
     server cannot use its store.
     """
 

@@ -19,7 +19,7 @@ SCHEDULER: Final = "scheduler"
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ControlPlaneOptions:
-    """What differs in a control plane for tests. The defaults are those of a cluster."""
+    """Control plane settings that tests override. The defaults are the production values."""
 
     controllers: tuple[str, ...] = (ALL_CONTROLLERS,)
     """Like `--controllers`: `*`, `NAME` and `-NAME`. kube-apiserver's own ones always run."""

@@ -97,7 +97,7 @@ def previous_kubeconfig_path(file: Path) -> Path:
 
 
 def swap_in_previous_certificate(name: str, file: Path, now: datetime) -> bool:
-    """Exchange the node's certificate for the one before, if that is valid. Raises `Invalid`.
+    """Switch the node back to its previous certificate, if that is valid. Raises `Invalid`.
 
     A renewal while the cluster's clock was far ahead yields a certificate that is not valid yet.
     """

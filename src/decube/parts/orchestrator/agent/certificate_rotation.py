@@ -69,7 +69,7 @@ class ClientCertificateManager:
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
     def _report_validity(self, problems: NodeProblemTracker) -> None:
-        """Report a clock outside the validity, while the open connections can still carry that."""
+        """Report a node problem while the clock is outside the certificate's validity period."""
         validity = self._validity
         if validity is None or validity.is_valid(self._clock.now()):
             problems.clear(_CERTIFICATE_NOT_VALID)
@@ -83,7 +83,7 @@ class ClientCertificateManager:
 
     @property
     def has_expired(self) -> bool:
-        """Whether the certificate's validity has ended, which waiting does not mend."""
+        """Whether the client certificate has expired, as opposed to not being valid yet."""
         return self._validity is not None and self._validity.not_after <= self._clock.now()
 
     def fall_back_to_previous_certificate(self) -> None:

@@ -42,7 +42,7 @@ _Labels = tuple[tuple[str, str], ...]
 
 
 class KubeletMetrics:
-    """Records what the agent does. A name is a key of `_HELP_TEXTS`."""
+    """The agent's `kubelet_*` counters and histograms. The names are the keys of `_HELP_TEXTS`."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -97,7 +97,7 @@ class KubeletMetrics:
                     )
 
     def add_to(self, page: MetricsPage) -> None:
-        """Add all that was recorded to a page."""
+        """Add all recorded counters and histograms to a Prometheus metrics page."""
         for name, counts in self._counters.items():
             samples = ((dict(labels), count) for labels, count in counts.items())
             page.add(f"kubelet_{name}", _HELP_TEXTS[name], samples)

@@ -99,12 +99,12 @@ def mount_points_below(directory: Path) -> list[Path]:
 
 
 def is_selinux_enabled() -> bool:
-    """Return whether the kernel labels files, even if it does not enforce its policy."""
+    """Return whether SELinux is enabled, in enforcing or permissive mode."""
     return Path("/sys/fs/selinux/enforce").exists()
 
 
 def supports_selinux_labels(path: Path) -> bool:
-    """Return whether each file of a path's filesystem has a label, like `GetSELinuxSupport`."""
+    """Return whether a path's filesystem supports SELinux labels, like `GetSELinuxSupport`."""
     return is_selinux_enabled() and b"seclabel" in re.split(b"[ ,]", _mount_details(path.resolve()))
 
 

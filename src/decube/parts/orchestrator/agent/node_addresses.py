@@ -89,7 +89,7 @@ class HostAddressSnapshot(NamedTuple):
 
 
 class NodeAddressTracker:
-    """Has the node's current addresses: at most one for each IP family, the primary one first."""
+    """Tracks the node's addresses: at most one for each IP family, the primary one first."""
 
     def __init__(
         self,
@@ -216,7 +216,7 @@ def select_node_addresses(
 def _follow_configured_address(
     address: str, host: HostAddressSnapshot, previous: Sequence[str], interfaces: Mapping[str, str]
 ) -> str:
-    """Return an `--ip`, or its successor. Another interface may lead to an untrusted network."""
+    """Return a configured `--ip`, or if it is gone, its replacement on the same interface."""
     if address not in interfaces or any(entry.address == address for entry in host.assigned):
         return address
     on_interface = [

@@ -133,7 +133,7 @@ class NodeShutdownManager:
         await wait_at_most(self._node_status.wait_until_reported_not_ready(), _REPORT_S)
 
     def _resume_pods(self) -> None:
-        """Undo what can be undone after a shutdown was cancelled."""
+        """Restart the pods that were only stopped temporarily, after a shutdown was cancelled."""
         if not self._pods.is_shutting_down:
             return
         self._set_shutting_down(is_shutting_down=False)

@@ -55,13 +55,13 @@ class Aggregator:
 
     @property
     def servers(self) -> Mapping[str, ExtensionServer]:
-        """The extension servers that requests go to, available or not, by `GROUP/VERSION`."""
+        """The extension API servers in use, available or not, by `GROUP/VERSION`."""
         self._sync_with_cache()
         return self._serving
 
     @property
     def servers_by_api_service(self) -> Mapping[str, ExtensionServer]:
-        """All extension servers, also a metrics-server that is not in use, by APIService name."""
+        """All extension API servers by APIService name, including an unused metrics-server."""
         self._sync_with_cache()
         return self._servers
 
@@ -71,7 +71,7 @@ class Aggregator:
         return self._cache.revision > 0
 
     def server_for_path(self, path: str) -> ExtensionServer | None:
-        """Return the extension server that serves a URL, None if this server does."""
+        """Return the extension API server for a URL path, or None if the path is served locally."""
         if not (servers := self.servers):
             return None
         match path.split("/", 6):
@@ -94,11 +94,11 @@ class Aggregator:
         return tuple(filter(None, (server.openapi_v2 for server in self.servers.values())))
 
     async def request_header_settings(self) -> dict[str, str]:
-        """Return how extension servers recognize this server and its users."""
+        """Return the front-proxy authentication settings that extension API servers need."""
         return await asyncio.to_thread(request_header_settings, self._secret)
 
     async def wait_for_first_server(self) -> None:
-        """Wait until the cluster has had an extension server."""
+        """Wait until an extension API server has been registered for the first time."""
         self._sync_with_cache()
         await self._has_had_server.wait()
 

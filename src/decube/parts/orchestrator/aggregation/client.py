@@ -240,7 +240,7 @@ class ExtensionClient:
 
 
 def front_proxy_headers(user: User) -> Headers:
-    """Return the headers that name a user, like `SetAuthProxyHeaders`. Raises `StatusError`.
+    """Return a user's `X-Remote-*` headers, like `SetAuthProxyHeaders`. Raises `StatusError`.
 
     A group that a header cannot carry is left out: users cannot choose the groups of their
     directory, and never have more permissions without one.
@@ -262,7 +262,7 @@ def front_proxy_headers(user: User) -> Headers:
 
 
 def _fits_in_header(value: str) -> bool:
-    """Return False if the receiver could see a second header, or trim a name to another one."""
+    """Return whether a value is safe in an HTTP header: printable, without outer whitespace."""
     return value.isprintable() and value == value.strip()
 
 
@@ -276,7 +276,7 @@ def _context_that_trusts(target: ExtensionTarget) -> ssl.SSLContext:
 
 
 async def _close_with(writer: asyncio.StreamWriter, tunnel: AsyncExitStack) -> None:
-    """Keep a tunnel open for as long as the connection that it carries."""
+    """Close a tunnel once the connection that runs through it has closed."""
     async with tunnel:
         with suppress(OSError):
             await writer.wait_closed()

@@ -94,7 +94,7 @@ class _Status(msgspec.Struct):
 
 
 class ExtensionServer:
-    """The server behind an APIService, for the one group version that the APIService names."""
+    """The extension API server behind one APIService, with its discovery and OpenAPI data."""
 
     def __init__(self, api_service: APIService, client: ExtensionClient, clock: Clock) -> None:
         self.name = name_of(api_service)
@@ -121,7 +121,7 @@ class ExtensionServer:
         return self.is_available and not self._has_discovery_failed
 
     def update(self, api_service: APIService) -> None:
-        """Adopt the priorities and the condition `Available` of the changed APIService."""
+        """Update the priority and availability from a changed APIService."""
         spec, conditions = api_service["spec"], api_service.get("status", {}).get("conditions")
         self.priority = ApiPriority(
             spec.get("groupPriorityMinimum", 0), spec.get("versionPriority", 0)
@@ -158,7 +158,7 @@ class ExtensionServer:
         return f"{path}?{parameters}" if parameters else path
 
     def object_path(self, resource: str, namespace: str, *rest: str, **query: str) -> str:
-        """Return the URL of a resource in a namespace, or in all for "", or of one object."""
+        """Return the URL path of a collection or an object. The namespace "" means all."""
         return self.path("namespaces" if namespace else "", namespace, resource, *rest, **query)
 
     async def call(
@@ -279,7 +279,7 @@ def _decode_document(body: bytes, document_type: type[T]) -> T:
 
 
 def _status_error(code: int, body: bytes) -> StatusError:
-    """Return the error for a response. `details` has a `name` if it concerns one object."""
+    """Convert an error response to a `StatusError`. `details.name` names the object, if any."""
     status = _Status()
     with suppress(msgspec.DecodeError, UnicodeDecodeError):
         status = msgspec.json.decode(body, type=_Status)

@@ -75,7 +75,7 @@ class KubernetesApi:
         self.streams = OpenStreams(_CLOCK)
 
     def share_metrics(self, registry: CollectorRegistry) -> None:
-        """Add the metrics of requests to the server's, and serve all of them at `/metrics`."""
+        """Register the API request metrics in the server's registry, and serve it at `/metrics`."""
         self._metrics.register_with(registry)
         self._router.prometheus.registry = registry
 

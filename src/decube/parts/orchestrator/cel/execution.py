@@ -23,11 +23,11 @@ STEPS_MAX: Final = 50_000_000
 
 
 class _Interrupted(Exception):
-    """The work needs more steps than its thread should spend."""
+    """A CEL evaluation exceeded the step limit of this attempt, and is retried in a thread."""
 
 
 async def run_metered(work: Callable[[], T], *, is_large: bool = False) -> T:
-    """Call a function without effects that compiles or evaluates CEL, maybe up to three times.
+    """Run side-effect-free CEL work with a step limit, retrying in a thread if it takes long.
 
     With `is_large` it starts in a thread. Beyond `STEPS_MAX`, `spend` raises `CostLimitExceeded`.
     """

@@ -135,7 +135,7 @@ def _check_service(target: ExtensionTarget, snapshot: Snapshot) -> tuple[str, st
 
 
 async def _probe(server: ExtensionServer) -> tuple[str, str] | None:
-    """Return the reason and message if an extension server does not serve its discovery."""
+    """Return the reason and message if a discovery request to an extension API server fails."""
     cause = ""
     for _ in range(_ATTEMPTS):
         try:
@@ -159,7 +159,7 @@ def _plan_condition_update(api_service: APIService, condition: APIServiceConditi
 
 
 class APIServiceRegistrationController(CustomQueueController[str]):
-    """Keeps a local APIService for each served version of a CRD, like `autoRegisterController`."""
+    """Registers an APIService for each served version of a CRD, like `autoRegisterController`."""
 
     name = "apiservice-registration-controller"
     workers = 1
@@ -206,7 +206,7 @@ def _map_to_namespace_if_authentication(changed: CachedObject, _: Snapshot) -> l
 
 
 class AuthenticationTrustController(ObjectController[Namespace]):
-    """Publishes how extension servers authenticate users, like `clusterauthenticationtrust`.
+    """Publishes the client CA and settings in `extension-apiserver-authentication`.
 
     Upstream keeps earlier CAs in the ConfigMap. Here they are dropped, so that discarding the
     cluster's secret ends the trust in it.

@@ -143,7 +143,7 @@ def _events_for_ended_jobs(
 def _plan_old_job_deletes(
     jobs: list[Job], condition_type: str, history_limit: int | None
 ) -> list[Step]:
-    """Delete the oldest complete or failed Jobs beyond a history limit, like `removeOldestJobs`."""
+    """Plan deleting the oldest finished Jobs beyond a history limit, like `removeOldestJobs`."""
     if history_limit is None:
         return []
     finished = [job for job in jobs if job_finished_condition(job).get("type") == condition_type]
@@ -159,7 +159,7 @@ def _plan_job_delete(job: Job) -> Step:
 def _plan_scheduled_job(
     cron_job: CronJob, jobs: list[Job], scheduled_time: datetime, snapshot: Snapshot
 ) -> list[Step]:
-    """Create the Job for a scheduled time, as far as `concurrencyPolicy` allows."""
+    """Plan creating a CronJob's Job for a scheduled time, subject to `concurrencyPolicy`."""
     active, policy = _active_jobs(jobs), cron_job["spec"].get("concurrencyPolicy")
     if active and policy == "Forbid":
         return []

@@ -72,7 +72,7 @@ _decode_status: Final = new_partial_object_decoder(_OnlyStatus)
 def _map_to_crd_and_conflicting_siblings(
     changed: CachedObject, snapshot: Snapshot
 ) -> Iterator[ObjectKey]:
-    """Yield a changed CRD, and those of its API group that wait for a name or share one with it.
+    """Yield the keys of a changed CRD and of the CRDs in its API group with name conflicts.
 
     Two CRDs share a name if they were reconciled at the same time.
     """

@@ -86,7 +86,7 @@ class NodeIpamController(Controller[Node]):
         return Plan([plan_update(node, mutate)], _RETRY_S)
 
     def _next_free_cidrs(self, snapshot: Snapshot) -> tuple[str, ...]:
-        """Return a free CIDR of each IP family, or () if a pod network is used up."""
+        """Return an unallocated pod CIDR of each IP family, or () if a cluster CIDR is full."""
         if cidrs := next(self._free_cidrs, ()):
             return cidrs
         if self._last_scan and (snapshot.now - self._last_scan).total_seconds() < _RESCAN_S:

@@ -20,7 +20,7 @@ _AGE_S_MAX: Final = 15 * 60
 
 
 class PodCertificateRequestCleanerController(Controller[PodCertificateRequest]):
-    """Deletes a request after 15 minutes. If it is still pending, its node makes another one."""
+    """Deletes a PodCertificateRequest after 15 minutes. A node replaces one that was pending."""
 
     name = "podcertificaterequest-cleaner-controller"
     kind = POD_CERTIFICATE_REQUESTS

@@ -108,7 +108,7 @@ class PodGarbageCollectorController(CustomQueueController[str]):
     def _plan_deleting_oldest(
         self, terminal: list[tuple[CachedObject[Pod], _PartialPod]]
     ) -> list[Step]:
-        """Delete the pods above the threshold, evicted ones first, like `gcTerminated`."""
+        """Plan deleting excess terminal pods, evicted then oldest first, like `gcTerminated`."""
         excess = min(len(terminal) - self._terminal_pods_max, _DELETIONS_PER_PASS_MAX)
         if excess <= 0:
             return []
@@ -126,7 +126,7 @@ class PodGarbageCollectorController(CustomQueueController[str]):
 
 
 def plan_marking_pod_failed(pod: Pod, condition: PodCondition | None = None) -> Step:
-    """Return a write that sets the phase Failed and a condition, unless the pod has ended."""
+    """Return an API write that sets a non-terminal pod's phase to Failed, and adds a condition."""
 
     def mutate(current: Pod) -> Pod:
         if is_terminal(current):

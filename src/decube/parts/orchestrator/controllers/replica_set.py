@@ -105,7 +105,7 @@ class ReplicationControllerController(Controller[ReplicationController]):
 def _plan_replica_set_sync(
     replica_set: ReplicaSet, summaries: _PartialPodCache, snapshot: Snapshot
 ) -> Plan:
-    """Scale a ReplicaSet's pods to `spec.replicas` and update its status, like `syncReplicaSet`."""
+    """Plan scaling a ReplicaSet's pods and updating its status, like `syncReplicaSet`."""
     spec = replica_set["spec"]
     owned = summaries.owned_pods(replica_set, snapshot)
     pods, steps = owned_objects_and_adoption_steps(replica_set, PODS, snapshot, owned=owned)

@@ -85,7 +85,7 @@ def _with_finalizer_unless_terminating(service_cidr: ServiceCIDR) -> ServiceCIDR
 
 
 def _is_needed_by_a_service(service_cidr: ServiceCIDR, snapshot: Snapshot) -> bool:
-    """Return whether a cluster IP is in this ServiceCIDR and in none that stays."""
+    """Return whether this ServiceCIDR has a cluster IP that no non-terminating one covers."""
     own = [ip_network(cidr, strict=False) for cidr in service_cidr["spec"]["cidrs"]]
     staying = [
         ip_network(cidr, strict=False)

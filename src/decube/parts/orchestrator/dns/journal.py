@@ -32,7 +32,7 @@ _APPENDED_LINES_MIN: Final = 1000
 
 
 class ZoneJournal:
-    """Loads and saves the records of Services. The file only ever has a complete zone."""
+    """Persists the DNS records of all Services in a file, which always holds a complete zone."""
 
     def __init__(self, file: Path, zone: ClusterDnsZone) -> None:
         self._file = file
@@ -40,14 +40,14 @@ class ZoneJournal:
         self._lines_until_rewrite = 0
 
     def load(self) -> None:
-        """Fill the zone from the file, if there is one, up to the first damaged line."""
+        """Load the saved DNS records from the file, if it exists, up to the first corrupt line."""
         with suppress(OSError, ValueError, TypeError), self._file.open("rb") as lines:
             for line in lines:
                 self._zone.replace_service_records(*_decode_line(line))
                 self._zone.has_synced = True
 
     async def save(self, changed: Collection[ObjectKey]) -> None:
-        """Save the records of these Services; the first time, all. Raises `OSError`."""
+        """Save changed Services' DNS records; the first call saves all. Raises `OSError`."""
         # After an error the count stays 0, so that the next call rewrites the file.
         remaining, self._lines_until_rewrite = self._lines_until_rewrite - len(changed), 0
         records = self._zone.records_by_service

@@ -102,7 +102,7 @@ def encode_token_relevant_fields(key: bytes, value: bytes, encryption: Encryptio
 
 
 def plan_credential_cleanup_after_restore(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Plan the writes after a backup restore: revoke stale credentials, remove orphaned RBAC."""
+    """Plan the revocation of stale credentials and removal of orphaned RBAC after a restore."""
     restored, later = rollback.restored, rollback.later or {}
     # In another cluster, or an emptied store, an absent object was never revoked.
     is_related = SYSTEM_NAMESPACE in later and later[SYSTEM_NAMESPACE] == restored.get(

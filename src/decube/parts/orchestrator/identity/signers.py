@@ -82,8 +82,8 @@ class NodeCertificateSigner:
     ) -> str:
         """Issue the certificate of a node's kubelet API. Raises `StatusError`.
 
-        Loopback addresses and those in `service_cidrs` are only left out: a node that has no other
-        still serves the clients that skip the verification.
+        Omits loopback addresses and those in `service_cidrs` without an error: a node with no other
+        address can still serve clients that skip TLS verification.
         """
         excluded = (*_LOCAL_OR_MAPPED_CIDRS, *service_cidrs)
         hosts = [str(address) for address in addresses if not _is_in_any_cidr(address, excluded)]

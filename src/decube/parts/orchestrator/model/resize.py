@@ -32,7 +32,7 @@ RESIZABLE_RESOURCES: Final = (CPU, MEMORY)
 
 
 def resources_of(pod: Pod) -> PodResources:
-    """Return the resources in the spec of a pod."""
+    """Return a pod's requests and limits by container name, and the pod-level ones."""
     spec = pod["spec"]
     containers = init_and_regular_containers(spec)
     of_containers = {container["name"]: container.get("resources", {}) for container in containers}
@@ -78,7 +78,7 @@ def reserved_requests_and_limits(pod: Pod) -> tuple[ResourceList, ResourceList]:
 
 
 def resized_resource_names(container_name: str, old: PodResources, new: PodResources) -> list[str]:
-    """Return `cpu` and `memory` if a resize changes them for a container.
+    """Return which of `cpu` and `memory` an in-place resize changes for a container.
 
     A pod-level limit counts for a container that has none of its own.
     """

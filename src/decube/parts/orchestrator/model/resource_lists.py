@@ -42,7 +42,7 @@ def resource_quantities_as_integers(resources: ResourceList) -> dict[str, int]:
 
 
 def huge_page_quantities(resources: ResourceList) -> dict[int, int]:
-    """Return the bytes of the resources such as `hugepages-2Mi`, by the size of a page."""
+    """Return the bytes of each huge page resource, such as `hugepages-2Mi`, by page size."""
     return {
         parse_quantity(name.removeprefix(HUGE_PAGES_PREFIX)).value: quantity.value
         for name, quantity in resources.items()
@@ -134,7 +134,7 @@ def pod_limits(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList
 
 
 def enforced_pod_limits(spec: PodSpec) -> ResourceList:
-    """Return a pod's limits, but of CPU and memory only if it or all its containers have one."""
+    """Return a pod's limits, omitting CPU or memory if any container can use it without limit."""
     limits, of_containers = (
         pod_limits(spec),
         list(map(_parse_limits, init_and_regular_containers(spec))),

@@ -14,7 +14,7 @@ RESTART_ACTIONS: Final = ("Restart", RESTART_ALL_CONTAINERS)
 
 
 def may_restart_all_containers(pod: Pod) -> bool:
-    """Return whether a pod has a rule with the action `RestartAllContainers`."""
+    """Return whether a pod has a container restart rule with the action `RestartAllContainers`."""
     return any(
         rule.get("action") == RESTART_ALL_CONTAINERS
         for container in init_and_regular_containers(pod["spec"])
@@ -31,7 +31,7 @@ def should_restart_container(container: Container, pod_policy: str, exit_code: i
 
 
 def matching_restart_action(container: Container, exit_code: int) -> str:
-    """Return the action of the first rule that matches an exit code, or ""."""
+    """Return the action of the first `restartPolicyRules` entry matching an exit code, or ""."""
     for rule in container.get("restartPolicyRules", ()):
         codes = rule.get("exitCodes", {})
         if (exit_code in codes.get("values", ())) == (codes.get("operator") == "In"):

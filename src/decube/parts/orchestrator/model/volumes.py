@@ -55,15 +55,15 @@ def storage_class_of(volume_or_claim: PersistentVolume | PersistentVolumeClaim) 
 
 
 def needs_default_storage_class(claim: PersistentVolumeClaim) -> bool:
-    """Return whether a claim names no class. The empty name is one: that of volumes without any."""
+    """Return whether a PVC's storage class is unset. An explicit "" counts as set."""
     is_annotated = BETA_STORAGE_CLASS in annotations_of(claim)
     return not is_annotated and claim["spec"].get("storageClassName") is None
 
 
 def default_class_name(classes: Iterable[TypedObject], annotations: tuple[str, ...]) -> str:
-    """Return the name of the newest class that one of the annotations makes a default, or "".
+    """Return the name of the newest class annotated as default, such as a StorageClass, or "".
 
-    Among those of the same second, the first name wins.
+    If creation timestamps are equal, the alphabetically first name wins.
     """
     defaults = [
         metadata_of(candidate)

@@ -47,7 +47,7 @@ _SWAP_SEPARATORS: Final = str.maketrans("./", "/.")
 
 
 class PodRejection(NamedTuple):
-    """Why a node rejects a pod, in the kubelet's words."""
+    """The reason and message with which kubelet admission rejects a pod."""
 
     reason: str
     message: str
@@ -111,7 +111,7 @@ def find_resource_shortages(
 
 
 def admission_requests(pod: Pod) -> dict[str, int]:
-    """Return what a pod takes of a node's `allocatable`, including one of its `pods`."""
+    """Return a pod's resource requests as integers, plus 1 of the node's `pods` resource."""
     return {**resource_quantities_as_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
 
 

@@ -40,7 +40,7 @@ class PodAllocation(NamedTuple):
 
 
 class ResizeState(NamedTuple):
-    """How far a node has followed the resources in a pod's spec.
+    """The progress of an in-place pod resize on a node.
 
     `allocated` and `actuated` are the pod with those resources. `deferral` is why its desired ones
     are not allocated. `progress` is the generation that is being actuated, and why that fails.
@@ -128,7 +128,7 @@ def _with_resources(
 
 
 def _resize_conditions(status: PodStatus, resize: ResizeState) -> dict[str, PodCondition]:
-    """Return the details of the resize conditions that are true, by their types."""
+    """Return the fields of each true pod resize condition, by condition type."""
     conditions: dict[str, PodCondition] = {}
     if resize.deferral:
         conditions[_PENDING] = {

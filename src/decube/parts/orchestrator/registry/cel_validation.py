@@ -40,7 +40,7 @@ _compilers: WeakKeyDictionary[CustomResourceVersion, RuleCompiler] = WeakKeyDict
 
 
 async def finish_validation(attributes: AdmissionAttributes, errors: FieldErrorList) -> None:
-    """Add the errors that CEL finds to a strategy's, and raise `StatusError` if there are any."""
+    """Run CEL validation, and raise `StatusError` if it or the earlier validation found errors."""
     kind, new, old = attributes.kind, attributes.new or {}, attributes.old
     if kind.custom is not None:
         await _evaluate_rules(kind.custom, attributes, errors)
@@ -82,7 +82,7 @@ async def _evaluate_rules(
 def _is_finalization(new: Object, old: Object | None) -> bool:
     """Return whether an update changes only the metadata of an object that is being deleted.
 
-    Rules do not see such changes, and one that fails for a stored object must not keep it forever.
+    CEL rules are skipped then, so that a failing rule cannot block the removal of finalizers.
     """
     if old is None or "deletionTimestamp" not in old["metadata"]:
         return False
@@ -92,7 +92,7 @@ def _is_finalization(new: Object, old: Object | None) -> bool:
 async def _find_new_errors(
     find_errors: Callable[[Object], Awaitable[FieldErrorList]], attributes: AdmissionAttributes
 ) -> FieldErrorList:
-    """Return the errors of a definition. Those that its stored version has too become warnings."""
+    """Return the new object's errors that the old one did not have; warn about the others."""
     errors = await find_errors(attributes.new or {})
     if not errors or attributes.old is None:
         return errors
@@ -121,7 +121,7 @@ async def _find_errors_of_crd(crd: Object) -> FieldErrorList:
 
 
 def _schemas_with_rules(crd: Object) -> dict[str, StructuralSchema]:
-    """Return a CRD's schemas that have rules. One that all versions share has its own path."""
+    """Return a CRD's schemas that have CEL rules, by field path; a shared schema only once."""
     sources = [version["schema"]["openAPIV3Schema"] for version in crd["spec"]["versions"]]
     by_path = {
         f"spec.versions[{index}].schema.openAPIV3Schema": source

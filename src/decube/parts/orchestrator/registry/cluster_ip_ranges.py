@@ -34,14 +34,14 @@ class _PartialServiceCidr(msgspec.Struct):
 
 
 class ClusterIpRanges:
-    """The ranges from which one write may allocate, the cluster's own network first."""
+    """The CIDRs from which cluster IPs are allocated: the Service network, then ServiceCIDRs."""
 
     def __init__(self, networks: ClusterNetworks) -> None:
         self._conditions: dict[str, Compare | None] = dict.fromkeys(networks.service_cidrs)
         """For each CIDR, the condition that its ServiceCIDR is unchanged."""
 
     async def read_service_cidrs(self, store: Store) -> None:
-        """Add the ranges of the ServiceCIDRs that are not being deleted."""
+        """Read the ServiceCIDRs from the store, and add the ranges of those not being deleted."""
         async for row in read_all(store, KeyRange.prefix(SERVICE_CIDRS.key_prefix.encode())):
             with suppress(ValueError):  # An unreadable row offers no addresses.
                 item = msgspec.json.decode(row.value, type=_PartialServiceCidr)
@@ -51,15 +51,15 @@ class ClusterIpRanges:
                         self._conditions.setdefault(cidr, unchanged)
 
     def of_family(self, family: str) -> list[AllocationRange]:
-        """Return the ranges of an IP family."""
+        """Return the cluster IP ranges of one IP family (IPv4 or IPv6)."""
         return [cluster_ip_range(cidr) for cidr in self._conditions if ip_family_of(cidr) == family]
 
     def has_all(self, addresses: Iterable[str]) -> bool:
-        """Return whether each address is in a known range."""
+        """Return whether every IP address lies in one of the cluster IP ranges."""
         return all(map(self._cidr_of, addresses))
 
     def conditions_for(self, addresses: Iterable[str]) -> tuple[Compare, ...]:
-        """Return the conditions under which the ServiceCIDRs of new addresses still offer them."""
+        """Return transaction conditions that the ServiceCIDRs of these IPs are unchanged."""
         return tuple(filter(None, (self._conditions[self._cidr_of(ip)] for ip in addresses)))
 
     def _cidr_of(self, address: str) -> str:

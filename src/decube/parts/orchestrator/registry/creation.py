@@ -296,7 +296,7 @@ def _decode_and_default(
     uid_and_time: tuple[str, str],
     weight: int,
 ) -> Object:
-    """Decode and default a new object, as mutating admission sees it. Raises `StatusError`."""
+    """Decode and default a new object before mutating admission. Raises `StatusError`."""
     item = decode_request_object(kind, body, options)
     init_system_metadata(item["metadata"], *uid_and_time)
     _reject_oversized_object(item, weight)

@@ -54,7 +54,7 @@ _ATTEMPTS_MAX: Final = 8
 
 
 class DeleteAdmissionCallback(Protocol):
-    """A callback that runs admission for a DELETE. Of a corrupt object it gets only the name."""
+    """A callback that runs admission for a DELETE; it gets only the name of a corrupt object."""
 
     async def __call__(self, item: Object, *, is_readable: bool = True) -> None:
         """Raise `StatusError` to reject the deletion."""
@@ -205,7 +205,7 @@ def _stub_for_undecodable_object(
 def _deletion_deadline_and_grace_s(
     metadata: Object, grace_s: int, now: datetime
 ) -> tuple[datetime, int]:
-    """Count a grace period from the first deletion, like `rest.BeforeDelete`."""
+    """Return the deadline and grace period, counted from the first DELETE, like `BeforeDelete`."""
     old_grace_s = metadata.get("deletionGracePeriodSeconds")
     if old_grace_s is None or not metadata.get("deletionTimestamp"):
         return now + timedelta(seconds=grace_s), grace_s

@@ -128,7 +128,7 @@ async def store_cluster_networks_if_absent(
 def _complete_settings(
     configured: Mapping[str, str], local_networks: Collection[str] = ()
 ) -> ClusterNetworks:
-    """Choose a value for each empty setting. Raises `Invalid` if the networks conflict."""
+    """Default the unset pod network, service network and domain. Raises `Invalid` on a conflict."""
     networks = choose_free_networks(configured, local_networks)
     if conflict := describe_conflict(networks.pod_network, networks.service_network):
         raise Invalid(conflict, hint="set both: the one that is not set has its default")
@@ -138,9 +138,9 @@ def _complete_settings(
 async def _rebuild_damaged_record(
     store: Store, configured: Mapping[str, str], damage: _CorruptClusterNetworks
 ) -> ClusterNetworks:
-    """Return the settings, or else the candidates, that have the addresses in use.
+    """Infer the cluster's networks from the IPs in use, after the stored record was corrupted.
 
-    Raises `Invalid` if there are none.
+    Tries the configured networks, or else the default candidates. Raises `Invalid` if none fits.
     """
     candidates = {**CANDIDATES, **{name: (value,) for name, value in configured.items()}}
     for name, keys, field, families in _ADDRESSES_IN_USE:
@@ -162,7 +162,7 @@ async def _rebuild_damaged_record(
 async def _read_addresses(
     store: Store, keys: KeyRange, field: str
 ) -> AsyncIterator[IPv4Interface | IPv6Interface]:
-    """Yield each object's first address of each IP family. Older releases stored any others."""
+    """Yield each object's first IPv4 and IPv6 address; older releases stored arbitrary others."""
     async for row in read_all(store, keys):
         try:
             value = json.loads(row.value)["spec"][field]

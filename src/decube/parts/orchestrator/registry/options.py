@@ -51,7 +51,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """Output: the name of the new object for the audit log, even if it is rejected."""
 
     def add_warnings(self, warnings: Iterable[str]) -> None:
-        """Add warnings for the client. A generator runs only as far as they are needed."""
+        """Add warnings to the API response, reading at most `WARNINGS_MAX` of them."""
         if self.user is not None:
             self.warnings += islice(warnings, WARNINGS_MAX)
 

@@ -94,7 +94,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
 
 
 def _requested_cluster_ips(service: Service, held: set[str]) -> list[str]:
-    """Return the cluster IPs that a Service specifies, and does not have yet."""
+    """Return the cluster IPs in a Service's spec that are not yet reserved for it."""
     return _cluster_ips_in_reservation_names(
         sorted(_service_ip_and_port_reservations(service) - held)
     )
@@ -153,7 +153,7 @@ def _pod_cidr_reservation_keys(node: Node) -> list[bytes]:
 
 
 def _canonical_ip(address: str) -> str:
-    """Return the one spelling of a valid address that is reserved. IPv6 allows many."""
+    """Return the canonical form of an IP address, since IPv6 has many equivalent forms."""
     return str(ip_address(address)) if ":" in address else address
 
 

@@ -107,7 +107,7 @@ def _without_errors_of_stored_object(
 
 
 def _without_indexes(error: FieldError) -> tuple[str, str]:
-    """Return what identifies an error even if its item moves in a list."""
+    """Return an error's field path without list indexes and its message, to compare errors."""
     return re.sub(r"\[\d+\]", "", error.field), error.message
 
 

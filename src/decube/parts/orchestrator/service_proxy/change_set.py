@@ -146,7 +146,7 @@ class NftablesChangeSet:
 def _slots_and_id_elements(
     address: str, first_index: int, frontend: ServiceFrontend
 ) -> tuple[set[Slot], list[str]]:
-    """Return a frontend's elements of the maps `endpoints` and `endpoint_ids`.
+    """Return a Service address's elements of the nftables maps `endpoints` and `endpoint_ids`.
 
     An id is a hash of the endpoint, so it also survives a restart of the agent. External clients
     have other ids, which are valid only while their endpoint is among the external ones.

@@ -33,7 +33,7 @@ class ConntrackEntry(NamedTuple):
 def raise_close_wait_timeout() -> None:
     """Keep the NAT of half-closed TCP connections for an hour, as kube-proxy does.
 
-    A value that an administrator has set stays, and so does that of a restricted machine.
+    Leaves the sysctl unchanged if an administrator has set it, or if it is not writable.
     """
     with suppress(OSError):
         if _CLOSE_WAIT_TIMEOUT.read_text().strip() == _CLOSE_WAIT_S_KERNEL_DEFAULT:

@@ -124,7 +124,7 @@ class DesiredProxyState:
         return self._owners[address]
 
     def has_cluster_ip(self, address: str) -> bool:
-        """Return whether an address has its Service's cluster IP, and not that of a machine."""
+        """Return whether a Service address uses the cluster IP, not a node or external IP."""
         service = self._services.get(self._owners[address])
         ip = address.partition(" . ")[0]
         return service is not None and ip == proxied_cluster_ip(service["spec"], self.family)

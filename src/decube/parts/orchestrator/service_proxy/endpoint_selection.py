@@ -63,7 +63,7 @@ def canonical_ip(ip: str) -> str:
 
 
 def _follow_hints(hints: Mapping[str, EndpointHints], node: str, zone: str) -> tuple[str, ...]:
-    """Return the endpoints that are hinted for a node, or else for its zone, or else none.
+    """Return the endpoints whose topology hints name a node, or else its zone, or else none.
 
     Like kube-proxy's `topologyModeFromHints`: a kind of hint counts only if all endpoints have it.
     """

@@ -82,7 +82,7 @@ def service_table_exists(family: IpFamily) -> bool:
 
 
 def list_remembered_clients(family: IpFamily) -> dict[str, list[str]]:
-    """Return the elements of each map of session affinity in nft syntax, with their time left.
+    """Return the entries of each session affinity map in nft syntax, with remaining timeouts.
 
     Blocks. Raises `Unavailable`.
     """
@@ -173,7 +173,7 @@ def _parse_acks(data: bytes) -> Iterator[tuple[int, int]]:
 
 
 def _decode_clients(payloads: Iterable[bytes]) -> Iterator[tuple[int, str]]:
-    """Yield the key of each element in a dumped map of clients, and its timeout and value."""
+    """Yield the client key, timeout and value of each entry in a session affinity map dump."""
     for payload in payloads:
         elements = decode_attributes(payload, _FIELD_BYTES).get(_NFTA_SET_ELEM_LIST_ELEMENTS, b"")
         offset = 0
@@ -190,7 +190,7 @@ def _decode_clients(payloads: Iterable[bytes]) -> Iterator[tuple[int, str]]:
 
 
 def _encode_table(family: IpFamily) -> bytes:
-    """Encode the start of each message about the table of Services."""
+    """Encode the netlink header and attribute that identify the nftables table of Services."""
     nfgenmsg = struct.pack("=B3x", _SOCKET_FAMILIES[family])
     return nfgenmsg + encode_string_attribute(_NFTA_TABLE_NAME, TABLE_NAME)
 

@@ -148,7 +148,7 @@ class NftablesProxier:
         deltas: Iterable[NftablesChangeSet],
         clients: Mapping[str, list[str]],
     ) -> Iterator[str]:
-        """Yield the commands for a new table, with the clients that the old one remembers."""
+        """Yield `nft` scripts that replace the table, keeping its session affinity entries."""
         yield nft_script_for_empty_table(family, self._missing_features)
         yield from (delta.to_nft_script() for delta in deltas if not delta.is_empty)
         if OptionalServiceFeature.AFFINITY not in self._missing_features:

@@ -38,7 +38,7 @@ _monitors: dict[asyncio.AbstractEventLoop, _NftablesMonitor] = {}
 
 @contextmanager
 def watch_tables(names: Collection[str], on_change: Callable[[], None]) -> Iterator[None]:
-    """Call `on_change` whenever another program has, or may have, changed one of these tables.
+    """Call `on_change` whenever another program may have changed the named nftables tables.
 
     `names` have no family. Enter the block before loading the tables. Raises `Unavailable`.
     """
@@ -60,7 +60,7 @@ def watch_tables(names: Collection[str], on_change: Callable[[], None]) -> Itera
 
 @contextmanager
 def own_transaction() -> Iterator[None]:
-    """Mark a block that commits one nftables transaction, or else raises an exception."""
+    """Attribute the block's one nftables transaction to this process, unless the block raises."""
     monitor = _monitors.get(asyncio.get_running_loop())
     if monitor is None:
         yield
@@ -75,7 +75,7 @@ def own_transaction() -> Iterator[None]:
 
 
 class _NftablesMonitor:
-    """Tells the transactions of this process from those of others. Raises `OSError`."""
+    """Detects nftables changes made by other processes. Raises `OSError`."""
 
     def __init__(self) -> None:
         self.watches: list[tuple[Collection[str], Callable[[], None]]] = []
@@ -138,7 +138,7 @@ class _NftablesMonitor:
 
 
 def read_generation() -> int:
-    """Return the number that each nftables transaction increments. Raises `OSError`."""
+    """Return the nftables generation id, which each transaction increments. Raises `OSError`."""
     with NetlinkClient(NETLINK_NETFILTER) as kernel:
         (payload,) = kernel.request(_NFT_MSG_GETGEN, bytes(_NFGENMSG_BYTES))
     return int.from_bytes(decode_attributes(payload, _NFGENMSG_BYTES)[_SUBJECT_ATTRIBUTE], "big")

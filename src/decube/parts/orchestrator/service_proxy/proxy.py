@@ -191,7 +191,7 @@ class ServiceProxy:
 
 
 class _SingleStackProxy:
-    """The desired state, rules and health checks of one IP family, which fails on its own."""
+    """The Service proxy for one IP family. Its failures do not affect the other family."""
 
     def __init__(self, node: str, family: IpFamily) -> None:
         self.desired = DesiredProxyState(node, family)
@@ -205,7 +205,7 @@ class _SingleStackProxy:
         self._health_checks = HealthCheckServer(self.desired)
 
     async def sync(self) -> None:
-        """Apply the desired state, and record what fails."""
+        """Sync the proxy rules and health check ports with the Services, and record errors."""
         if self.needs_full_sync:
             self.needs_full_sync = self._proxier.is_synced = False
         try:

@@ -59,7 +59,7 @@ class ProxyHealthServer:
         """Why a port is not open."""
 
     async def listen(self) -> None:
-        """Open the ports that are not open yet, and record those that another program has."""
+        """Listen on the health ports that are not open yet, and record port conflicts."""
         hosts = ["::" if family == IPV6 else ALL_INTERFACES for family in self._is_synced_by_family]
         errors = {}
         for address in (*((host, HEALTH_PORT) for host in hosts), ("127.0.0.1", STATUS_PORT)):

@@ -44,7 +44,7 @@ class TcpRelay:
     def accept(
         self, connect: Connect, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Start relaying a new connection to the one that `connect` opens."""
+        """Start relaying a client's connection to the endpoint connection from `connect`."""
         client_ip = (writer.get_extra_info("peername") or ("",))[0]
         if reason := self._reason_to_reject(client_ip):
             self._on_rejection(reason)

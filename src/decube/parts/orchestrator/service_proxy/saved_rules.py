@@ -41,7 +41,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class SavedRules:
-    """The `nft` script that replaces the tables of one name, in all IP families."""
+    """Saves the IPv4 and IPv6 nftables tables of one name to a file, and restores them."""
 
     def __init__(
         self, data_directory: Path, table: str, problems: NodeProblemTracker, clock: Clock
@@ -58,7 +58,7 @@ class SavedRules:
         self._needs_save = asyncio.Event()
 
     async def restore_until(self, has_desired_state: Awaitable[object]) -> None:
-        """Keep the saved tables loaded until their owner can compute them. Then never again."""
+        """Restore missing or modified nftables rules until the desired state is known."""
         restoring = asyncio.create_task(self._keep_restored(), name="restore-rules")
         try:
             await has_desired_state
@@ -66,12 +66,12 @@ class SavedRules:
             await cancel_and_wait(restoring)
 
     def save_soon(self, snapshot: Callable[[], Iterable[str]]) -> None:
-        """Request a save. `snapshot` is called on the loop, and its result read in a thread."""
+        """Schedule saving the rules. `snapshot` runs on the event loop; a thread iterates it."""
         self._unsaved = snapshot
         self._needs_save.set()
 
     async def keep_saved(self) -> None:
-        """Save the tables after each request until cancelled, and then a last time."""
+        """Save the nftables rules when scheduled, until cancelled; flush a pending save."""
         try:
             while True:
                 await self._needs_save.wait()
@@ -105,7 +105,7 @@ class SavedRules:
         replace_file(self._file, "".join((_first_line(), *script)).encode())
 
     def _read(self) -> str:
-        """Return the script, or "" if this boot has saved none."""
+        """Return the saved `nft` script, or "" if none was saved since the machine booted."""
         with suppress(OSError, ValueError), self._file.open(encoding="utf-8") as file:
             if file.readline() == _first_line():
                 return file.read()

@@ -92,7 +92,7 @@ def load_balancing_chain_name(slots: int, affinity_timeout_s: int, *, is_externa
 
 
 def client_map_of_chain(chain: str) -> str:
-    """Return the map in which a chain remembers clients, or "" without session affinity."""
+    """Return the name of an nftables chain's session affinity map, or "" if it has none."""
     prefix, is_sticky, slots_and_timeout = chain.partition("same_")
     return f"{prefix}clients_{slots_and_timeout.partition('_')[2]}" if is_sticky else ""
 
@@ -185,7 +185,7 @@ def _nft_base_table_script(family: IpFamily) -> str:
 
 
 def _nft_scripts_by_feature(family: IpFamily) -> dict[OptionalServiceFeature, str]:
-    """Return the commands that add each feature. An inserted rule comes before earlier ones."""
+    """Return each optional Service feature's `nft` commands. Later inserted rules match first."""
     syntax, table = NFTABLES_SYNTAX[family], table_of(family)
     ip, frontend = syntax.ip, syntax.destination_type
     frontend_and_client = f"{ip} daddr . {syntax.header_protocol} . th dport . {ip} saddr"

@@ -49,7 +49,7 @@ def has_growing_requests(pod: Pod) -> bool:
 
 
 def resized_pod_status(pod: Pod, status: PodStatus, deferral: str, now: str) -> PodStatus:
-    """Return a pod's next status with its desired resources, or its old ones after a deferral."""
+    """Return a pod's status with the resized resources, or the old ones if resize is deferred."""
     if not _is_resizable(pod):
         return with_resize_status(status, ResizeState(pod, pod), now)
     old, new = _reported_resources(pod), resources_of(pod)

@@ -29,7 +29,7 @@ _PATH_FIELDS: Final = ("credentialBundlePath", "keyPath", "certificateChainPath"
 def validate_certificate_projection(
     projection: VolumeProjection, path: str, errors: FieldErrorList
 ) -> list[str]:
-    """Validate a source if it is of these two kinds, and return the paths of its files."""
+    """Validate a `clusterTrustBundle` or `podCertificate` projection; return its file paths."""
     files: list[str] = []
     if (bundle := projection.get("clusterTrustBundle")) is not None:
         _validate_trust_bundle(bundle, f"{path}.clusterTrustBundle", errors)

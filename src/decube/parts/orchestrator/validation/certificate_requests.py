@@ -61,7 +61,7 @@ def validate_csr_spec(spec: CertificateSigningRequestSpec, errors: FieldErrorLis
 
 
 def _request_error(pem: bytes) -> str:
-    """Return why a request cannot be read, or "". Its signer decides which keys it accepts."""
+    """Return why a PEM CSR cannot be parsed, or "". Key types are left to the signer to check."""
     try:
         load_pem_x509_csr(pem)
     except (ValueError, InvalidVersion):

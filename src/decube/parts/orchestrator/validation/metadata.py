@@ -124,7 +124,7 @@ def validate_object_meta(
 
 
 def is_plain_finalizer(name: str) -> bool:
-    """Return whether a finalizer is neither one of Kubernetes' own nor has a domain and a path."""
+    """Return whether a finalizer name is neither a standard one nor domain-qualified."""
     return "/" not in name and name not in (NAMESPACE_FINALIZER, ORPHAN, FOREGROUND)
 
 

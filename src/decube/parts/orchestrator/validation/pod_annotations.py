@@ -40,7 +40,7 @@ def validate_pod_annotations(pod: Pod | PodTemplateSpec, path: str, errors: Fiel
 
 
 def validate_pod_annotations_update(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
-    """Validate that a pod stays a mirror pod or none, and keeps its AppArmor annotations."""
+    """Validate that an update leaves the mirror pod and AppArmor annotations unchanged."""
     new, old = annotations_of(pod), annotations_of(old_pod)
     if new == old:
         return

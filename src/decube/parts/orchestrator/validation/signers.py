@@ -40,7 +40,7 @@ def validate_signer_name(name: str, path: str, errors: FieldErrorList) -> None:
 
 
 def trust_bundle_name_error(name: str, signer: str) -> str:
-    """Return why a ClusterTrustBundle of a signer, or of none, cannot have a name, or ""."""
+    """Return why a ClusterTrustBundle's name is invalid for its `signerName`, or ""."""
     prefix = f"{signer.replace('/', ':')}:" if signer else ""
     if not signer and ":" in name:
         return 'ClusterTrustBundle without signer name must not have ":" in its name'
@@ -50,7 +50,7 @@ def trust_bundle_name_error(name: str, signer: str) -> str:
 
 
 def pod_certificate_lifetime_s_max(signer: str) -> int:
-    """Return the highest `maxExpirationSeconds` for a signer. Kubernetes' own allow only a day."""
+    """Return a signer's highest `maxExpirationSeconds`: a day for kubernetes.io, else 91 days."""
     domain = signer.partition("/")[0]
     return _DAY_S if f".{domain}".endswith(".kubernetes.io") else 91 * _DAY_S
 

@@ -169,7 +169,7 @@ class CsiNodeWriter:
         self._in_use: list[str] | None = None
 
     def forget_written_state(self) -> None:
-        """Make the next calls write again, because the Node is a new one."""
+        """Forget the drivers and volumes last written, so that a recreated Node gets them too."""
         self._drivers = self._in_use = None
 
     async def publish_registered_drivers(

@@ -16,7 +16,7 @@ _GZIP_WINDOW_BITS: Final = 31
 
 
 class KubeletApi:
-    """Responds to requests that are authorized already."""
+    """Serves kubelet API requests that have already been authorized."""
 
     def __init__(self, sources: NodeSources) -> None:
         self._sources = sources

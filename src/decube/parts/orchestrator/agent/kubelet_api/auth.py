@@ -39,7 +39,7 @@ _REVIEW_S_MAX: Final = 8.0
 
 
 class _Decision(NamedTuple):
-    """A cached result for a credential that was accepted."""
+    """The cached result of authorizing an authenticated client of the kubelet API."""
 
     user: str
     is_allowed: bool
@@ -47,7 +47,7 @@ class _Decision(NamedTuple):
 
 
 class DelegatingAuthorizer:
-    """Asks the API server who a client is and what it may read, and caches the decisions."""
+    """Authorizes kubelet API clients with TokenReviews and SubjectAccessReviews, with a cache."""
 
     def __init__(self, api: KubernetesClient, node: str, clock: Clock) -> None:
         self._api = api.with_timeout(_REVIEW_S_MAX)
@@ -57,7 +57,7 @@ class DelegatingAuthorizer:
         self._invalid_tokens = FailureLimiter(clock)
 
     async def authorize(self, request: Request) -> None:
-        """Raise `Unauthenticated`, `Denied` or `Exhausted`; `Unavailable` if no server decides."""
+        """Authorize a request. Raises `Unauthenticated`, `Denied`, `Exhausted`, `Unavailable`."""
         subresources = _SUBRESOURCES.get(request.path[1:].partition("/")[0], ("proxy",))
         scheme, _, token = request.headers.get("authorization", "").partition(" ")
         token = token.strip() if scheme.lower() == "bearer" else ""
@@ -82,13 +82,13 @@ class DelegatingAuthorizer:
             raise Denied(f'user "{decision.user}" cannot get {resources} of node "{self._node}"')
 
     def _throttle_reviews(self, address: str) -> None:
-        """Raise `Exhausted` for an address with many invalid tokens, which each cost a review."""
+        """Raise `Exhausted` for a client IP with many invalid tokens, to limit TokenReviews."""
         if wait_s := math.ceil(self._invalid_tokens.wait_s(address)):
             message = f"this address has sent too many invalid tokens: wait {wait_s} s"
             raise Exhausted(message, retry_after_s=wait_s)
 
     def _user_of_certificate(self, certificate: Mapping[str, Any] | None) -> dict[str, Any] | None:
-        """Return the `UserInfo` of a verified certificate. A connection can outlast it."""
+        """Return the `UserInfo` of a client certificate, which can expire on an open connection."""
         now_s = self._clock.now().timestamp()
         if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) <= now_s:
             return None
@@ -118,7 +118,7 @@ class DelegatingAuthorizer:
         return _Decision(name, is_allowed, self._clock.monotonic_s() + ttl_s)
 
     async def _review(self, api_version: str, kind: str, spec: Mapping[str, Any]) -> dict[str, Any]:
-        """Create a review, and return its status."""
+        """Create a TokenReview or SubjectAccessReview, and return its status."""
         body = {"apiVersion": api_version, "kind": kind, "spec": spec}
         try:
             review = await self._api.call("POST", f"/apis/{api_version}/{kind.lower()}s", body)

@@ -62,7 +62,7 @@ class KubeletPortListener:
         self._tls_connections_by_address: Counter[str] = Counter()
 
     async def run(self, host: str, port: int) -> None:
-        """Serve until cancelled. While the port is taken, only `nodes/proxy` reaches the API."""
+        """Serve the kubelet API on its port until cancelled, waiting if the port is in use."""
         loop = asyncio.get_running_loop()
         try:
             with await self._listen_when_free(host, port) as listener:
@@ -151,7 +151,7 @@ async def _peek_first_byte(connection: socket.socket) -> bytes:
 async def _open_streams(
     connection: socket.socket, tls: ssl.SSLContext | None
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Hand a connection over to a transport, which closes it after sending all of a response."""
+    """Wrap an accepted socket in asyncio streams, which flush the response before closing it."""
     loop, reader = asyncio.get_running_loop(), asyncio.StreamReader()
     protocol = asyncio.StreamReaderProtocol(reader)
     transport, _ = await loop.connect_accepted_socket(  # With TLS, uvloop returns its own protocol.

@@ -114,7 +114,7 @@ class SummaryProvider:
 
 
 class _SummaryBuilder:
-    """Converts one measurement. Without `disks`, the result has only CPU and memory."""
+    """Builds `/stats/summary` from one usage sample; without `disks`, only CPU and memory."""
 
     def __init__(self, usage: NodeUsage, baseline: _CpuSample, disks: _DiskUsage | None) -> None:
         self._usage = usage
@@ -219,7 +219,7 @@ class _SummaryBuilder:
         return entries
 
     def _build_filesystem_stats(self, stats: FilesystemStats, *, is_shared: bool = False) -> _Json:
-        """With `is_shared`, `stats` describe a part of a filesystem, whose inodes nobody counts."""
+        """Return the summary's `FsStats`, without `inodesUsed` if the filesystem `is_shared`."""
         return {
             "time": self._time,
             "availableBytes": stats.available_bytes,

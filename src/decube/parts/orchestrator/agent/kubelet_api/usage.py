@@ -56,7 +56,7 @@ class ContainerUsage(NamedTuple):
 
     @property
     def image(self) -> str:
-        """The image as the pod names it."""
+        """The image name in the pod's spec."""
         return self.instance.annotations.get(IMAGE_ANNOTATION, self.instance.image_id)
 
 

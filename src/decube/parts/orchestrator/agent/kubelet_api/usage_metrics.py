@@ -56,7 +56,7 @@ _Cgroups = list[tuple[str, "CgroupStats"]]
 
 
 class _Labels(NamedTuple):
-    """cAdvisor's labels of a cgroup. It also sends the empty ones."""
+    """The labels of a cgroup's cAdvisor metrics. Like cAdvisor, it includes empty labels."""
 
     id: str
     sandbox: Sandbox | None = None
@@ -149,7 +149,7 @@ def _add_network_metrics(
 
 
 def resource_metrics_page(usage: NodeUsage) -> MetricsPage:
-    """Return what metrics-server reads. It needs the timestamps."""
+    """Return `/metrics/resource`, with the timestamps that metrics-server needs."""
     page, time_ms = MetricsPage(), usage.time_ns // _NS_PER_MS
     pods = [(format_labels(_pod_labels(pod.sandbox)), pod.stats) for pod in usage.pods]
     containers = list(_label_containers(usage))

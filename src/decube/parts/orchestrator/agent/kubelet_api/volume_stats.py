@@ -63,7 +63,7 @@ class VolumeStatsCache:
         self._results: dict[Path, FilesystemStats] = {}
 
     async def measure_claims(self, pods: Iterable[Pod]) -> dict[tuple[str, str], ClaimStats]:
-        """Return the mounted claims of pods, by the uid of the pod and the name of the volume."""
+        """Return the usage stats of mounted PersistentVolumeClaims, by pod uid and volume name."""
         paths, claims = {}, {}
         for pod in pods:
             metadata = pod["metadata"]
@@ -79,7 +79,7 @@ class VolumeStatsCache:
         return {key: claim._replace(stats=stats.get(key)) for key, claim in claims.items()}
 
     async def measure_directories(self, paths: Mapping[_K, Path]) -> dict[_K, FilesystemStats]:
-        """Return the filesystems of local directories, with only their own `used_bytes`."""
+        """Return filesystem stats for directories; `used_bytes` is the size of the directory."""
         return await self._measure(paths, _read_directory_stats, asyncio.to_thread)
 
     async def _measure(

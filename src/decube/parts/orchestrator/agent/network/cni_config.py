@@ -37,7 +37,7 @@ class CniPaths(NamedTuple):
 
     @property
     def config_file(self) -> Path:
-        """The agent's own configuration."""
+        """The path of the CNI configuration file that the agent writes."""
         return self.config_directory / CNI_CONFIG_FILE
 
     def is_ip_allocated(self, ip: str) -> bool:
@@ -67,7 +67,7 @@ def build_cni_config(paths: CniPaths, pod_cidrs: Sequence[str], mtu: int) -> Con
 
 
 def _build_ipam_range(pod_cidr: str) -> dict[str, str]:
-    """Keep the last IP for the probes between nodes. In IPv4, `host-local` never allocates it."""
+    """Return the `host-local` range of a pod CIDR, without the last IP, which node probes use."""
     if ip_family_of(pod_cidr) == IPV4:
         return {"subnet": pod_cidr}
     return {"subnet": pod_cidr, "rangeEnd": str(ip_network(pod_cidr).broadcast_address - 1)}

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 class ClusterConnector:
-    """Passes what is known about this node and its peers to the paths and to the firewall."""
+    """Keeps inter-node routes and the host firewall in sync with this node and its peers."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
         self,

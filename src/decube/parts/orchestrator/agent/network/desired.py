@@ -137,7 +137,7 @@ NetworkObject = Link | Address | Route | Neighbour | FdbEntry | Sysctl | ConfigF
 
 
 class DesiredNetwork(Struct, frozen=True, kw_only=True):
-    """What one component of the agent needs from the host's network, and what it owns there."""
+    """The links, addresses, routes and other network state that one component needs and owns."""
 
     links: tuple[Link, ...] = ()
     addresses: tuple[Address, ...] = ()

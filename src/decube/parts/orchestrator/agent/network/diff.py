@@ -48,7 +48,7 @@ class NetworkChange(NamedTuple):
 def plan_network_changes(
     desired: DesiredNetwork, observed: ObservedNetwork, contents: Mapping[Path, str]
 ) -> list[NetworkChange]:
-    """Return the changes in the order in which they must be applied.
+    """Return the ordered changes that bring the host's network to the desired state.
 
     `contents` has the current content of those desired sysctls and files that exist.
     """

@@ -34,7 +34,7 @@ _LOOPBACK: Final = {IPV4: "127.0.0.0/8", IPV6: "::1"}
 
 
 class HostPortMapping(NamedTuple):
-    """A port of the node, and the port of a pod to which it leads, in one IP family."""
+    """A `hostPort` and the pod IP and port to which it is forwarded, in one IP family."""
 
     host_ip: str
     """Empty for all addresses of the node."""
@@ -70,7 +70,7 @@ def list_host_port_mappings(spec: PodSpec, pod_ips: Sequence[str]) -> Iterator[H
 
 
 def host_port_script(mappings: Collection[HostPortMapping], networks: ClusterNetworks) -> list[str]:
-    """Return the `nft` commands that replace the tables, leaving no empty one."""
+    """Return the `nft` commands that replace the `hostPort` tables, leaving no empty one."""
     script = []
     for family in networks.families:
         script.append(nft_delete_table_script(family, TABLE_NAME))
@@ -80,7 +80,7 @@ def host_port_script(mappings: Collection[HostPortMapping], networks: ClusterNet
 
 
 async def remove_host_port_rules() -> None:
-    """Delete the tables, and those of `portmap` that forward nothing. Raises `Unavailable`."""
+    """Delete the `hostPort` nftables tables, and unused `portmap` ones. Raises `Unavailable`."""
     await delete_tables_of_both_families(TABLE_NAME)
     for family, syntax in NFTABLES_SYNTAX.items():
         with suppress(Unavailable):  # There is no such table.

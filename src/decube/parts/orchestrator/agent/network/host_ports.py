@@ -49,7 +49,7 @@ _LOOPBACK_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "LoopbackHostPortsFailed
 
 
 class HostPortController:
-    """Loads the rules of host ports, and again when pods or another program change them."""
+    """Keeps the nftables rules for `hostPort` in sync with pods, and repairs outside changes."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
         self,
@@ -93,7 +93,7 @@ class HostPortController:
             self._needs_sync.set()
 
     async def run(self) -> None:
-        """Keep the rules loaded until cancelled, and leave them in place."""
+        """Keep the `hostPort` rules loaded until cancelled, and leave them in place."""
         await self._saved.restore_until(self._wait_until_running_pods_are_tracked())
         await run_all(self._keep_rules_loaded(), self._saved.keep_saved())
 
@@ -128,7 +128,7 @@ class HostPortController:
             self._problems.clear(_FAILED)
 
     async def _wait_until_running_pods_are_tracked(self) -> None:
-        """Until then, only the previous agent's tables have the ports of all pods."""
+        """Wait until all running pods are tracked, so that a sync keeps their host ports."""
         backoff = Backoff(_RELISTS, clock=self._clock)
         while True:
             with suppress(DecubeError):  # The node's status reports a broken runtime.

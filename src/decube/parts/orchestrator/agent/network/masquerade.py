@@ -32,7 +32,7 @@ _FAILED: Final = NodeProblem(NETWORK_DEGRADED, "MasqueradeFailed")
 
 
 class MasqueradeController:
-    """Loads the masquerade rules, and again when the pod CIDRs or another program change them."""
+    """Keeps the masquerade rules in sync with the pod CIDRs, and repairs outside changes."""
 
     def __init__(
         self,
@@ -47,7 +47,7 @@ class MasqueradeController:
         self._clock = clock
 
     async def run(self) -> None:
-        """Keep the rules loaded until cancelled, and leave them in place."""
+        """Keep the masquerade rules loaded until cancelled, and leave them in place."""
         backoff, is_modified = Backoff(_RETRIES, clock=self._clock), asyncio.Event()
         while True:
             try:
@@ -74,7 +74,7 @@ async def load_masquerade_rules(pod_cidrs: Sequence[str], networks: ClusterNetwo
 
 
 async def remove_masquerade_rules(networks: ClusterNetworks) -> None:
-    """Delete the tables. Raises `Unavailable`."""
+    """Delete the nftables tables that masquerade pod traffic. Raises `Unavailable`."""
     await commit_transaction(
         nft_delete_table_script(family, _TABLE) for family in networks.families
     )

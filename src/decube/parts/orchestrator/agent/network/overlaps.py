@@ -123,7 +123,7 @@ class NetworkOverlapDetector:
 
 
 def _is_foreign(link: str, cidr: str) -> bool:
-    """Return whether an address or route is of another program, and names a particular network."""
+    """Return whether a CIDR is a specific host network: not the agent's, loopback or link-local."""
     return (
         link not in ("", "lo")
         and not link.startswith(OWN_INTERFACE_PREFIX)

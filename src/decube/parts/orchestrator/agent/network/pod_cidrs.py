@@ -33,7 +33,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class PodCidrTracker:
-    """Has the Node's `spec.podCIDRs`. While the Node is absent or has none, the last ones stay."""
+    """Tracks the Node's `spec.podCIDRs`, and keeps the last if the Node is absent or has none."""
 
     def __init__(self, cni: CniPaths, problems: NodeProblemTracker) -> None:
         self.cidrs = read_configured_pod_cidrs(cni) if problems.owns_network else ()
@@ -44,7 +44,7 @@ class PodCidrTracker:
         self._outdated_ips: set[str] = set()
 
     async def run(self, nodes: SharedInformer[Node]) -> None:
-        """Follow the Node, which must be the only one in `nodes`, until cancelled."""
+        """Watch this node's pod CIDRs until cancelled. `nodes` must contain only this Node."""
         if not self._problems.owns_network:
             return
         timeout: asyncio.TimerHandle | None = None

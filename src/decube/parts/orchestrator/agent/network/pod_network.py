@@ -65,7 +65,7 @@ class PodNetworkConfig(NamedTuple):
 
 
 def plan_local_cluster_ips(networks: ClusterNetworks) -> DesiredNetwork:
-    """Put the cluster IPs of the API and of DNS on the loopback interface, for the agent."""
+    """Return the desired state with the API and DNS cluster IPs on the loopback interface."""
     ips = (networks.api_address, networks.dns_address)
     is_ipv6 = ip_family_of(networks.api_address) == IPV6
     return DesiredNetwork(
@@ -76,7 +76,7 @@ def plan_local_cluster_ips(networks: ClusterNetworks) -> DesiredNetwork:
 
 
 def plan_bridge_netfilter() -> DesiredNetwork:
-    """Let the rules of Services and policies see the packets between pods of this node."""
+    """Return the desired sysctls that apply Service and NetworkPolicy rules to bridged traffic."""
     return DesiredNetwork(sysctls=tuple(_BRIDGE_NETFILTER.values()))
 
 

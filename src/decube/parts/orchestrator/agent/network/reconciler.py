@@ -50,7 +50,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class NetworkContribution(NamedTuple):
-    """One component's part of the desired network, and the node problem for its failures."""
+    """One component's source of desired network state, and the node problem for its failures."""
 
     problem: NodeProblem
     impact: str
@@ -64,7 +64,7 @@ class NetworkContribution(NamedTuple):
 
 
 class HostNetworkReconciler:
-    """Reconciles the host's network with all contributions, and reports failures as problems."""
+    """Reconciles the host's network with all components' desired state, and reports failures."""
 
     def __init__(self, problems: NodeProblemTracker, clock: Clock) -> None:
         self.observed = ObservedNetwork()
@@ -80,7 +80,7 @@ class HostNetworkReconciler:
         self._links_with_neighbours: set[int] = set()
 
     def add(self, contribution: NetworkContribution) -> None:
-        """Add a contribution, or replace the one with the same problem."""
+        """Register a component's desired network state, replacing one with the same problem."""
         self._contributions[contribution.problem] = contribution
         self.request_sync()
 
@@ -103,7 +103,7 @@ class HostNetworkReconciler:
                 await self._wait_until_sync_is_due()
 
     async def reconcile(self) -> None:
-        """Make the network match all contributions now, and report or clear their problems."""
+        """Apply all desired state to the host's network now, and report or clear node problems."""
         async with self._lock:
             self._is_requested.clear()
             contributions = list(self._contributions.values())
@@ -130,7 +130,7 @@ class HostNetworkReconciler:
             self._problems.clear(part.problem)
 
     def _watch(self, outcomes: Iterable[_Outcome]) -> None:
-        """Note the files to poll, and the links whose neighbours matter."""
+        """Record which files to poll for changes, and on which links to watch neighbour entries."""
         self._polled_contents, self._links_with_neighbours = {}, set()
         for outcome in outcomes:
             self._polled_contents |= outcome.contents
@@ -164,7 +164,7 @@ async def ensure_network(*planners: NetworkPlanner) -> None:
 
 
 async def observe_network() -> ObservedNetwork:
-    """Return the kernel's state. Raises `Unavailable`."""
+    """Return the host's current links, addresses, routes and neighbours. Raises `Unavailable`."""
     try:
         # In a thread, because the kernel makes it wait for other changes of the network.
         return await asyncio.to_thread(rtnetlink.read_host_network)
@@ -189,7 +189,7 @@ async def apply_network_changes(changes: Iterable[NetworkChange]) -> dict[Networ
 
 
 class _Outcome(NamedTuple):
-    """One contribution's desired state, and how the host differs from it."""
+    """One component's desired network state, and how the host differs from it."""
 
     desired: DesiredNetwork | None
     contents: dict[Path, str]
@@ -198,7 +198,7 @@ class _Outcome(NamedTuple):
 
 
 async def _apply_and_log_changes(changes: Sequence[NetworkChange]) -> dict[NetworkChange, str]:
-    """Apply changes, and log them: an administrator may wonder what has undone theirs."""
+    """Apply changes to the host's network, and log them for administrators."""
     errors = await apply_network_changes(changes)
     applied = [
         str(change)
@@ -215,7 +215,7 @@ async def _converge(
     planners: Sequence[NetworkPlanner],
     apply: Callable[[Sequence[NetworkChange]], Awaitable[dict[NetworkChange, str]]],
 ) -> tuple[ObservedNetwork, list[_Outcome]]:
-    """Plan and apply changes until none is left or helps. Raises `Unavailable`."""
+    """Plan and apply network changes until none remain or succeed. Raises `Unavailable`."""
     errors: dict[NetworkChange, str] = {}
     attempts: list[set[NetworkChange]] = []
     while True:

@@ -30,7 +30,7 @@ class Uplink:
         } | dict.fromkeys(map(ip_address, node_addresses), "address")
 
     def find_conflict(self, cidr: str) -> str:
-        """Describe the IP of the uplink that a CIDR or IP would hide, or return ""."""
+        """Return an error message if a CIDR contains a node or gateway IP, else ""."""
         network = ip_network(cidr)
         for ip, role in self._roles.items():
             if ip in network:
@@ -38,6 +38,6 @@ class Uplink:
         return ""
 
     def verify_no_conflict(self, cidrs: Iterable[str]) -> None:
-        """Raise `Unavailable` if one of these CIDRs or IPs would hide an IP of the uplink."""
+        """Raise `Unavailable` if one of these CIDRs or IPs contains a node or gateway IP."""
         if conflict := next(filter(None, map(self.find_conflict, cidrs)), ""):
             raise Unavailable(f"{conflict}: renumber the machine's network")

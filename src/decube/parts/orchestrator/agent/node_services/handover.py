@@ -23,19 +23,19 @@ _UCRED: Final = struct.Struct("3i")
 
 
 class Handover(NamedTuple):
-    """The sockets of a standby, which serves them until it is dismissed."""
+    """The sockets received from the standby process, which serves them until dismissed."""
 
     connection: socket.socket
     sockets: list[socket.socket]
 
     def dismiss(self) -> None:
-        """Tell the standby to finish its requests and exit."""
+        """Tell the standby process to finish its requests and exit."""
         with suppress(OSError), self.connection:
             self.connection.send(DISMISS)
 
 
 def request_handover() -> Handover | None:
-    """Get the sockets of this machine's standby; None if there is none. Blocks."""
+    """Get the DNS and API sockets from the standby process; None if there is none. Blocks."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.settimeout(_TIMEOUT_S)
     with suppress(OSError):
@@ -50,7 +50,7 @@ def request_handover() -> Handover | None:
 
 
 def stop_standby() -> None:
-    """Stop this machine's standby, if it has one, and wait until it has exited. Blocks."""
+    """Stop the standby DNS and API proxy process, if any, and wait for its exit. Blocks."""
     if handover := request_handover():
         for inherited in handover.sockets:
             inherited.close()

@@ -48,7 +48,7 @@ _NO_STANDBY: Final = NodeProblem(DNS_DEGRADED, "DNSWithoutStandby")
 
 
 class NodeServiceManager:
-    """Owns the listening sockets of DNS and the API's address. Its servers get duplicates."""
+    """Owns the node's listening sockets for cluster DNS and for the API's cluster IP."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
         self,
@@ -107,14 +107,14 @@ class NodeServiceManager:
                 )
 
     def _report_rejection(self, reason: str) -> None:
-        """Report the first connection that the relay rejects, for a minute."""
+        """Report a node problem for one minute when the API relay rejects a connection."""
         if _API_RELAY_FULL not in self._problems.messages:
             self._problems.report(_API_RELAY_FULL, f"connections to the API are rejected: {reason}")
             loop = asyncio.get_running_loop()
             loop.call_later(_REJECTION_REPORTED_S, self._problems.clear, _API_RELAY_FULL)
 
     async def keep_standby(self) -> None:
-        """Keep a dormant standby with the current sockets and servers. Cancelling wakes it."""
+        """Keep an idle standby process, which serves DNS and the API IP once this is cancelled."""
         while True:
             try:
                 await self._hold_dormant_standby()
@@ -125,7 +125,7 @@ class NodeServiceManager:
                 await self._clock.sleep(_RETRY_S)
 
     async def _hold_dormant_standby(self) -> None:
-        """Start a standby, and remove it when it is outdated or has died. Raises `OSError`."""
+        """Run an idle standby process until it is outdated or has died. Raises `OSError`."""
         loop, control = asyncio.get_running_loop(), self._open_control_socket()
         self._is_standby_outdated.clear()
         servers = frozenset(self._servers.addresses.all())
@@ -198,7 +198,7 @@ class NodeServiceManager:
         return self._control
 
     def _adopt_or_close(self, inherited: socket.socket) -> None:
-        """Keep a socket of the previous standby, unless that served another cluster's networks."""
+        """Reuse a socket of the previous standby process, or close one of another cluster."""
         wanted = ((self._networks.dns_address, DNS_PORT), (self._networks.api_address, API_PORT))
         if inherited.family == socket.AF_UNIX:
             self._control = inherited

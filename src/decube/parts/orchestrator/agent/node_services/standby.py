@@ -37,7 +37,7 @@ _CLOCK: Final = SystemClock()
 
 
 class StandbyConfig(NamedTuple):
-    """The argument of the process, as a JSON object. After an upgrade, newer code may read it."""
+    """The JSON argument of the standby process. After an upgrade, newer code may read it."""
 
     descriptors: list[int]
     data_directory: str
@@ -48,12 +48,12 @@ class StandbyConfig(NamedTuple):
 
 
 def has_pods(data_directory: Path) -> bool:
-    """Return whether the node has any pod, and so a use for a standby."""
+    """Return whether the node has any pod, and so needs DNS while no agent runs."""
     return any((data_directory / "pods").glob("*"))
 
 
 class _Standby:
-    """Serves the inherited sockets, and passes them on."""
+    """Serves DNS and the API's cluster IP while no agent runs, then hands over its sockets."""
 
     def __init__(self, config: StandbyConfig) -> None:
         self._config = config
@@ -109,7 +109,7 @@ class _Standby:
                 self._is_dismissed.set()
 
     async def _wait_until_unneeded(self) -> None:
-        """Return without pods, or after a downgrade to an agent that waits for the ports."""
+        """Wait until the node has no pods, or an older agent without handover needs the ports."""
         checks_with_other_agent = 0
         while has_pods(self._directory) and checks_with_other_agent <= 1:
             await _CLOCK.sleep(_CHECK_INTERVAL_S)

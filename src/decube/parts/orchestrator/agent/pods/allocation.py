@@ -41,7 +41,7 @@ _FILE: Final = "allocation.json"
 
 
 class Resize(msgspec.Struct, kw_only=True):
-    """An allocation that is not actuated yet."""
+    """An in-place pod resize that is allocated, but not yet applied to the containers."""
 
     generation: int
     pod_level: ResourceRequirements
@@ -63,13 +63,13 @@ class Resize(msgspec.Struct, kw_only=True):
 
 
 class Allocation(msgspec.Struct):
-    """The resources of a pod on its node."""
+    """The resources that the node has allocated to a pod, and its in-place resize in progress."""
 
     resources: PodResources
     resize: Resize | None = None
 
     def start_resize(self, pod: Pod, state: PodRuntimeState) -> None:
-        """Allocate a pod's desired resources, and note what its containers need to follow them."""
+        """Allocate a pod's desired resources, and record which containers to resize or restart."""
         old, new = self.resources, resources_of(pod)
         old_limits = pod_resources(with_resources(pod, old))
         earlier = self.resize

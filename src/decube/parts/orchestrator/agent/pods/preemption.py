@@ -42,7 +42,7 @@ def _may_preempt(pod: Pod, victim: Pod) -> bool:
 
 
 def _select_fewest_pods(missing: Mapping[str, int], pods: list[Pod]) -> list[Pod]:
-    """Take the pod that covers most of what is missing, and the smaller one of equals, in turn."""
+    """Select preemption victims greedily: the pod that frees most of the shortage goes first."""
 
     def sort_key(pod: Pod) -> tuple[float, int, int]:
         rest, requests = _subtract_requests(missing, [pod]), admission_requests(pod)

@@ -68,7 +68,7 @@ class PodResizer:
         return limits if resize is None else resize.widen(limits)
 
     def mark_restarting_containers(self, state: PodRuntimeState) -> PodRuntimeState:
-        """Return a runtime state that names the containers which a resize replaces."""
+        """Return the runtime state with the containers marked that a resize must restart."""
         resize = self._allocation.resize
         return state._replace(resized_ids=frozenset(() if resize is None else resize.restarting))
 

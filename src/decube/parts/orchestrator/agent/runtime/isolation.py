@@ -75,7 +75,7 @@ def verify_runtime_isolates_pod(pod: Pod, features: RuntimeFeatures) -> None:
 
 
 def ensure_id_range(pod_directory: Path) -> IdRange:
-    """Return the host IDs of a pod, which no pod beside it has. Raises `Internal`."""
+    """Allocate or return a pod's unique host ID range for its user namespace. Raises `Internal`."""
     file = pod_directory / _FIRST_ID_FILE
     try:
         if not file.exists():

@@ -218,7 +218,7 @@ class _ContainerActionPlanner:
         return False
 
     def _back_off(self, exited: ContainerInstance) -> bool:
-        """Return whether a restart has to wait, and if so, request a sync for its time."""
+        """Return whether a container is in restart backoff, and if so, requeue for when it ends."""
         elapsed_s = (self._now_ns - exited.finished_ns) / _NS_PER_S
         remaining_s = restart_backoff_s(exited) - elapsed_s
         if remaining_s <= 0 or elapsed_s < 0:  # The clock may have been set back.

@@ -30,7 +30,7 @@ _NS_PER_S: Final = 10**9
 
 
 def with_reported_instances(pod: Pod, state: PodRuntimeState, now_ns: int) -> PodRuntimeState:
-    """Complete a pod's runtime state with the instances in its status.
+    """Add the container instances that only the pod's status knows to its runtime state.
 
     One that was reported as running, and that the runtime lacks, has exited with `STATUS_UNKNOWN`.
     """

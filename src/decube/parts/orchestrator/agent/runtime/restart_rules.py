@@ -25,23 +25,23 @@ ROUND_ANNOTATION: Final = "agent.decube.io/restart-round"
 
 
 class RestartRound(NamedTuple):
-    """The round in which a pod's containers start now. It is 0 until they are all restarted."""
+    """How many times `RestartAllContainers` has restarted a pod's containers; initially 0."""
 
     number: int = 0
     trigger: ContainerInstance | None = None
     """The instance whose exit has begun this round, until a container has started in it."""
 
     def includes(self, instance: ContainerInstance) -> bool:
-        """Return whether an instance has started in this round."""
+        """Return whether a container instance started in this `RestartAllContainers` round."""
         return _round_number_of(instance) == self.number
 
     def filter_state(self, state: PodRuntimeState) -> PodRuntimeState:
-        """Return a pod's state without the instances of earlier rounds."""
+        """Return a pod's state without the containers from before `RestartAllContainers`."""
         return state._replace(containers=list(filter(self.includes, state.containers)))
 
 
 def current_restart_round(pod: Pod, state: PodRuntimeState) -> RestartRound:
-    """Return the round of a pod, like the kubelet's `ShouldAllContainersRestart`."""
+    """Return a pod's `RestartAllContainers` round, like `ShouldAllContainersRestart`."""
     latest = RestartRound(max(map(_round_number_of, state.containers), default=0))
     for container in init_and_regular_containers(pod["spec"]):
         instance = state.latest_container_instance(container["name"])

@@ -255,7 +255,7 @@ def _ephemeral_container_status(
 
 
 def _terminate_waiting_container(status: ContainerStatus) -> ContainerStatus:
-    """End the wait of a container that never started in a terminal pod, like `TerminatePod`."""
+    """Mark a container that never started in a terminal pod as terminated, like `TerminatePod`."""
     if "waiting" in status["state"]:
         return {**status, "state": {"terminated": STATUS_UNKNOWN}}
     return status

@@ -53,7 +53,7 @@ _OVERDUE_AFTER: Final = timedelta(minutes=10)
 
 
 class PodCertificateIssuer:
-    """Keeps a valid key and certificate chain for one source of one pod."""
+    """Requests and renews the key and certificate of one `podCertificate` volume source."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class PodCertificateIssuer:
         self._problem = f"the signer {source.get('signerName')} has not issued it yet"
 
     def files(self, volume: Path) -> dict[str, bytes]:
-        """Return the source's files by path, or those in the volume. Raises `PodConfigError`."""
+        """Return the pod's key and certificate files by path. Raises `PodConfigError`."""
         if self._files:
             return self._files
         try:
@@ -153,7 +153,7 @@ class PodCertificateIssuer:
     async def _wait_for_decision(
         self, request: PodCertificateRequest
     ) -> PodCertificateRequestStatus:
-        """Watch a request. Raises `Unavailable` if it is deleted, as it is after 15 minutes."""
+        """Wait until a PodCertificateRequest is decided. Raises `Unavailable` if deleted."""
         namespace, name = key_of(request)
         query = {
             "fieldSelector": f"spec.nodeName={request['spec']['nodeName']},metadata.name={name}"

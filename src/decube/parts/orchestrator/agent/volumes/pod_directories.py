@@ -33,7 +33,7 @@ _ROOTS: Final = (_SUB_PATHS, _PODS)
 
 
 class PodDirectoryStore:
-    """Names the directories of pods, and orders changes to them before their removal."""
+    """Locates pod directories, and finishes pending changes to them before removing them."""
 
     def __init__(self, data_directory: Path) -> None:
         self._data = data_directory

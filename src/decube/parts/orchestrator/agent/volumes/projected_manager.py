@@ -183,7 +183,7 @@ class ProjectedVolumeManager:
                     await wait_at_most(self._needs_sync.wait(), backoff.next_delay_s())
 
     def _source_tasks(self) -> dict[Hashable, Callable[[], Coroutine[None, None, None]]]:
-        """Return what follows each source of all volumes: a watch, or a certificate's issuer."""
+        """Return a task for each volume source: an API watch, or a pod certificate issuer."""
         tasks: dict[Hashable, Callable[[], Coroutine[None, None, None]]] = {}
         for volume in self._all_volumes():
             for source in volume.sources:
@@ -303,12 +303,12 @@ def _write_files(
 
 
 def _needs_tmpfs(spec: Volume, path: Path) -> bool:
-    """Return whether a volume belongs in memory, and is not there."""
+    """Return whether a volume should be on a tmpfs, but is not yet."""
     return "configMap" not in spec and not path.is_mount()
 
 
 def _drop_content(item: Mapping[str, Any]) -> dict[str, Any]:
-    """Reduce a watched object to what identifies its version."""
+    """Reduce a watched object to its namespace, name, `resourceVersion` and `immutable`."""
     metadata = item["metadata"]
     identity = {key: metadata.get(key, "") for key in ("namespace", "name", "resourceVersion")}
     return {"metadata": identity, "immutable": item.get("immutable")}

@@ -31,7 +31,7 @@ CERTIFICATES_GROUP: Final = CERTIFICATE_SIGNING_REQUESTS.group
 
 
 class SignerAuthorizer:
-    """Checks that a user may speak for the signer of a request or a trust bundle."""
+    """Checks a user's permission for the `signerName` of a CSR or a ClusterTrustBundle."""
 
     def __init__(self, guard: AlwaysOnGuard) -> None:
         self._guard = guard

@@ -62,7 +62,7 @@ class FlowControlFilter:
         self._rejections: Counter[tuple[str, str, str]] = Counter()
 
     async def admit(self, request: ApiRequest, user: User) -> None:
-        """Wait until a request has a seat, which it must release. Raises `StatusError`."""
+        """Wait for a concurrency seat, which the request must release. Raises `StatusError`."""
         request_class = self._classify(request, user)
         if request_class is None:
             return

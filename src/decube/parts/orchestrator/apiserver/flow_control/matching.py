@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
 
 class RequestDigest(NamedTuple):
-    """All that a FlowSchema can see of a request. `resource` is "" for a non-resource URL."""
+    """The request attributes that FlowSchemas match on. `resource` is "" for a non-resource URL."""
 
     user: str
     groups: tuple[str, ...]

@@ -69,7 +69,7 @@ class PriorityLevel:
             del self.queues[flow]
 
     def dispatch_next(self) -> None:
-        """Give a seat to the oldest request of the flow whose turn it is."""
+        """Dispatch the oldest queued request of the next flow, in round-robin order."""
         flow = next(iter(self.queues))
         queue = self.queues[flow] = self.queues.pop(flow)
         waiter = queue[0]
@@ -79,7 +79,7 @@ class PriorityLevel:
 
 
 class SeatAllocator:
-    """Gives requests the seats of their priority levels, like upstream's `QueueSet`s."""
+    """Allocates each priority level's seats (concurrency slots), like upstream's `QueueSet`."""
 
     def __init__(self, clock: Clock) -> None:
         self.levels: dict[str, PriorityLevel] = {}
@@ -108,7 +108,7 @@ class SeatAllocator:
         return True
 
     async def acquire(self, level: PriorityLevel, flow: Flow) -> str:
-        """Wait for a seat after `acquire_nowait` has failed. Return why there is none, or ""."""
+        """Queue for a seat after `acquire_nowait` failed. Return the rejection reason, or ""."""
         if not level.waiting_max:
             return "concurrency-limit"
         is_full = (
@@ -123,7 +123,7 @@ class SeatAllocator:
         return "queue-full" if is_full else "time-out"
 
     def release(self, level: PriorityLevel) -> None:
-        """Return a seat."""
+        """Release a request's seat, and dispatch queued requests."""
         level.executing -= 1
         if self._waiting:
             self._dispatch_waiting_requests()

@@ -115,7 +115,7 @@ class AggregatedApiHandler:
 
 
 def _normalize_url(request: ApiRequest) -> str:
-    """Make a request's path and query mean what they mean to Go; return them for forwarding."""
+    """Normalize a request's path and query as a Go server parses them; return the URL to proxy."""
     request.path = quote(unquote_to_bytes(request.path.encode("latin-1")), safe="/:@*,=+$&")
     # A server that cleans the path would serve another resource than the authorized one.
     if "//" in request.path or {".", ".."} & set(request.path.split("/")):
@@ -128,7 +128,7 @@ def _normalize_url(request: ApiRequest) -> str:
 
 
 def _headers_for_extension_server(request: ApiRequest) -> list[tuple[str, str]]:
-    """Return a request's headers, without its credentials and those about its own connection."""
+    """Return the request headers to forward, without credentials and hop-by-hop headers."""
     listed = {name.strip().lower() for name in request.header(b"connection").split(",")}
     received = ((name.decode("latin-1"), value) for name, value in request.scope["headers"])
     headers = [
@@ -148,7 +148,7 @@ def _headers_for_extension_server(request: ApiRequest) -> list[tuple[str, str]]:
 
 
 async def _response_for_client(response: Connection) -> Response | HijackedResponse:
-    """Return a short response as a whole, and any other as a stream. Raises `Unavailable`."""
+    """Buffer a short response of an extension server, or else stream it. Raises `Unavailable`."""
     if not is_success(response.status) and response.header("location"):
         # The client would repeat the request, with its credentials, at an address of any choice.
         raise Unavailable("the backend attempted to redirect this request, which is not permitted")

@@ -242,7 +242,7 @@ def _legacy_discovery_entries(kind: ResourceKind) -> Iterable[dict[str, Any]]:
 
 
 def _storage_version_hash(kind: ResourceKind) -> str:
-    """Return the value whose change tells migrators to rewrite objects: `StorageVersionHash`."""
+    """Return a kind's `storageVersionHash`, whose change triggers storage version migration."""
     group, version = storage_group_and_version(kind)
     digest = hashlib.sha256(f"{group}/{version}/{kind.kind}".encode()).digest()
     return base64.b64encode(digest[:8]).decode()

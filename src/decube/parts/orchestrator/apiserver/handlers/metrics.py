@@ -22,7 +22,7 @@ _OK: Final = 200
 
 
 class MetricsHandler:
-    """Serves the metrics in `registry`, and those that only kube-apiserver's scrapers need."""
+    """Serves Prometheus metrics: those in `registry`, and kube-apiserver's standard ones."""
 
     def __init__(
         self, readiness: ApiServerReadinessTracker, flow_control: FlowControlFilter

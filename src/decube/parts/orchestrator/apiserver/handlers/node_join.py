@@ -161,7 +161,7 @@ class NodeJoinHandler:
         return json_response({"certificate": certificate, "ca": signer.ca_pem.decode()}, _CREATED)
 
     async def _list_service_cidrs(self) -> list[str]:
-        """Return the cluster's own Service networks, and those that ServiceCIDRs add."""
+        """Return the configured Service IP ranges, and those of all ServiceCIDR objects."""
         cidrs = list(self._networks.service_cidrs)
         for added in await self._listers.list_objects(SERVICE_CIDRS):
             cidrs += added.get("spec", {}).get("cidrs") or ()

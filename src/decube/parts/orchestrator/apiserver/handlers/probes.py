@@ -61,7 +61,7 @@ def health_endpoint_response(
 def _run_checks(
     endpoint: str, excluded_alarm: str, readiness: ApiServerReadinessTracker
 ) -> dict[str, str]:
-    """Return why each check of an endpoint fails, or "". Only `/readyz` waits for the start."""
+    """Run the health checks; return each one's failure, or "". Only `/readyz` needs start-up."""
     failures = {"ping": "", "etcd": ""}
     if (server := readiness.server) is not None:
         alarm = "" if endpoint == _LIVE or server.alarm() == excluded_alarm else server.alarm()

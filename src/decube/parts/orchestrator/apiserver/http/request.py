@@ -63,7 +63,7 @@ class ApiRequest:
         return self._cleanup
 
     def release_seat(self) -> None:
-        """Return the request's seat to its priority level, if it has one."""
+        """Release the request's API Priority and Fairness seat, if it holds one."""
         if (release := self.seat_releaser) is not None:
             self.seat_releaser = None
             release()
@@ -117,7 +117,7 @@ class ApiRequest:
 
     @property
     def warnings(self) -> list[str]:
-        """The warnings for the client, which every kind of response has, also an error."""
+        """The messages for the `Warning` headers of the response, including an error response."""
         if self.target is None:
             return []
         kind = self.target.kind

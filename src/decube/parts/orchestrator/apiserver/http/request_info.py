@@ -58,7 +58,7 @@ class ResourceRequest(NamedTuple):
 
     @property
     def scope_namespace(self) -> str:
-        """The namespace that roles and FlowSchemas see. A Namespace counts as inside itself."""
+        """The namespace for RBAC and FlowSchema matching. For a Namespace object, its name."""
         return self.name if self.kind.group_resource == "namespaces" else self.namespace
 
 
@@ -146,7 +146,7 @@ def parse_request_info(method: str, path: str, query: QueryParameters) -> Reques
 def parse_resource_request(
     method: str, path: str, query: QueryParameters
 ) -> ResourceRequest | None:
-    """Return what a request for an aggregated or unknown resource needs permission for.
+    """Return the authorization attributes of a request for an aggregated or unknown resource.
 
     None for a non-resource URL, such as a discovery document.
     """

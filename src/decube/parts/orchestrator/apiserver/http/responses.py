@@ -79,7 +79,7 @@ def add_warning_headers(response: Response, warnings: Iterable[str]) -> Response
 def with_warnings(
     response: Response | ChunkedResponse | HijackedResponse, warnings: Sequence[str]
 ) -> Response | ChunkedResponse | HijackedResponse:
-    """Return a response that has these warnings too, unless it is relayed from elsewhere."""
+    """Return the response with `Warning` headers added, unless it is a relayed one."""
     if isinstance(response, ChunkedResponse):
         return response._replace(warnings=[*warnings, *response.warnings])
     return add_warning_headers(response, warnings) if isinstance(response, Response) else response

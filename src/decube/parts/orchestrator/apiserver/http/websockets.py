@@ -57,7 +57,7 @@ def read_handshake(request: ApiRequest) -> None:
 
 
 def wrap_send_for_watch(request: ApiRequest, send: Send) -> Send:
-    """Return a `send` that makes each watch event a text message, if the client asks for that."""
+    """Wrap the ASGI `send` to send watch events as WebSocket text messages, if requested."""
     if not (offered := _offered_subprotocols(request)):
         return send
     scope = cast("Scope", request.scope)
@@ -65,7 +65,7 @@ def wrap_send_for_watch(request: ApiRequest, send: Send) -> Send:
 
 
 def wrap_send_for_log(request: ApiRequest, send: Send) -> Send:
-    """Return a `send` that streams a log like upstream's `wsstream.Reader`, if the client asks."""
+    """Wrap the ASGI `send` to stream a log over WebSocket if requested, like `wsstream.Reader`."""
     if (protocol := select_log_subprotocol(request)) is None:
         return send
     scope = cast("Scope", request.scope)
@@ -85,7 +85,7 @@ def select_log_subprotocol(request: ApiRequest) -> bytes | None:
 
 
 def _offered_subprotocols(request: ApiRequest) -> list[bytes]:
-    """Return the offered subprotocols, or none at all if the response needs no framing here."""
+    """Return the client's WebSocket subprotocols, or [] if the response needs no framing here."""
     offered = offered_subprotocols(_subprotocol_header(request)) if request.is_websocket else []
     # The REST port frames the web page's streams itself.
     return [] if PROTOCOL in offered else offered

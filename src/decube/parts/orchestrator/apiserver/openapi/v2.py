@@ -48,7 +48,7 @@ _Fragment = tuple[bytes, ...]
 
 
 class _Format(NamedTuple):
-    """An encoding in which the members of a section can be encoded apart, and joined later."""
+    """An OpenAPI v2 encoding (JSON or protobuf), whose parts are encoded separately and joined."""
 
     content_type: bytes
     encode_members: Callable[[str, Mapping[str, Any]], bytes]
@@ -113,7 +113,7 @@ async def openapi_v2_response(
 
 
 def openapi_v2_json(kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...] = ()) -> bytes:
-    """Return the document in JSON. This blocks."""
+    """Return the OpenAPI v2 document as JSON. Blocks the calling thread."""
     return _assemble_document(_JSON, _collect_fragments(_JSON, kinds, aggregated))
 
 
@@ -154,7 +154,7 @@ class _Definition(msgspec.Struct):
 
 
 def _read_built_in_definitions() -> dict[str, msgspec.Raw]:
-    """Return the definitions undecoded: decoded all at once, they would leave a larger heap."""
+    """Return the built-in OpenAPI definitions as raw JSON, to keep memory usage low."""
     content = gzip.decompress(files(schema).joinpath("openapi", _DEFINITIONS_FILE).read_bytes())
     return msgspec.json.decode(content, type=dict[str, msgspec.Raw])
 
@@ -196,7 +196,7 @@ class _ForeignDocument(msgspec.Struct):
 
 @lru_cache(maxsize=2)
 def _aggregated_fragments(wire_format: _Format, documents: tuple[bytes, ...]) -> list[_Fragment]:
-    """Encode what the documents of extension API servers add, like `MergeSpecs`.
+    """Encode the OpenAPI paths and definitions of extension API servers, like `MergeSpecs`.
 
     Each repeats definitions such as `ObjectMeta`. The first member with a name wins.
     """

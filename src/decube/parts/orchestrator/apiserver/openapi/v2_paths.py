@@ -50,7 +50,7 @@ _PARAMETER_TYPES: Final = {
 
 
 class _Action(NamedTuple):
-    """An HTTP method, its `x-kubernetes-action`, the start of its id, and its query parameters."""
+    """An HTTP method with its `x-kubernetes-action`, `operationId` prefix and query parameters."""
 
     method: str
     name: str
@@ -74,7 +74,7 @@ _WATCH_LIST: Final = _Action("get", "watchlist", "watch", _LIST)
 
 
 class _Route(NamedTuple):
-    """An action on a path below the group version. `subject` is the end of its id."""
+    """An operation on a path below the group version. `subject` is the `operationId` suffix."""
 
     path: str
     action: _Action

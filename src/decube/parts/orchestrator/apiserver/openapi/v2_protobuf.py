@@ -19,7 +19,7 @@ _CONTINUES: Final = 0x80
 
 
 def encode_members(section: str, members: Mapping[str, Any]) -> bytes:
-    """Encode members of `paths`, `definitions` or `parameters`. They can be undecoded JSON."""
+    """Encode entries of `paths`, `definitions` or `parameters` as protobuf. Accepts raw JSON."""
     _, encode = _SECTIONS[section]
     return b"".join(
         encode({name: msgspec.json.decode(value) if isinstance(value, msgspec.Raw) else value})
@@ -90,7 +90,7 @@ def _message(fields: Mapping[str, _Encoder], extensions: int) -> _Encoder:
 
 
 def _schema(schema: object) -> bytes:
-    """Encode a schema. Unlike `_SCHEMA`, this exists for the fields of a schema to refer to."""
+    """Encode a schema as protobuf. Wraps `_SCHEMA`, so that its definition can be recursive."""
     return _SCHEMA(schema)
 
 

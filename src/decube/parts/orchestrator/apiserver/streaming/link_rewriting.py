@@ -63,13 +63,13 @@ _WINDOW_BITS: Final[Mapping[bytes, int]] = {b"gzip": 31, b"deflate": 15}
 
 
 class LinkRewriter(NamedTuple):
-    """Puts `prefix` before absolute paths, also in URLs with one of the server's own `hosts`."""
+    """Prepends the proxy's `prefix` to absolute paths, and to URLs of the backend's `hosts`."""
 
     prefix: bytes
     hosts: frozenset[bytes]
 
     def rewrite_url(self, url: bytes) -> bytes:
-        """Return the URL under which the proxy's client reaches a link's target."""
+        """Rewrite a backend's link so that it goes through the API server's proxy."""
         if origin := _ORIGIN.match(url):
             if origin[1] not in self.hosts:
                 return url
@@ -107,7 +107,7 @@ class RewritingSender:
         self._html = bytearray()
 
     async def send(self, message: dict[str, Any]) -> None:
-        """Pass a message on, or collect it if it belongs to a page."""
+        """Forward an ASGI message, or buffer it if it is part of an HTML page to rewrite."""
         if message["type"] == "http.response.start":
             headers = self._rewrite_headers(message["headers"])
             message = {**message, "headers": headers}
@@ -149,7 +149,7 @@ def _is_whole_html(status: int, headers: Mapping[bytes, bytes]) -> bool:
 
 
 def _decompress(body: bytes, encoding: bytes) -> bytes | None:
-    """Return None for an unknown encoding, damaged data, or more than `HTML_BYTES_MAX`."""
+    """Decompress a body; None for an unknown encoding, corrupt data, or over `HTML_BYTES_MAX`."""
     if encoding not in _WINDOW_BITS:
         return None
     stream = zlib.decompressobj(_WINDOW_BITS[encoding])

@@ -63,7 +63,7 @@ class _ProxySchemeNamePort(NamedTuple):
 
 
 class _Backend(NamedTuple):
-    """Where a request goes: the node's agent, and the fields of the task that it gets."""
+    """The target of a proxied request: a node, and the fields of the task sent to its agent."""
 
     node: str
     kind: str

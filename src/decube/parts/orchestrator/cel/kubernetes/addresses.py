@@ -56,7 +56,7 @@ class CidrValue(OpaqueValue):
     prefix_length: int
 
     def prefix_of(self, address: IPv4Address | IPv6Address) -> int:
-        """Return an address of the same family without the bits after this prefix length."""
+        """Return an IP address as an integer, with the host bits of this CIDR set to zero."""
         host_bits = address.max_prefixlen - self.prefix_length
         return int(address) >> host_bits << host_bits
 

@@ -33,7 +33,7 @@ _CHECK_COST: Final = 350_000
 
 
 class AccessQuestion(NamedTuple):
-    """Whether the requesting user, or a service account, may use a verb on a path or resource."""
+    """The attributes of an authorization check that a CEL expression makes with `authorizer`."""
 
     service_account: tuple[str, str] | None = None
     path: str = ""
@@ -52,13 +52,13 @@ class _Check(OpaqueValue):
 
 
 class Authorizer(_Check):
-    """The value of `authorizer`."""
+    """The CEL variable `authorizer`, with which admission policies check permissions."""
 
     cel_type = AUTHORIZER
 
 
 class ResourceCheck(_Check):
-    """A question about a resource, such as `authorizer.requestResource`."""
+    """An authorization check on a resource, such as CEL's `authorizer.requestResource`."""
 
     cel_type = RESOURCE_CHECK
 

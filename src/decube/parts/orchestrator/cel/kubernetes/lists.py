@@ -85,7 +85,7 @@ def _find_index(order: Callable[[range], Iterable[int]], items: list[Value], val
 
 
 def _cost_of_traversal(value: Value, *_: Value) -> int:
-    """Return the cost of reading all of a value, like `traversalCost`."""
+    """Return the CEL cost of traversing a value recursively, like `traversalCost`."""
     if isinstance(value, (str, bytes)):
         spend(cost := cost_of_search(value))
         return cost

@@ -54,7 +54,7 @@ _ESCAPE_KEY: Final = Overload(
 
 
 def with_patch_types(environment: Environment) -> Environment:
-    """Return an environment with the literals of mutations, and `jsonpatch.escapeKey`."""
+    """Return a CEL environment extended with `Object`, `JSONPatch` and `jsonpatch.escapeKey`."""
     return replace(environment.with_functions([_ESCAPE_KEY]), find_struct=_find_struct)
 
 

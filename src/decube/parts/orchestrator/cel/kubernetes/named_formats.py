@@ -23,7 +23,7 @@ _ESTIMATED_PATTERN_COST: Final = 32
 
 @dataclass(frozen=True, slots=True, eq=False)
 class NamedFormat(OpaqueValue):
-    """A format of strings. It costs as much as a regular expression of `pattern_length`."""
+    """A string format of CEL's `format` library. Costs as much as a regex of `pattern_length`."""
 
     cel_type = FORMAT
     find_error: Callable[[str], str]
@@ -31,7 +31,7 @@ class NamedFormat(OpaqueValue):
 
 
 def _prefix_error(find_error: Callable[[str], str], prefix: str) -> str:
-    """Validate the start of a generated name, which may end in a dash."""
+    """Validate a `generateName` prefix, which may end in a dash."""
     return find_error(f"{prefix[:-2]}a" if len(prefix) > 1 and prefix.endswith("-") else prefix)
 
 

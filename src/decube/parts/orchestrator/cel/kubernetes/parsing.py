@@ -29,7 +29,7 @@ def quote(text: str) -> str:
 def declare_parser(
     function: str, predicate: str, result: Type, parse: Callable[..., Value], *options: Type
 ) -> Iterator[Overload]:
-    """Yield a function that parses a string, and one that tells whether it can."""
+    """Yield a type's CEL parsing and validation functions, such as `url` and `isURL`."""
 
     def parse_metered(text: str, *arguments: Value) -> Value:
         spend(2 * PARSING_STEPS + len(text))

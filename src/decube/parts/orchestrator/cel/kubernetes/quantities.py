@@ -30,7 +30,7 @@ _SCALE_MIN: Final = -9
 
 @dataclass(frozen=True, slots=True)
 class QuantityValue(OpaqueValue):
-    """A quantity in billionths.
+    """A resource quantity as a CEL value, stored in billionths.
 
     Go keeps most quantities as a 64-bit number times 10 to the power of `scale`, and others (None)
     as a long decimal. Only those with a scale of 0 or more count as integers, so `1.0` is none.

@@ -60,7 +60,7 @@ def unescape_field_name(name: str) -> str:
 
 
 class SchemaNode:
-    """A part of a structural schema as CEL sees it. `name` becomes the name of an object's type."""
+    """A node of a CRD's OpenAPI schema, with its CEL type. `name` names an object's CEL type."""
 
     __slots__ = (
         "_fields",
@@ -116,7 +116,7 @@ class SchemaNode:
         return self._fields.get(name)
 
     def find_field_type(self, identifier: str) -> types.Type | None:
-        """Return the type of `self.identifier`. A keyword such as `namespace` needs no escape."""
+        """Return the CEL type of a field. A keyword such as `namespace` needs no escaping."""
         field = self._find_field(
             f"__{identifier}__" if identifier in RESERVED_WORDS else identifier
         )
@@ -127,7 +127,7 @@ class SchemaNode:
         return self.find_property(name) if escape_field_name(name) == identifier else None
 
     def size_of_path(self, path: Sequence[str]) -> Size | None:
-        """Return the size of the value at a path of the cost estimator, which starts here."""
+        """Return the size range of the field at a path below this schema, for cost estimation."""
         node = self
         for position, step in enumerate(path[1:], 2):
             if step == "@keys":

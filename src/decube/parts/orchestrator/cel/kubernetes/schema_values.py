@@ -66,7 +66,7 @@ _UNIT_PREFIXES: Final = {
 
 
 def to_cel_value(value: JsonValue, schema: SchemaNode, *, shows_unknown: bool = False) -> Value:
-    """Return a JSON value as CEL sees it. Raises `EvaluationError` if its type is wrong.
+    """Convert a JSON value to a CEL value. Raises `EvaluationError` if it violates the schema.
 
     With `shows_unknown`, the fields that `x-kubernetes-preserve-unknown-fields` keeps are visible.
     """
@@ -110,7 +110,7 @@ def _parse_formatted(text: str, format_name: str) -> Value:
 
 
 def _parse_wordy_duration(text: str) -> Duration:
-    """Parse a duration that may also be like `1d` or `3 weeks`, like `strfmt.ParseDuration`."""
+    """Parse a Go duration, or one such as `1d` or `3 weeks`, like `strfmt.ParseDuration`."""
     try:
         return parse_duration(text)
     except EvaluationError:
@@ -142,7 +142,7 @@ _FORMAT_PARSERS: Final[Mapping[str, Callable[[str], Value]]] = {
 
 
 class _ObjectValue(CustomMap):
-    """An object with `properties`. The dictionary itself only caches the fields read so far."""
+    """A JSON object with a schema as a CEL value. Fields are converted lazily, and cached."""
 
     __slots__ = ("_schema", "_shows_unknown", "json")
 

@@ -27,7 +27,7 @@ _ESCAPED_PATH: Final = re.compile(r"[A-Za-z0-9._~!$&'()*+,;=:@\[\]%/-]*")
 
 @dataclass(frozen=True, slots=True)
 class UrlValue(OpaqueValue):
-    """A URL. It equals those that are written alike, except for the case of the scheme."""
+    """A parsed URL as a CEL value. Equality compares the text, ignoring the scheme's case."""
 
     cel_type = URL
     scheme: str

@@ -33,7 +33,7 @@ class SemverValue(OpaqueValue):
 
 
 def _parse(text: str, should_normalize: bool = False) -> SemverValue:  # noqa: FBT001, FBT002 - an operand
-    """Parse a version with the errors of `blang/semver`. Normalized, `v1.02` is `1.2.0`."""
+    """Parse a semantic version like `blang/semver`. Normalization turns `v1.02` into `1.2.0`."""
     if should_normalize:
         text = _normalize(text)
     if not text:
@@ -60,7 +60,7 @@ def _normalize(text: str) -> str:
 
 
 def _trim_zeros(part: str) -> str:
-    """Remove leading zeros as upstream does, which puts one before what is then no number."""
+    """Strip a version part's leading zeros. As upstream, prepend `0` if no digit is left first."""
     if len(part.encode()) <= 1:
         return part
     trimmed = part.lstrip("0")

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 def plan_variable(name: str) -> Plan:
-    """Plan reading a variable of the environment."""
+    """Compile a read of a top-level CEL variable, such as `self`."""
 
     def run(frame: Frame) -> Value:
         try:
@@ -35,12 +35,12 @@ def plan_variable(name: str) -> Plan:
 
 
 def plan_loop_variable(slot: int) -> Plan:
-    """Plan reading the variable of a comprehension."""
+    """Compile a read of a comprehension's loop variable."""
     return Plan(lambda frame: frame.locals[slot], 1, root_cost=1)
 
 
 def plan_bound_variable(slot: int, value: Plan, steps: int) -> Plan:
-    """Plan reading the variable of `cel.bind`. The first read evaluates it."""
+    """Compile a read of a `cel.bind` variable, which is evaluated lazily on its first read."""
 
     def run(frame: Frame) -> Value:
         if frame.locals[slot] is MISSING:
@@ -53,7 +53,7 @@ def plan_bound_variable(slot: int, value: Plan, steps: int) -> Plan:
 
 
 def plan_index(operand: Plan, index: Plan) -> Plan:
-    """Plan `operand[index]`. A selection is an index with a constant string."""
+    """Compile `operand[index]`, or `operand.field` as an index with a constant string."""
     operand = _as_attribute(operand)
     run_operand, run_index, name = operand.run, index.run, index.constant
 
@@ -74,7 +74,7 @@ def plan_index(operand: Plan, index: Plan) -> Plan:
 
 
 def plan_optional_index(operand: Plan, index: Plan) -> Plan:
-    """Plan `operand[?index]`, or any index of an optional. It costs only if there is a value."""
+    """Compile `operand[?index]`, or any index on an optional. A missing value adds no cost."""
     operand = _as_attribute(operand)
     run_operand, run_index, index_cost = operand.run, index.run, index.nested_cost
 
@@ -93,7 +93,7 @@ def plan_optional_index(operand: Plan, index: Plan) -> Plan:
 
 
 def plan_presence_test(operand: Plan, name: str) -> Plan:
-    """Plan `has(operand.name)`."""
+    """Compile the field presence test `has(operand.name)`."""
     run_operand = operand.run
 
     def run(frame: Frame) -> bool:

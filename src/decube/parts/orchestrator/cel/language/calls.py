@@ -31,7 +31,7 @@ _UNCHARGED_ITEMS_PER_STEP: Final = 4
 def plan_call(
     candidates: Sequence[Overload], declared: Sequence[Overload], operands: Sequence[Plan]
 ) -> Plan:
-    """Plan a call of one of the `candidates` among the `declared` overloads of a function."""
+    """Compile a function call that picks its overload from `candidates` by the argument types."""
     first = candidates[0]
     dispatcher = _Dispatcher(candidates, declared)
     if first.compile_pattern is not None and type(pattern := operands[1].constant) is str:
@@ -48,7 +48,7 @@ def plan_call(
 
 
 class _Dispatcher:
-    """Chooses the overload of one call."""
+    """Chooses a function call's overload by the runtime types of its arguments."""
 
     __slots__ = ("_candidates", "_declared", "chosen", "mismatch")
 
@@ -59,7 +59,7 @@ class _Dispatcher:
         self.chosen: dict[object, Overload] = {}
 
     def choose(self, classes: object, *values: Value) -> Overload:
-        """Return the overload for values, and remember it for their classes."""
+        """Return the overload that matches the arguments, and cache it by their Python classes."""
         actual = [type_of(value) for value in values]
         for overload in self._candidates:
             if all(map(_accepts, overload.parameters, actual)):

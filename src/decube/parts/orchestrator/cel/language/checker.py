@@ -137,7 +137,7 @@ class _Checker:
         return self._resolve_overloads(call)
 
     def _resolve_overloads(self, call: Call) -> Type:
-        """Find the matching overloads. The call is `dyn` if their results have different types."""
+        """Find a call's matching overloads. Its type is `dyn` if their result types differ."""
         unifier, operands = self._unifier, [operand.type for operand in call.operands]
         result: Type | None = None
         for position, overload in enumerate(self._environment.functions[call.function]):

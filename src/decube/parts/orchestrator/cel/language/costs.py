@@ -27,21 +27,21 @@ _PATTERN_FACTOR: Final = 0.25
 
 
 class Size(NamedTuple):
-    """The possible lengths of a string, list or map."""
+    """The minimum and maximum length of a string, list or map, for cost estimation."""
 
     min: int
     max: int
 
     def plus(self, other: Size) -> Size:
-        """Return the size of two values after each other."""
+        """Return the size range of two concatenated values."""
         return Size(min(self.min + other.min, UNBOUNDED), min(self.max + other.max, UNBOUNDED))
 
     def times(self, other: Size) -> Size:
-        """Return the size of `other` values of this size."""
+        """Return the product of two size ranges."""
         return Size(min(self.min * other.min, UNBOUNDED), min(self.max * other.max, UNBOUNDED))
 
     def union(self, other: Size) -> Size:
-        """Return the size of a value that has this size or the other."""
+        """Return the smallest size range that covers both ranges."""
         return Size(min(self.min, other.min), max(self.max, other.max))
 
 
@@ -49,7 +49,7 @@ UNKNOWN_SIZE: Final = Size(0, UNBOUNDED)
 
 
 class Operand(NamedTuple):
-    """What the estimator knows about an operand of a call."""
+    """A function argument's syntax node and size range, for cost estimation."""
 
     node: Node
     known_size: Size | None
@@ -68,7 +68,7 @@ class Operand(NamedTuple):
 
 
 class Estimate(NamedTuple):
-    """The highest cost of a call without its operands, and the size of its result if known."""
+    """A call's worst-case cost, excluding its arguments, and its result's size if known."""
 
     cost: int
     size: Size | None = None
@@ -80,7 +80,7 @@ def scale(size: int, factor: float) -> int:
 
 
 def traversal_cost(length: int) -> int:
-    """Return the cost of reading a string of a length once."""
+    """Return the CEL cost of scanning a string of the given length."""
     return math.ceil(length * TRAVERSAL_FACTOR)
 
 
@@ -90,15 +90,15 @@ def pattern_cost(text_length: int, pattern_length: int) -> int:
 
 
 def cost_of_reading_first(text: Value, *_: Value) -> int:
-    """Return the actual cost of a function that reads its first operand once."""
+    """Return the runtime cost of a function that scans its first argument once."""
     return traversal_cost(len(text))
 
 
 def estimate_reading_first(operands: Sequence[Operand]) -> Estimate:
-    """Estimate a function that reads its first operand once."""
+    """Estimate the cost of a function that scans its first argument once."""
     return Estimate(traversal_cost(operands[0].size.max))
 
 
 def estimate_copying_first(operands: Sequence[Operand]) -> Estimate:
-    """Estimate a function that reads its first operand once, and returns at most as much."""
+    """Estimate the cost of a function that scans its first argument and returns no more data."""
     return Estimate(traversal_cost(operands[0].size.max), operands[0].size)

@@ -54,7 +54,7 @@ class MemberOverload(Overload):
 
 @dataclass(frozen=True, slots=True)
 class Environment:
-    """The names that an expression can use, like `cel.Env`."""
+    """The variables, functions and types available to a CEL expression, like `cel.Env`."""
 
     functions: Mapping[str, tuple[Overload, ...]] = field(default_factory=dict)
     variables: Mapping[str, Type] = field(default_factory=dict)
@@ -80,5 +80,5 @@ class Environment:
         return replace(self, variables={**self.variables, **variables})
 
     def candidates_of(self, call: Call) -> list[Overload]:
-        """Return the overloads that the checker has found for a call."""
+        """Return the overloads that match a call according to the type checker."""
         return [self.functions[call.function][position] for position in call.candidates]

@@ -45,12 +45,12 @@ _ONE: Final = Size(1, 1)
 
 
 def estimate_cost(root: Node, environment: Environment, size_of_path: SizeOfPath) -> int:
-    """Return the highest cost of an expression, at most `UNBOUNDED`."""
+    """Return the worst-case cost of a CEL expression, capped at `UNBOUNDED`."""
     return min(_Estimator(environment, size_of_path).cost(root), UNBOUNDED)
 
 
 class _Path(NamedTuple):
-    """The path of a value, as a Go slice: the first `length` names of a shared array.
+    """A field path that emulates a Go slice: the first `length` names of a shared array.
 
     cel-go extends paths with `append`, so sibling paths overwrite each other when the array has
     room. In `x.a.all(y, y == x.b)`, the loop can thus be estimated with the size of `x.b`.
@@ -98,7 +98,7 @@ class _Estimator:
         self._entries: dict[Node, _EntrySizes | None] = {}
 
     def cost(self, node: Node) -> int:
-        """Return the highest cost of a node, and record what is known about its value."""
+        """Return the worst-case cost of a syntax node, and record its field path and size range."""
         if node.reference:
             local = self._locals.get(node.reference)
             self._paths[node] = _Path([node.reference], 1) if local is None else local.path

@@ -28,7 +28,7 @@ _TRUE: Final = plan_constant(value=True)
 
 
 class Loop(NamedTuple):
-    """The planned parts of a comprehension. `slots` are those of its one or two variables."""
+    """The compiled parts of a comprehension. `slots` locate its one or two loop variables."""
 
     kind: LoopKind
     range: Plan
@@ -39,7 +39,7 @@ class Loop(NamedTuple):
 
 
 def plan_loop(loop: Loop) -> Plan:
-    """Plan a comprehension."""
+    """Compile a CEL comprehension, such as `all` or `map`, to a Python loop."""
     if loop.kind in ("all", "exists"):
         return Plan(_quantifier_closure(loop), loop.range.cost + 1)
     if loop.kind == "exists_one":
@@ -60,7 +60,7 @@ def plan_loop(loop: Loop) -> Plan:
 
 
 def _quantifier_closure(loop: Loop) -> Callable[[Frame], bool]:
-    """Return the loop of `all` or `exists`. A decisive item wins over errors in others."""
+    """Return the evaluator of `all` or `exists`. An item that decides the result hides errors."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
     decisive = loop.kind == "exists"
     neutral, condition_cost = not decisive, 3 if decisive else 2
@@ -94,7 +94,7 @@ def _quantifier_closure(loop: Loop) -> Callable[[Frame], bool]:
 def _collector_closure(
     loop: Loop, transform: Plan, step_cost: int
 ) -> Callable[[Frame], list[Value]]:
-    """Return a loop that lists the transformed items for which the predicate is true."""
+    """Return an evaluator that filters items by the loop's predicate and transforms them."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
     run_predicate, predicate_cost = predicate.run, predicate.cost
     run_transform, transform_cost = transform.run, step_cost + transform.cost
@@ -124,7 +124,7 @@ def _collector_closure(
 
 
 def _iterate(loop: Loop, frame: Frame) -> Iterable[Value]:
-    """Return the values of a loop's last variable. Iterating them sets the other one."""
+    """Iterate over a loop's list or map; with two loop variables, also bind each index or key."""
     container = loop.range.run(frame)
     if not isinstance(container, (list, dict)):
         raise EvaluationError(f"got '{type_of(container).name}', expected iterable type")
@@ -147,7 +147,7 @@ def _values_and_set_keys(
 
 
 def _metered(items: Iterable[Value], steps_per_item: int) -> Iterator[Value]:
-    """Yield items, and spend their steps in batches, because the loop may end early."""
+    """Yield items, and count them against the step limit in batches, as the loop may end early."""
     iterator, batch_size = iter(items), 1 + _STEPS_PER_BATCH // steps_per_item
     for first in iterator:
         spend(batch_size * steps_per_item)

@@ -100,7 +100,7 @@ def _expand_quantifier(kind: LoopKind, call: Call) -> Node:
 
 
 def _expand_transform(kind: LoopKind, variable_count: int, call: Call) -> Node:
-    """Expand `map` or `transform…`. The transform may have a predicate before it."""
+    """Expand the macros `map` and `transform…`, which take an optional filter predicate."""
     at, (items, *arguments, transform) = call.offset, call.operands
     message = "argument is not an identifier" if variable_count == 1 else _NOT_A_NAME
     names = _variable_names(arguments[:variable_count], message)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class CostLimitExceeded(Exception):
-    """An expression has used up its cost or its steps. `||` and `&&` do not absorb this error."""
+    """A CEL expression exceeded its cost or step limit. `||` and `&&` do not suppress this."""
 
     def __str__(self) -> str:
         return "operation cancelled: actual cost limit exceeded"
@@ -33,7 +33,7 @@ METER: Final = _Meter()
 
 
 def spend(steps: int) -> None:
-    """Count work that is about to be done. Raises the error of `limit_steps` beyond the limit."""
+    """Deduct steps from the CEL work budget. Raises the error of `limit_steps` once it runs out."""
     METER.steps_left = steps_left = METER.steps_left - steps
     if steps_left < 0:
         raise METER.error
@@ -41,7 +41,7 @@ def spend(steps: int) -> None:
 
 @contextmanager
 def limit_steps(steps: int, error: type[Exception] = CostLimitExceeded) -> Iterator[None]:
-    """Let `spend` raise an error after a number of steps, in this thread and inside the block."""
+    """Limit this thread's CEL work in a `with` block. `spend` raises `error` beyond the limit."""
     previous = METER.steps_left, METER.error
     METER.steps_left, METER.error = steps, error
     try:

@@ -25,7 +25,7 @@ _FIXED_SIZE_CLASSES: Final = (int, bool, float)
 
 
 def plan_logical(operands: Sequence[Plan], *, decisive: bool) -> Plan:
-    """Plan `||` (`decisive` is true) or `&&`. A decisive operand wins over errors in others."""
+    """Compile `||` (`decisive` is true) or `&&`. An operand that decides it hides errors."""
     terms = [(operand.run, operand.cost) for operand in operands]
     neutral = not decisive
 
@@ -50,7 +50,7 @@ def plan_logical(operands: Sequence[Plan], *, decisive: bool) -> Plan:
 
 
 def plan_conditional(condition: Plan, if_true: Plan, if_false: Plan) -> Plan:
-    """Plan `condition ? if_true : if_false`."""
+    """Compile `condition ? if_true : if_false`."""
     run_condition = condition.run
     branches = [(branch.run, branch.nested_cost) for branch in (if_false, if_true)]
 
@@ -66,7 +66,7 @@ def plan_conditional(condition: Plan, if_true: Plan, if_false: Plan) -> Plan:
 
 
 def plan_equality(left: Plan, right: Plan, *, is_negated: bool) -> Plan:
-    """Plan `==` or `!=`, whose cost depends on the size of the smaller operand."""
+    """Compile `==` or `!=`, whose cost depends on the size of the smaller operand."""
     run_left, run_right = left.run, right.run
 
     def run(frame: Frame) -> bool:
@@ -86,7 +86,7 @@ def plan_equality(left: Plan, right: Plan, *, is_negated: bool) -> Plan:
 
 
 def plan_constant_membership(item: Plan, constants: list[Value]) -> Plan | None:
-    """Plan `item in [constants]` as a lookup without cost, if the constants allow it."""
+    """Compile `item in [constants]` to a zero-cost lookup, if the constants allow it."""
     if not constants:
         return plan_constant(value=False)
     if any(type(constant) not in KEY_CLASSES for constant in constants):
@@ -102,7 +102,7 @@ def plan_constant_membership(item: Plan, constants: list[Value]) -> Plan | None:
 
 
 def plan_optional_default(optional: Plan, default: Plan, *, unwraps: bool) -> Plan:
-    """Plan `optional.orValue(default)` (`unwraps` is true) or `optional.or(default)`."""
+    """Compile `optional.orValue(default)` (`unwraps` is true) or `optional.or(default)`."""
 
     def run(frame: Frame) -> Value:
         value = optional.run(frame)

@@ -84,7 +84,7 @@ class _Parser:
         return Call(offset, syntax.CONDITIONAL, [condition, if_true, self._parse_expression()])
 
     def _parse_binary(self, precedence_min: int) -> Node:
-        """Parse operators of at least a precedence. A chain of `&&` or `||` becomes one call."""
+        """Parse binary operators by precedence climbing. A chain of `&&` or `||` is one call."""
         node = self._parse_unary()
         while (precedence := _PRECEDENCE.get(self._next.kind, 0)) >= precedence_min:
             operator = self._advance()

@@ -50,7 +50,7 @@ _OPERATORS: Final[Mapping[str, Callable[[list[Plan]], Plan]]] = {
 
 
 class Planner:
-    """Plans one expression, and counts what an evaluation needs."""
+    """Compiles a type-checked syntax tree to closures, and counts its nodes and local variables."""
 
     def __init__(self, environment: Environment) -> None:
         self._environment = environment
@@ -61,7 +61,7 @@ class Planner:
         """The variables of the environment that the expression reads."""
 
     def plan(self, node: Node) -> Plan:
-        """Return the plan of a node. Raises `EvaluationError` if a constant part fails."""
+        """Compile a syntax node. Raises `EvaluationError` if constant folding fails."""
         self.node_count += 1
         if node.reference:
             return self._plan_reference(node.reference)

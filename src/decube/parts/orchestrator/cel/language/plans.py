@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Frame:
-    """The state of one evaluation: its variables, and its cost so far."""
+    """The state of one CEL evaluation: its variables and its accumulated cost."""
 
     __slots__ = ("cost", "cost_limit", "locals", "variables")
 
@@ -29,14 +29,14 @@ class Frame:
         self.cost_limit = cost_limit
 
     def charge(self, cost: int) -> None:
-        """Add to the cost. Raises `CostLimitExceeded`."""
+        """Add to the evaluation's accumulated cost. Raises `CostLimitExceeded` over the limit."""
         self.cost += cost
         if self.cost > self.cost_limit:
             raise CostLimitExceeded
 
 
 class Plan(NamedTuple):
-    """The executable form of an expression."""
+    """A compiled CEL expression: a closure that evaluates it, and its fixed cost."""
 
     run: Callable[[Frame], Value]
     cost: int
@@ -49,10 +49,10 @@ class Plan(NamedTuple):
 
     @property
     def nested_cost(self) -> int:
-        """The fixed cost as an index, or as a branch of `?:`."""
+        """The expression's fixed cost when it is used as an index or as a branch of `?:`."""
         return self.cost - (self.root_cost or 0)
 
 
 def plan_constant(value: Value) -> Plan:
-    """Return the plan of a value that is known at compile time."""
+    """Return a compiled expression that always evaluates to the given constant."""
     return Plan(lambda _: value, 0, constant=value)

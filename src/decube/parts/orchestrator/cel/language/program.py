@@ -45,7 +45,7 @@ class CheckedExpression(NamedTuple):
     environment: Environment
 
     def estimate_cost(self, size_of_path: SizeOfPath) -> int:
-        """Return the highest cost of an evaluation, given the largest sizes of the variables."""
+        """Return the worst-case evaluation cost, given the maximum sizes of the variables."""
         return estimate_cost(self.root, self.environment, size_of_path)
 
 

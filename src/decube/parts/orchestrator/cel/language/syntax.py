@@ -30,7 +30,7 @@ _SNIPPET_LENGTH_MAX: Final = 16384
 
 @dataclass(slots=True, eq=False)
 class Node:
-    """An expression. `offset` is the position in the source that errors point at."""
+    """A node of a CEL syntax tree. `offset` is its position in the source, for error messages."""
 
     offset: int
     type: Type = field(default=DYN, kw_only=True)
@@ -153,7 +153,7 @@ class Comprehension(Node):
 
 
 def dotted_name(node: Node) -> str:
-    """Return `a.b.c` for an expression of that form, and "" for others."""
+    """Return the qualified name, such as `a.b.c`, that a syntax node spells, or ""."""
     fields = []
     while isinstance(node, Select) and not node.is_presence_test:
         fields.append(node.field)
@@ -162,7 +162,7 @@ def dotted_name(node: Node) -> str:
 
 
 class Issue(NamedTuple):
-    """An error in an expression. The offset -1 stands for the whole expression."""
+    """A syntax or type error at a source offset; -1 means the whole expression."""
 
     offset: int
     message: str

@@ -19,7 +19,7 @@ _SHORT_NAMES: Final = {
 
 
 class TypeTooLarge(Exception):
-    """A type has too many parts. Each `.map(x, {x: x})` in a chain doubles them."""
+    """An inferred type is too large. Each `.map(x, {x: x})` in a chain doubles its size."""
 
 
 class Type:
@@ -64,7 +64,7 @@ class Type:
 
     @property
     def full_name(self) -> str:
-        """The type without short names, like `Type.String`."""
+        """The fully qualified name of the type, like cel-go's `Type.String`."""
         parameters = ", ".join(parameter.full_name for parameter in self.parameters)
         return f"{self.name}({parameters})" if parameters else self.name
 
@@ -90,7 +90,7 @@ def optional_of(value: Type) -> Type:
 
 
 def type_of_type(value: Type) -> Type:
-    """Return the type `type(value)`, which the name of a type has in an expression."""
+    """Return `type(value)`, the type of a type name such as `int` used as an expression."""
     return Type("type", "type", (value,))
 
 

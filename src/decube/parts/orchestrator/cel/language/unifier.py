@@ -15,7 +15,7 @@ _WILDCARD_KINDS: Final = ("dyn", "error")
 
 
 class Unifier:
-    """Binds the type variables of one expression, such as the type of the items of `[]`."""
+    """Infers the type variables of one expression by unification, such as the item type of `[]`."""
 
     def __init__(self) -> None:
         self._bindings: dict[str, Type] = {}
@@ -28,7 +28,7 @@ class Unifier:
         return Type("variable", f"_var{self._variable_count - 1}")
 
     def instantiate(self, declared: Type, variables: dict[str, Type]) -> Type:
-        """Replace the type parameters of a declaration by `variables`, and add missing ones."""
+        """Replace a declaration's type parameters with type variables, cached in `variables`."""
         if not declared.has_variables:
             return declared
         if declared.kind != "variable":
@@ -39,7 +39,7 @@ class Unifier:
         return variables[declared.name]
 
     def unify(self, firsts: Sequence[Type], seconds: Sequence[Type]) -> bool:
-        """Return whether types match in pairs. Binds variables only if all of them do."""
+        """Unify two lists of types pairwise, and return success. A failure undoes all bindings."""
         self._undo_log.clear()
         if all(map(self._is_assignable, firsts, seconds)):
             return True

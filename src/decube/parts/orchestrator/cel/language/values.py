@@ -26,7 +26,7 @@ _STEPS_PER_COMPARISON: Final = 3
 
 
 class EvaluationError(Exception):
-    """An expression has no value, such as `1 / 0`. `true || error` is still true."""
+    """A CEL runtime error, such as division by zero. `true || error` is still true."""
 
 
 class Uint(int):
@@ -36,7 +36,7 @@ class Uint(int):
 
 
 class OpaqueValue:
-    """The base class of values that only functions look into. They are compared with `==`."""
+    """The base class of CEL values without fields, such as URLs. They are compared with `==`."""
 
     __slots__ = ()
     cel_type: ClassVar[Type]
@@ -73,7 +73,7 @@ NONE: Final = OptionalValue(MISSING)
 
 
 class CustomList(list[Value]):
-    """The base class of lists with their own `==` and `+`, if they are the left operand."""
+    """The base class of CEL lists that override `==` and `+` when they are the left operand."""
 
     __slots__ = ()
 
@@ -87,7 +87,7 @@ class CustomList(list[Value]):
 
 
 class CustomMap(dict[Value, Value]):
-    """The base class of maps with their own type or equality, or with entries in `__missing__`."""
+    """The base class of CEL maps with a custom type or equality, or with lazy entries."""
 
     __slots__ = ()
     cel_type: Type = types.MAP
@@ -128,7 +128,7 @@ def type_of(value: Value) -> Type:
 
 
 def size_of(value: Value) -> int:
-    """Return the size by which a value counts in costs, like `actualSize`."""
+    """Return the size of a value for CEL's cost calculation, like `actualSize`."""
     if isinstance(value, (str, bytes, list, dict)):
         return len(value)
     return size_of(value.value) if type(value) is OptionalValue and value is not NONE else 1
@@ -174,7 +174,7 @@ def find_entry(mapping: dict[Value, Value], key: Value) -> Value:
 
 
 def list_contains(items: list[Value], value: Value) -> bool:
-    """Return the value of `value in items`."""
+    """Return whether a list contains a value, like CEL's `in` operator."""
     if type(value) is str:
         spend(len(items) * (1 + len(value) // _COMPARED_CHARACTERS_PER_STEP) // 4)
         return value in items
@@ -183,7 +183,7 @@ def list_contains(items: list[Value], value: Value) -> bool:
 
 
 def require_key(key: Value) -> Value:
-    """Return a value that can be the key of a map. Raises `EvaluationError` for others."""
+    """Return the value if it is a valid map key, or else raise `EvaluationError`."""
     if type(key) not in KEY_CLASSES:
         raise EvaluationError(f"unsupported key type: {type_of(key).name}")
     return key

@@ -60,7 +60,7 @@ PARSING_STEPS: Final = 50
 
 
 def conversion_error(target: Type) -> EvaluationError:
-    """Return the error for a string that is no value of a type."""
+    """Return the error for a string that cannot be converted to the target type."""
     return EvaluationError(f"type conversion error from 'string' to '{target.name}'")
 
 
@@ -76,7 +76,7 @@ def format_double(number: float) -> str:
 
 
 def decode_utf8(data: bytes) -> str:
-    """Return the value of `string(data)`. Raises `EvaluationError`."""
+    """Decode UTF-8 bytes, like CEL's `string(bytes)`. Raises `EvaluationError`."""
     try:
         return data.decode()
     except UnicodeDecodeError:

@@ -52,7 +52,7 @@ _PRINTABLE: Final = (*types.ORDERED, types.LIST, types.MAP, types.TYPE, types.NU
 
 
 class _Verb(NamedTuple):
-    """A letter after `%`: the types that it formats, the error for others, and how it formats."""
+    """A format verb such as `%d`: its accepted types, its type error, and its formatter."""
 
     types: tuple[Type, ...]
     problem: str
@@ -66,7 +66,7 @@ class _Verb(NamedTuple):
 
 
 class _Clause(NamedTuple):
-    """A `%` clause, with the position of its argument."""
+    """A format specifier such as `%.2f`, with the index of its argument."""
 
     verb: _Verb
     precision: int
@@ -74,7 +74,7 @@ class _Clause(NamedTuple):
 
 
 def _parse_template(template: str, argument_count: int) -> Iterator[str | _Clause]:
-    """Yield the plain parts and the clauses of a template. Raises `EvaluationError`."""
+    """Split a format string into literal text and `%` specifiers. Raises `EvaluationError`."""
     position, argument = 0, 0
     for match in _CLAUSE.finditer(template):
         spend(PARSING_STEPS)
@@ -137,7 +137,7 @@ def _format_bytes(data: bytes) -> str:
 
 
 def _format_item(value: Value) -> str:
-    """Format a value in a list or map, where it looks like its literal."""
+    """Format an element of a list or map in CEL's literal syntax."""
     spend(PARSING_STEPS)
     if not _VERBS["s"].accepts(actual := type_of(value)):
         raise EvaluationError(f"error during formatting: no formatting function for {actual.name}")
@@ -171,7 +171,7 @@ def _format_hexadecimal(value: int | str | bytes, _: int) -> str:
 
 
 def _check_literal_call(call: Call) -> Issue | None:
-    """Check a literal template against the types in a literal list of arguments."""
+    """Type-check a `format` call at compile time, if its string and argument list are literals."""
     template, arguments = call.operands
     if not isinstance(template, Constant) or not isinstance(arguments, Aggregate):
         return None

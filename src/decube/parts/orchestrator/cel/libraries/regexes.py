@@ -34,7 +34,7 @@ _TRANSITIONS_PER_STEP: Final = 200
 
 @lru_cache(256)
 def _compile(pattern: str) -> Pattern | str:
-    """Return a compiled pattern, or its error with Go's words."""
+    """Compile a regular expression, or return Go's error message for an invalid one."""
     spend(len(pattern) * _STEPS_PER_INSTRUCTION)
     if len(pattern) > _PATTERN_LENGTH_MAX:
         raise EvaluationError("error parsing regexp: expression too large")
@@ -49,7 +49,7 @@ def _compile(pattern: str) -> Pattern | str:
 
 
 def _require_pattern(pattern: str, text: str = "", error_prefix: str = "") -> Pattern:
-    """Return a compiled pattern that is about to search a text. Raises `EvaluationError`."""
+    """Compile a regex, and count the steps of searching `text`. Raises `EvaluationError`."""
     compiled = _compile(pattern)
     if isinstance(compiled, str):
         raise EvaluationError(error_prefix + compiled)

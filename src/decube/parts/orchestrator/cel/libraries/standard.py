@@ -55,7 +55,7 @@ declare_operator: Final = partial(Overload, mismatch="function")
 
 
 def checked_int(number: int) -> int:
-    """Return a number that fits an `int`. Raises `EvaluationError` for others."""
+    """Return the number, or raise `EvaluationError` if it overflows a 64-bit `int`."""
     if not INT_MIN <= number <= INT_MAX:
         raise EvaluationError("integer overflow")
     return number
@@ -107,7 +107,7 @@ def _concatenate_lists(left: list[Value], right: list[Value]) -> list[Value]:
 
 
 def estimate_comparison(operands: Sequence[Operand]) -> Estimate:
-    """Estimate a comparison, which ends with the smaller operand."""
+    """Estimate the cost of a comparison, which is proportional to the smaller operand's size."""
     return Estimate(traversal_cost(min(operand.size.max for operand in operands)))
 
 

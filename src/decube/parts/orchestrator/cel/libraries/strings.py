@@ -113,7 +113,7 @@ def _cost_of_copy(text: str, *_: Value) -> int:
 
 
 def cost_of_search(text: str | bytes, *_: Value) -> int:
-    """Return the cost of searching a string: its bytes count, and the result is rounded down."""
+    """Return the CEL cost of searching a string, from its length in bytes, rounded down."""
     is_plain = isinstance(text, bytes) or text.isascii()
     return int((len(text) if is_plain else len(str(text).encode())) * TRAVERSAL_FACTOR)
 

@@ -96,13 +96,13 @@ def parse_timestamp(text: str) -> Timestamp:
 
 
 def format_duration(duration: Duration) -> str:
-    """Return the value of `string(duration)`, such as `1.5s`."""
+    """Format a duration in seconds, such as `1.5s`, like CEL's `string(duration)`."""
     spend(PARSING_STEPS)
     return f"{Decimal(repr(duration.nanoseconds / SECOND)).normalize():f}s"
 
 
 def format_timestamp(timestamp: Timestamp) -> str:
-    """Return the value of `string(timestamp)`, in the zone that it was written in."""
+    """Format a timestamp as RFC 3339 in its original time zone, like CEL's `string(timestamp)`."""
     offset_s = timestamp.zone_offset_s
     local = _to_datetime(timestamp, offset_s).replace(tzinfo=None).isoformat(timespec="seconds")
     fraction = f".{timestamp.nanoseconds % SECOND:09}".rstrip(".0")

@@ -80,7 +80,7 @@ class ScalingDecision:
         self.status["conditions"] = with_condition(self.status.get("conditions"), condition)
 
     def set_scaled_to_zero(self, *, is_zero: bool) -> None:
-        """Record whether the autoscaler, and not a user, has stopped the workload."""
+        """Set the `ScaledToZero` condition: whether the HPA, not a user, scaled to 0 replicas."""
         if is_zero:
             message = "the HPA controller scaled the workload to zero"
             self.set_condition("ScaledToZero", "True", "ScaledToZero", message)
@@ -89,7 +89,7 @@ class ScalingDecision:
             self.set_condition("ScaledToZero", "False", "NotScaledToZero", message)
 
     def needs_metrics(self, replicas: int) -> bool:
-        """Return whether the metrics decide the size of a target, rather than the bounds."""
+        """Return whether an HPA must read metrics: replicas are in range, or it scaled to 0."""
         if replicas == 0:
             return is_condition_true(self.status.get("conditions"), "ScaledToZero")
         return self._spec.get("minReplicas", 1) <= replicas <= self._spec["maxReplicas"]

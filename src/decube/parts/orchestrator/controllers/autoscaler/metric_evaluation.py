@@ -78,7 +78,7 @@ def evaluate_metric(
 
 
 def describe_metric_source(metric: MetricSpec) -> str:
-    """Return how the message about a failed metric names it."""
+    """Describe an HPA metric's source for an error message, such as "cpu resource"."""
     field, source = _source_of(metric)
     match field:
         case "resource":
@@ -91,7 +91,7 @@ def describe_metric_source(metric: MetricSpec) -> str:
 
 
 def _source_of(metric: MetricSpec) -> tuple[str, Object]:
-    """Return the name and the value of the field that a metric's `type` selects."""
+    """Return the name and value of an HPA metric's source field, such as `resource` or `pods`."""
     field = metric["type"][:1].lower() + metric["type"][1:]
     return field, cast("Object", metric)[field]
 
@@ -110,7 +110,7 @@ def _describe_metric(metric: MetricSpec, goal: ResourceMetricTarget) -> str:
 def _parse_target(
     metric: MetricSpec, behavior: HorizontalPodAutoscalerBehavior
 ) -> ResourceMetricTarget:
-    """Parse the target of a metric. Only resource metrics get a `resource`."""
+    """Parse an HPA metric's `target` and the scaling tolerances. Raises `MetricError`."""
     field, source = _source_of(metric)
     target, resource = source["target"], source.get("name", "")
     quantity = target.get("averageValue") or (
@@ -153,7 +153,7 @@ def _propose_for_pods(
 def _propose_for_value(
     milli: int, goal: ResourceMetricTarget, workload: Workload
 ) -> tuple[int, MetricValueStatus]:
-    """Scale the ready pods by the ratio of value to target, like `getUsageRatioReplicaCount`."""
+    """Return the replicas and status for a `Value` target, like `getUsageRatioReplicaCount`."""
     ratio = milli / goal.value
     current: MetricValueStatus = {"value": str(Quantity(milli * _NANO_PER_MILLI))}
     if not workload.replicas:
@@ -174,7 +174,7 @@ def _propose_for_value(
 def _propose_for_average_value(
     milli: int, goal: ResourceMetricTarget, workload: Workload
 ) -> tuple[int, MetricValueStatus]:
-    """Give each pod its target's share of a value, like `GetExternalPerPodMetricReplicas`."""
+    """Return the replicas for an `AverageValue` target, like `GetExternalPerPodMetricReplicas`."""
     existing = workload.status_replicas
     average = -(-milli // (existing or 1))
     current: MetricValueStatus = {"averageValue": str(Quantity(average * _NANO_PER_MILLI))}

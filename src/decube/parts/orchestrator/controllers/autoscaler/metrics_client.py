@@ -203,7 +203,7 @@ class MetricsClient:
         return kind.group_resource
 
     def _find_server(self, group: str) -> ExtensionServer | None:
-        """Return the server of a metrics API in its newest version, an available one if any."""
+        """Return the server of a metrics API group, preferring available, then newer versions."""
         candidates = (self._aggregator.servers.get(f"{group}/{version}") for version in _VERSIONS)
         return max(filter(None, candidates), key=lambda server: server.is_available, default=None)
 

@@ -102,7 +102,7 @@ class DaemonSetRolloutPlanner:
             self.pods_to_delete.append(old[0])
 
     def _plan_terminal_pod_delete(self, pod: Pod) -> None:
-        """Delete a succeeded pod at once and a failed one after a backoff, so it is recreated."""
+        """Plan deleting a succeeded daemon pod now, or a failed one after a backoff."""
         created = datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
         backoff_s = (created + _FAILED_POD_BACKOFF - self._now).total_seconds()
         if backoff_s <= 0 or phase_of(pod) == "Succeeded":
@@ -134,7 +134,7 @@ class DaemonSetRolloutPlanner:
         self.pods_to_delete += old_available[: max(0, self._max_unavailable - unavailable_count)]
 
     def _plan_surge_pods(self) -> None:
-        """Start updated daemon pods next to outdated ones, as far as `maxSurge` allows."""
+        """Plan creating updated daemon pods next to outdated ones, within `maxSurge`."""
         surge_count = 0
         candidates: list[str] = []
         for name, node in self.nodes.items():

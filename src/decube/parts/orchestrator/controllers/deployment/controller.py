@@ -109,7 +109,7 @@ class DeploymentController(Controller[Deployment]):
 
 
 def _plan_collision_count_increment(deployment: Deployment, namesake: ReplicaSet) -> list[Step]:
-    """Increment a Deployment's `collisionCount` if the name for its new ReplicaSet is taken."""
+    """Plan incrementing `collisionCount` if the name of a Deployment's new ReplicaSet is taken."""
     if is_terminating(namesake):
         return []
     count = deployment.get("status", {}).get("collisionCount", 0)

@@ -200,7 +200,7 @@ def _pod_to_endpoint(pod: Pod, ip: str, service: Service, zones: Mapping[str, st
 
 
 def _routing_hints(service: Service, zone: str, node_name: str) -> EndpointHints:
-    """Return which nodes should prefer an endpoint, like `trafficdist.ReconcileHints`."""
+    """Return an endpoint's topology `hints` for a Service's `trafficDistribution`."""
     distribution = service["spec"].get("trafficDistribution")
     hints: EndpointHints = {}
     if distribution and zone:
@@ -213,7 +213,7 @@ def _routing_hints(service: Service, zone: str, node_name: str) -> EndpointHints
 def _plan_endpoints_write(
     service: Service, pods: list[Pod], annotations: dict[str, str], snapshot: Snapshot
 ) -> list[Step]:
-    """Create or update the Endpoints object of a Service, omitting terminating pods."""
+    """Plan creating or updating a Service's Endpoints object, omitting terminating pods."""
     addresses = list(_pods_to_endpoint_addresses(service, pods))
     if len(addresses) > _ADDRESSES_MAX:
         annotations = {**annotations, _OVER_CAPACITY: "truncated"}

@@ -119,7 +119,7 @@ class KubernetesServiceController(Controller[Namespace]):
 def _plan_create_or_update(
     kind: ResourceKind[AnyObjectT], desired: AnyObjectT, snapshot: Snapshot
 ) -> list[Step]:
-    """Create an object, or reset all its fields except `metadata`. Empty lists become null."""
+    """Plan creating an object, or resetting all fields but `metadata`. Empty lists become null."""
     fields = {name: value or None for name, value in desired.items() if name != "metadata"}
     stored = snapshot.get(kind, _NAMESPACE, _NAME)
     if stored is None:
@@ -161,7 +161,7 @@ def _new_endpoints(hosts: list[str], port: int) -> Endpoints:
 
 
 def _new_endpoint_slice(hosts: list[str], port: int, family: str) -> EndpointSlice:
-    """Return the servers of the Service's IP family, or all if they only have the other one."""
+    """Return the `kubernetes` Service's EndpointSlice, in its IP family if a server has that."""
     if hosts and not first_of_family(hosts, family):
         family = ip_family_of(hosts[0])
     hosts = [host for host in hosts if ip_family_of(host) == family]

@@ -56,7 +56,7 @@ class ObjectMetadata(msgspec.Struct, rename="camel"):
     continue_token: str = msgspec.field(default="", name="continue")
 
     def to_graph_node(self) -> GraphNode:
-        """Return the object as the owner graph has it."""
+        """Convert an object's metadata to a node of the garbage collector's owner graph."""
         owners, finalizers = self.owner_references or (), self.finalizers or ()
         return GraphNode(
             self.uid, self.namespace, owners, finalizers, bool(self.deletion_timestamp)
@@ -77,13 +77,13 @@ class _WatchEvent(msgspec.Struct):
 
 
 class AggregatedKind(NamedTuple):
-    """A kind, and the extension server that has its objects. All methods raise `StatusError`."""
+    """A client for one resource of an aggregated API server. All methods raise `StatusError`."""
 
     server: ExtensionServer
     kind: ResourceKind
 
     async def list_metadata(self, namespace: str = "") -> tuple[list[ObjectMetadata], str]:
-        """Return the objects in a namespace, or in all, and the list's `resourceVersion`."""
+        """List the objects' metadata in one or all namespaces, with the `resourceVersion`."""
         objects: list[ObjectMetadata] = []
         query = {"limit": _PAGE_SIZE}
         while True:
@@ -97,7 +97,7 @@ class AggregatedKind(NamedTuple):
             query["continue"] = page.metadata.continue_token
 
     async def watch_metadata(self, resource_version: str) -> AsyncGenerator[_WatchEvent]:
-        """Yield the changes after a `resourceVersion`, for some minutes."""
+        """Yield metadata-only watch events after a `resourceVersion`, until the watch times out."""
         query = {
             "watch": "true",
             "allowWatchBookmarks": "true",
@@ -111,7 +111,7 @@ class AggregatedKind(NamedTuple):
                     yield msgspec.json.decode(line, type=_WatchEvent)
 
     async def get_graph_node(self, namespace: str, name: str) -> GraphNode | None:
-        """Read an object live. Return None only if the server says that this object is missing."""
+        """Fetch an object's owner graph node from its API server, or None if it is not found."""
         path = self.server.object_path(self.kind.resource, namespace, name)
         try:
             found = await self.server.call("GET", path, _PartialObject, accept=_METADATA.format(""))
@@ -124,7 +124,7 @@ class AggregatedKind(NamedTuple):
     async def delete(
         self, namespace: str, name: str, policy: str, preconditions: dict[str, str]
     ) -> None:
-        """Delete an object. Empty preconditions are left out."""
+        """Delete an object on an aggregated API server, omitting empty preconditions."""
         options = {
             "kind": "DeleteOptions",
             "apiVersion": "v1",
@@ -135,7 +135,7 @@ class AggregatedKind(NamedTuple):
         await self.server.call("DELETE", path, msgspec.Raw, options)
 
     async def update_metadata(self, step: UpdateStep[Object]) -> None:
-        """Apply a step that changes an object's owner references or finalizers."""
+        """Patch the owner references and finalizers of an object on an aggregated API server."""
         path = self.server.object_path(self.kind.resource, step.namespace, step.name)
         current = await self.server.call("GET", path, Object, accept=_METADATA.format(""))
         if (changed := step.mutate(current)) != current:
@@ -145,7 +145,7 @@ class AggregatedKind(NamedTuple):
 
 
 def preferred_kinds(servers: Iterable[ExtensionServer], *verbs: str) -> dict[str, AggregatedKind]:
-    """Return the discovered kinds with some verbs by key prefix, each in its preferred version."""
+    """Return the preferred version of each aggregated resource with these verbs, by key prefix."""
     ranked = sorted(servers, key=lambda server: (server.is_available, server.priority.version))
     return {
         kind.key_prefix: AggregatedKind(server, kind)
@@ -180,7 +180,7 @@ class AggregatedObjectMonitor:
                 self._forget_kind(prefix)
 
     def is_listing(self) -> bool:
-        """Return whether the first list of an available server is still to come.
+        """Return whether an informer of an available aggregated API has yet to do its first list.
 
         A server that is too slow for that holds up deletions only for a while.
         """
@@ -193,7 +193,7 @@ class AggregatedObjectMonitor:
         return now_s - self._listing_since_s < _FIRST_LIST_S_MAX
 
     async def are_owners_current(self, node: GraphNode) -> bool:
-        """Return whether the graph has an object's aggregated owners as their servers do now."""
+        """Return whether an object's cached owners from aggregated APIs match a live read."""
         for owner in node.owners:
             key = self._graph.storage_key_of_owner(owner, node.namespace)
             if key is not None and is_aggregated_key(key):
@@ -205,7 +205,7 @@ class AggregatedObjectMonitor:
         return True
 
     async def apply(self, step: Step, resource_version: str) -> None:
-        """Send a write. A delete is conditional on `resource_version`. Raises `StatusError`."""
+        """Send an update or a conditional delete to an aggregated API. Raises `StatusError`."""
         remote = self._kinds.get(step.kind.key_prefix)
         if remote is None:
             raise StatusError("NotFound", f"{step.kind.group_resource} is no longer served")
@@ -240,7 +240,7 @@ class AggregatedObjectMonitor:
             self._informers[prefix] = tasks.create_task(self._inform(remote), name=prefix)
 
     def _forget_kind(self, prefix: str) -> None:
-        """Drop a kind. Its objects no longer block owners, and as owners count as existing."""
+        """Remove a kind from the owner graph. Owners of that kind are then assumed to exist."""
         objects = self._graph.aggregated
         objects.kinds.pop(prefix, None)
         keys = [entry.row.key for entry in objects.select("kind", prefix)]
@@ -261,7 +261,7 @@ class AggregatedObjectMonitor:
             await backoff.pause()
 
     async def _watch_once(self, remote: AggregatedKind, version: str) -> str:
-        """Apply the events of one watch. Return where to continue, or "" if a list is needed."""
+        """Apply one watch's events. Return the `resourceVersion` to resume at, or "" to relist."""
         events = remote.watch_metadata(version)
         async with asyncio.timeout(_WATCH_S + _WATCH_SLACK_S), aclosing(events):
             async for event in events:

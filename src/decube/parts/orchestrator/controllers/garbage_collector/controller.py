@@ -111,7 +111,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         return retry_s if len(result.succeeded) < len(steps) else None
 
     def _may_have_unlisted_dependents(self, node: GraphNode) -> bool:
-        """Return whether a deletion that must find all dependents has to wait for a server."""
+        """Return whether an orphan or foreground deletion must wait for informers to sync."""
         if not node.is_terminating or {ORPHAN, FOREGROUND}.isdisjoint(node.finalizers):
             return False
         if self._aggregated is None:
@@ -125,7 +125,7 @@ async def _send_local_and_aggregated_writes(
     steps: list[Step],
     context: ControllerContext,
 ) -> ApiWriteReport:
-    """Send the writes for an object, unless they rest on outdated aggregated owners."""
+    """Send an object's garbage collection writes, unless its cached aggregated owners are stale."""
     try:
         depends_on_owners = bool(steps) and not entry.view.is_terminating
         if depends_on_owners and not await monitor.are_owners_current(entry.view):

@@ -68,7 +68,7 @@ def plan_garbage_collection(entry: Entry[GraphNode], graph: OwnerGraph) -> list[
 def _plan_orphaning_or_foreground_deletion(
     entry: Entry[GraphNode], graph: OwnerGraph
 ) -> list[Step]:
-    """Carry out the `orphan` or `foregroundDeletion` finalizer of a terminating object."""
+    """Plan the writes for a terminating object's `orphan` or `foregroundDeletion` finalizer."""
     node = entry.view
     if ORPHAN in node.finalizers:
         orphan = partial(without_owner_uids, uids={node.uid})
@@ -128,7 +128,7 @@ def _has_blocking_dependents(node: GraphNode, graph: OwnerGraph) -> bool:
 def _plan_dependent_delete(
     entry: Entry[GraphNode], graph: OwnerGraph, *, has_waiting_owner: bool
 ) -> Step:
-    """Delete a dependent object, in the foreground if it has dependents and a waiting owner.
+    """Plan deleting a dependent, in the foreground if it has dependents and a waiting owner.
 
     A waiting owner is one in foreground deletion. Clears `blockOwnerDeletion` first where an
     ownership cycle could block the deletion forever.

@@ -50,7 +50,7 @@ class JobPodPlan(NamedTuple):
 
 
 def plan_job_pods(tracker: JobPodTracker, now: datetime) -> JobPodPlan:
-    """Delete a Job's excess pods, or else create its missing pods once the failure backoff ends."""
+    """Plan deleting a Job's excess pods, or else creating missing ones after the backoff."""
     missing = _desired_active_pod_count(tracker) - len(tracker.active)
     if excess := _pods_to_delete(tracker, -missing):
         # Without the finalizer, these pods are not counted as failed.
@@ -119,7 +119,7 @@ def _pending_completion_indexes(tracker: JobPodTracker, count: int) -> list[int]
 def _plan_pods_with_backoff_per_index(
     tracker: JobPodTracker, count: int, now: datetime
 ) -> JobPodPlan:
-    """Create an Indexed Job's pods for the pending indexes whose per-index backoff has expired."""
+    """Plan creating an Indexed Job's pods for the pending indexes whose backoff has expired."""
     predecessors = tracker.pods_awaiting_replacement_by_index()
     steps: list[Step] = []
     backoffs_s = []

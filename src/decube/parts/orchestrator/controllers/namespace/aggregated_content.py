@@ -29,7 +29,7 @@ _DELETIONS_PER_KIND_MAX: Final = 500
 async def delete_aggregated_content(
     servers: Iterable[ExtensionServer], namespace: str
 ) -> RemainingContent | None:
-    """Delete a namespace's aggregated objects, and return what is left. None if none can exist."""
+    """Delete objects of aggregated APIs in a namespace. Return the rest; None if none can exist."""
     storing = [server for server in servers if _may_store_namespaced_objects(server)]
     if not storing:
         return None

@@ -36,7 +36,7 @@ _OK_CONDITIONS: Final = {
 
 
 class RemainingContent:
-    """What a terminating namespace still has, or may have. It is false if there is nothing."""
+    """The objects, finalizers and errors that block a namespace's deletion. Falsy if none."""
 
     def __init__(self) -> None:
         self.undiscovered: list[str] = []
@@ -50,12 +50,12 @@ class RemainingContent:
         return bool(self._resources or self.undiscovered or self.failures)
 
     def add(self, kind: ResourceKind, finalizers: Iterable[str]) -> None:
-        """Count an object."""
+        """Count an object that remains in the terminating namespace, and its finalizers."""
         self._resources[f"{kind.resource}.{kind.group}"] += 1
         self._finalizers.update(finalizers)
 
     def blockers_by_condition_type(self) -> dict[str, tuple[str, str]]:
-        """Return the reason and message of each condition that is true."""
+        """Return the reason and message of each condition that blocks the namespace's deletion."""
         blockers = {}
         if self.undiscovered:
             message = (

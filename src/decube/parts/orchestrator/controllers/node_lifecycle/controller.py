@@ -116,7 +116,7 @@ class NodeLifecycleController(Controller[Node]):
 def _plan_marking_pods_not_ready(
     pods: list[Pod], state: _NodePodEvictionState, now: str
 ) -> Iterator[Step]:
-    """Set `Ready` to False on the pods of an unreachable node, so that Services drop them."""
+    """Plan setting `Ready` to False on an unreachable node's pods, so that Services drop them."""
     for pod in pods:
         if uid_of(pod) not in state.marked_not_ready and is_ready(pod):
             state.marked_not_ready.add(uid_of(pod))
@@ -132,7 +132,7 @@ def _plan_evictions_for_expired_tolerations(
     state: _NodePodEvictionState,
     snapshot: Snapshot,
 ) -> None:
-    """Evict the pods whose `NoExecute` tolerations have expired, and requeue at the next expiry."""
+    """Plan evicting pods whose `NoExecute` tolerations expired. Requeue at the next expiry."""
     now, since = snapshot.now, state.tolerating_since
     state.tolerating_since = {uid_of(pod): since.get(uid_of(pod), now) for pod in pods}
     for pod in pods:

@@ -96,7 +96,7 @@ class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
 
 
 class DeleteStep(msgspec.Struct, frozen=True):
-    """Deletes an object, with `uid` and a non-zero `revision` as preconditions.
+    """A planned API delete, with `uid` and a non-zero `revision` as preconditions.
 
     `finalizer` is removed first. An empty `uid` addresses a corrupt object. `is_cleanup` is passed
     on as `WriteOptions.is_cleanup`.

@@ -32,7 +32,7 @@ Predicate: TypeAlias = Callable[[CachedObject | None, CachedObject | None], bool
 
 
 class Watch(NamedTuple):
-    """A kind that a controller watches, how its changes map to queue keys, and a filter."""
+    """A kind that a controller watches, its event-to-queue-key mapping, and a predicate."""
 
     kind: ResourceKind
     keys: MapFunc

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 def with_retention_owner(
     claim: PersistentVolumeClaim, stateful_set: StatefulSet, pod: Pod
 ) -> PersistentVolumeClaim:
-    """Return a pod's claim with the owner of the policy, like `updateClaimOwnerRefForSetAndPod`.
+    """Return a PVC with the owner references that `persistentVolumeClaimRetentionPolicy` needs.
 
     Returns the same object if nothing changes.
     """

@@ -76,7 +76,7 @@ if TYPE_CHECKING:
 
 
 def _map_claim_to_stateful_sets(claim: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
-    """Map a claim by its name, `<template>-<StatefulSet>-<ordinal>`: it can have any owner."""
+    """Map a PVC to StatefulSets by its name, `<template>-<StatefulSet>-<ordinal>`, not by owner."""
     without_ordinal = claim.name.rpartition("-")[0]
     for stateful_set in snapshot.list_undecoded_objects(STATEFUL_SETS, claim.namespace):
         if without_ordinal.endswith(f"-{stateful_set.name}"):
@@ -156,7 +156,7 @@ class _StatefulSetRolloutPlanner:
         )
 
     def plan_pod_writes(self) -> list[Step]:
-        """Create missing pods and delete surplus ones, or else continue the rolling update."""
+        """Plan creating missing pods and deleting surplus ones, or else the rolling update."""
         steps: list[Step] = []
         for ordinal in self._ordinals:
             pod = self._pods.get(ordinal)
@@ -209,7 +209,7 @@ class _StatefulSetRolloutPlanner:
         return [*unavailable, *islice(filter(self._is_pod_available, outdated), budget)]
 
     def _plan_pod_and_claim_creates(self, ordinal: int) -> list[Step]:
-        """Create a pod's PVCs, then the pod, from the old or new template as `partition` says."""
+        """Plan creating a pod's PVCs, then the pod from the template that `partition` selects."""
         pod_name = f"{name_of(self._stateful_set)}-{ordinal}"
         if any(is_claim_being_deleted(claim, pod_name) for claim in self._existing_claims(ordinal)):
             return []
@@ -240,7 +240,7 @@ class _StatefulSetRolloutPlanner:
         )
 
     def _plan_missing_claim_creates(self, ordinal: int) -> list[CreateStep[PersistentVolumeClaim]]:
-        """Create the missing PersistentVolumeClaims of the StatefulSet pod with this ordinal."""
+        """Plan creating the missing PVCs of the StatefulSet pod with this ordinal."""
         name = name_of(self._stateful_set)
         pod = f"Pod {name}-{ordinal} in StatefulSet {name}"
         created = EventToRecord("SuccessfulCreate", f"create Claim {{name}} {pod} success")
@@ -254,7 +254,7 @@ class _StatefulSetRolloutPlanner:
         ]
 
     def plan_claim_owner_updates(self) -> Iterator[Step]:
-        """Update the owner references of claims to match `persistentVolumeClaimRetentionPolicy`."""
+        """Plan updating PVCs' owner references to match `persistentVolumeClaimRetentionPolicy`."""
         for ordinal, pod in self._pods.items():
             mutate = partial(with_retention_owner, stateful_set=self._stateful_set, pod=pod)
             for claim in self._existing_claims(ordinal):

@@ -84,7 +84,7 @@ _PROVISIONER_ANNOTATIONS: Final = (
 
 
 def _map_to_affected_claims(changed: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
-    """Map a changed volume or StorageClass to all unbound claims and the volume's own claim."""
+    """Map a changed PV or StorageClass to all unbound PVCs, and to the PVC bound to that PV."""
     names = ("", changed.name) if changed.kind is PERSISTENT_VOLUMES else ("",)
     claims = snapshot.list_undecoded_objects(PERSISTENT_VOLUME_CLAIMS)
     return (claim.key for claim in claims if bound_volume_name(claim) in names)
@@ -123,7 +123,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
 
 
 def _plan_unbound_claim_sync(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
-    """Bind a claim without `volumeName` to the best volume, or report why it stays Pending."""
+    """Plan binding a PVC without `volumeName` to the best PV, or report why it stays Pending."""
     class_name = storage_class_of(claim)
     storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
     is_delayed = (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
@@ -149,14 +149,14 @@ def _plan_unbound_claim_sync(claim: PersistentVolumeClaim, snapshot: Snapshot) -
 
 
 def _with_default_class(claim: PersistentVolumeClaim, name: str) -> PersistentVolumeClaim:
-    """Give the default class to a claim that is older than it, like `assignDefaultStorageClass`."""
+    """Return an unbound PVC with the default StorageClass, like `assignDefaultStorageClass`."""
     if not needs_default_storage_class(claim) or claim["spec"].get("volumeName"):
         return claim
     return {**claim, "spec": {**claim["spec"], "storageClassName": name}}
 
 
 def _plan_provisioning_request(claim: PersistentVolumeClaim, provisioner: str) -> Plan:
-    """Annotate a claim with its provisioner, like `provisionClaimOperationExternal`."""
+    """Plan annotating a PVC with its provisioner, like `provisionClaimOperationExternal`."""
     if provisioner == NO_PROVISIONER:
         message = f"no volume plugin matched name: {provisioner}"
         return Plan(events=[warning_event("ProvisioningFailed", message)])
@@ -175,7 +175,7 @@ def _plan_provisioning_request(claim: PersistentVolumeClaim, provisioner: str) -
 
 
 def _plan_bound_claim_sync(claim: PersistentVolumeClaim, volume: PersistentVolume | None) -> Plan:
-    """Finish binding a claim that is annotated `bind-completed`, or set its phase to Lost."""
+    """Plan finishing the binding of a PVC annotated `bind-completed`, or marking it Lost."""
     if volume is None:
         lost = "its" if claim["spec"].get("volumeName") else "reference to"
         message = f"Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"
@@ -344,7 +344,7 @@ def _plan_volume_phase_update(volume: PersistentVolume, phase: str, snapshot: Sn
 def _plan_volume_release(
     volume: PersistentVolume, claim_ref: ObjectReference, snapshot: Snapshot
 ) -> Plan:
-    """Set a volume's phase to Released, or Failed if nothing can carry out its reclaim policy."""
+    """Plan setting a PV's phase to Released, or Failed if its reclaim policy is unsupported."""
     if volume["status"].get("phase") in ("Released", "Failed"):
         return Plan()
     events = []

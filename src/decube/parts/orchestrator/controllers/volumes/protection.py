@@ -96,7 +96,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
 
 
 def _plan_deleted_claim_annotation(claim: PersistentVolumeClaim) -> list[Step]:
-    """Annotate a claim's volume with the uid of the deleted claim, if it is a local volume."""
+    """Plan annotating a local PersistentVolume with the uid of its deleted claim."""
 
     def mutate(volume: PersistentVolume) -> PersistentVolume:
         if is_local_volume(volume) and is_volume_bound_to_claim(volume, claim):

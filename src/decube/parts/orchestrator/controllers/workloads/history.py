@@ -90,7 +90,7 @@ class RevisionHistory:
         return default
 
     def plan_history_truncation(self, history_limit: int, in_use: Collection[str]) -> list[Step]:
-        """Delete the oldest revisions beyond `revisionHistoryLimit`, like `truncateHistory`.
+        """Plan deleting the oldest ControllerRevisions beyond `revisionHistoryLimit`.
 
         Revisions whose name or hash is in `in_use` are kept.
         """

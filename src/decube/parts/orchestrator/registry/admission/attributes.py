@@ -44,7 +44,7 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
 
     @property
     def namespace(self) -> str:
-        """The namespace of the object; for a Namespace, its own name."""
+        """The namespace of the request's object, or the object's name if it is a Namespace."""
         if self.kind.group_resource == "namespaces":
             return self.name
         return str(self._object_metadata.get("namespace", ""))

@@ -296,7 +296,7 @@ async def _run_built_in_plugins_on_create(
 
 
 def _attributes_with_scale_objects(attributes: AdmissionAttributes) -> AdmissionAttributes:
-    """Return an admission request as webhooks see it: with Scale objects for `/scale`."""
+    """Return an admission request with its objects converted to Scale if it is for `/scale`."""
     if attributes.options.subresource != _SCALE or attributes.new is None or attributes.old is None:
         return attributes
     custom = attributes.kind.custom

@@ -19,12 +19,12 @@ V = TypeVar("V")
 
 
 def is_aggregated_key(key: bytes) -> bool:
-    """Return whether a key in the owner graph names an object of an extension server."""
+    """Return whether an owner graph key belongs to an object of an aggregated API server."""
     return key.startswith(_KEY_PREFIX)
 
 
 class AggregatedObjects(Entries[V], Generic[V]):
-    """The last known objects of the aggregated kinds that have been listed at least once."""
+    """Caches the objects that were last listed from aggregated API servers."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -34,10 +34,10 @@ class AggregatedObjects(Entries[V], Generic[V]):
         """The listed kinds, by key prefix."""
 
     def find_by_key(self, key: bytes) -> ResourceKind | None:
-        """Return the listed kind that a key belongs to."""
+        """Return the aggregated API kind of an object's key, or None if it was never listed."""
         return self.kinds.get(f"{'/'.join(key.decode().split('/')[:3])}/")
 
     def find_by_kind(self, group: str, kind: str) -> ResourceKind | None:
-        """Return the listed kind with a `GroupKind`."""
+        """Return the aggregated API kind for a `GroupKind`, or None if it was never listed."""
         matches = (each for each in self.kinds.values() if (each.group, each.kind) == (group, kind))
         return next(matches, None)

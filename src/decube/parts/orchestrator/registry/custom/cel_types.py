@@ -31,7 +31,7 @@ _SCALARS: Final = {
 
 
 def cel_type_of_kind(kind: ResourceKind) -> types.Type:
-    """Return the type of a built-in or custom kind's objects, with all of their `metadata`."""
+    """Return the CEL type of a built-in or custom kind's objects, including all of `metadata`."""
     if kind.custom is None:
         return _built_in_type(go_struct_name_of_kind(kind.api_version, kind.kind))
     source = get_compiled_schema(kind.custom).structural_schema.source

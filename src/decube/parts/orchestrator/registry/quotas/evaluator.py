@@ -116,7 +116,7 @@ def _pvc_quota_usage(claim: PersistentVolumeClaim) -> ResourceList:
 
 
 def _device_quota_usage(claim: Object) -> ResourceList:
-    """Return the most devices of each class that a ResourceClaim can be allocated."""
+    """Return a ResourceClaim's quota usage: the maximum number of devices per DeviceClass."""
     totals: Counter[str] = Counter()
     for request in claim["spec"].get("devices", {}).get("requests") or ():
         largest: Counter[str] = Counter()
@@ -199,7 +199,7 @@ def _matches_quota_scope(
 
 
 def _volume_attributes_class_names(claim: PersistentVolumeClaim) -> set[str]:
-    """Return the classes that a claim counts for: several while its volume is being modified."""
+    """Return the names of a claim's desired, current and target VolumeAttributesClasses."""
     status = claim.get("status", {})
     names = (
         claim["spec"].get("volumeAttributesClassName"),

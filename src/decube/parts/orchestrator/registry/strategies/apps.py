@@ -278,7 +278,7 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
             validate_claim_spec(claim["spec"], f"spec.volumeClaimTemplates[{index}].spec", errors)
 
     def warnings(self, stateful_set: StatefulSet) -> Iterator[str]:
-        """Warn about the templates of pods and claims, and about an unlimited history."""
+        """Warn about a StatefulSet's pod and claim templates, and an unlimited revision history."""
         yield from super().warnings(stateful_set)
         spec = stateful_set["spec"]
         for index, claim in enumerate(spec.get("volumeClaimTemplates", ())):

@@ -92,7 +92,7 @@ class Strategy(Generic[ObjectT]):
         fields.update({**old_fields, "metadata": metadata, "status": status or {}})
 
     def record_transition_times(self, obj: ObjectT, old: ObjectT, now: str, /) -> None:
-        """Set the times in an updated status that the server records, if the kind has any."""
+        """Set the server-managed transition timestamps in an updated status, if it has any."""
 
     def apply_cluster_networks(
         self, _obj: ObjectT, _old: ObjectT | None, _networks: ClusterNetworks, /

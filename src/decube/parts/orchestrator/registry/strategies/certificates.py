@@ -78,7 +78,7 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
     def record_transition_times(
         self, csr: CertificateSigningRequest, old: CertificateSigningRequest, now: str
     ) -> None:
-        """Set the times that conditions lack, like `populateConditionTimestamps`."""
+        """Set the missing timestamps of a CSR's conditions, like `populateConditionTimestamps`."""
         old_times = {
             (condition["type"], condition["status"]): condition.get("lastTransitionTime")
             for condition in old.get("status", {}).get("conditions") or ()
@@ -127,7 +127,7 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
 def _validate_csr_conditions(
     csr: CertificateSigningRequest, old: CertificateSigningRequest, errors: FieldErrorList
 ) -> None:
-    """Validate that the final conditions are true, stay, and do not contradict each other."""
+    """Validate that a CSR's final conditions, such as Approved, are true, kept and consistent."""
     conditions, path = csr["status"].get("conditions") or [], "status.conditions"
     types = [condition["type"] for condition in conditions]
     for index, name, is_repeated in enumerate_with_duplicate_flag(types):

@@ -24,7 +24,7 @@ class LeaseStrategy(StatuslessStrategy[Lease]):
         lease["spec"].pop("preferredHolder", None)
 
     def prepare_for_update(self, lease: Lease, _old: Lease) -> None:
-        """Drop the same fields as from a new Lease."""
+        """Drop the fields of coordinated leader election from an updated Lease."""
         self.prepare_for_create(lease)
 
     def validate(self, lease: Lease, errors: FieldErrorList) -> None:

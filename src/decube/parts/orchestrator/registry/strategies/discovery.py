@@ -46,7 +46,7 @@ class EndpointSliceStrategy(Strategy[EndpointSlice]):
             endpoint.pop("deprecatedTopology", None)
 
     def prepare_for_update(self, endpoint_slice: EndpointSlice, old: EndpointSlice) -> None:
-        """Drop `deprecatedTopology` of changed endpoints, and count new labels as a generation."""
+        """Drop `deprecatedTopology` if endpoints changed; increment `generation` if labels did."""
         if endpoint_slice["endpoints"] != old["endpoints"]:
             self.prepare_for_create(endpoint_slice)
         if labels_of(endpoint_slice) != labels_of(old):

@@ -137,7 +137,7 @@ class PriorityLevelConfigurationStrategy(Strategy[PriorityLevelConfiguration]):
     """The strategy of PriorityLevelConfigurations."""
 
     def set_defaults(self, level: PriorityLevelConfiguration) -> None:
-        """Default the shares, and the sizes of the queues."""
+        """Default `nominalConcurrencyShares` and the queuing configuration of a priority level."""
         spec = level["spec"]
         for limits, shares in ((spec.get("exempt"), 0), (spec.get("limited"), 30)):
             if limits is not None:

@@ -193,7 +193,7 @@ def _validate_validity_period(
     status: PodCertificateRequestStatus,
     errors: FieldErrorList,
 ) -> None:
-    """Validate the times of a status against its certificate and the requested lifetime."""
+    """Validate the status's validity period against the certificate and requested lifetime."""
     for field, condition in _REQUIRED_TIMES.items():
         if not status.get(field):
             errors.required(f"status.{field}", f"must be present and {condition}")

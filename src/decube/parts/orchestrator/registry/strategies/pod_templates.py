@@ -45,11 +45,11 @@ class WorkloadStrategy(Strategy[ObjectT]):
         validate_immutable_fields(spec, old_spec, self.immutable_fields, errors)
 
     def warnings(self, workload: ObjectT) -> Iterator[str]:
-        """Warn about the pod template."""
+        """Return the API warnings for a workload's pod template."""
         return pod_warnings(cast("Object", workload)["spec"]["template"], "spec.template")
 
     def warnings_on_create(self, workload: ObjectT) -> Iterator[str]:
-        """Also warn about a name that is not a DNS label, if the pods are named after it."""
+        """Return a new workload's warnings, such as for a pod name prefix that is no DNS label."""
         if self.warns_about_name:
             yield from name_warnings(cast("Object", workload))
         yield from self.warnings(workload)

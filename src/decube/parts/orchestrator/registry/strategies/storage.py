@@ -105,7 +105,7 @@ class VolumeAttributesClassStrategy(StatuslessStrategy[VolumeAttributesClass]):
     """The strategy of VolumeAttributesClasses."""
 
     def validate(self, attributes: VolumeAttributesClass, errors: FieldErrorList) -> None:
-        """Validate the driver, and that there are parameters."""
+        """Validate a VolumeAttributesClass's `driverName`, and that it has `parameters`."""
         _validate_provisioner(attributes["driverName"], "driverName", errors)
         if not attributes.get("parameters"):
             errors.required("parameters", "must contain at least one key/value pair")
@@ -137,7 +137,7 @@ class CSIDriverStrategy(StatuslessStrategy[CSIDriver]):
         spec.setdefault("storageCapacity", False)
 
     def prepare_for_update(self, driver: CSIDriver, old: CSIDriver) -> None:
-        """Count the changes of the spec in the generation, which a new CSIDriver does not have."""
+        """Increment a CSIDriver's `metadata.generation` if its spec changed."""
         if driver["spec"] != old["spec"]:
             driver["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
@@ -169,7 +169,7 @@ class CSIDriverStrategy(StatuslessStrategy[CSIDriver]):
                 errors.invalid(path, spec.get(name), IMMUTABLE)
 
     def warnings_on_create(self, driver: CSIDriver) -> Iterator[str]:
-        """Warn if the driver gets tokens in its volume attributes, which drivers tend to log."""
+        """Warn if a CSIDriver gets tokens in its volume attributes, which drivers tend to log."""
         spec = driver["spec"]
         if "tokenRequests" in spec and "serviceAccountTokenInSecrets" not in spec:
             yield (
@@ -228,7 +228,7 @@ class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
     requires_resource_version = True
 
     def validate(self, capacity: CSIStorageCapacity, errors: FieldErrorList) -> None:
-        """Validate the topology, the class and the capacity."""
+        """Validate `nodeTopology`, `storageClassName` and `capacity`."""
         validate_label_selector(capacity.get("nodeTopology"), "nodeTopology", errors)
         validate_format(capacity["storageClassName"], formats.subdomain, "storageClassName", errors)
         if parse_quantity(capacity.get("capacity", "0")).nano < 0:
@@ -237,7 +237,7 @@ class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
     def validate_against_old_object(
         self, capacity: CSIStorageCapacity, old: CSIStorageCapacity, errors: FieldErrorList
     ) -> None:
-        """Validate that the topology and the class are unchanged."""
+        """Validate that `nodeTopology` and `storageClassName` are unchanged."""
         _validate_unchanged(capacity, old, ("nodeTopology", "storageClassName"), errors)
 
     def warnings(self, capacity: CSIStorageCapacity) -> Iterator[str]:

@@ -127,7 +127,7 @@ async def _resolve_webhook_address(
 
 
 def _clean_path(path: str) -> str:
-    """Normalize a path as client-go does. envtest's URLs of webhooks start with two slashes."""
+    """Normalize a URL path as client-go does, such as the leading `//` in envtest's URLs."""
     return posixpath.normpath("/" + path.lstrip("/"))
 
 

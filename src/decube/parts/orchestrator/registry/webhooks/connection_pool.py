@@ -29,14 +29,14 @@ _IDLE_S_MAX: Final = 30.0
 
 
 class _Peer(NamedTuple):
-    """Calls share a connection only if they have the same address, trusted CAs, name and pod."""
+    """The key of a pooled connection: its address, trusted CAs, TLS server name and pod."""
 
     destination: Destination
     pod_uid: str
 
 
 class _Connection(NamedTuple):
-    """`resources` closes the client, and the tunnel if it has one."""
+    """A pooled HTTP connection to a webhook. `resources` closes its client and any tunnel."""
 
     peer: _Peer
     client: HttpClient
@@ -44,7 +44,7 @@ class _Connection(NamedTuple):
 
 
 class WebhookConnectionPool:
-    """Sends requests to webhooks. It keeps idle connections only while `run` runs."""
+    """Sends requests to webhooks over pooled connections, which are reused only during `run`."""
 
     def __init__(self, backend: ServiceBackend) -> None:
         self.backend = backend
@@ -54,7 +54,7 @@ class WebhookConnectionPool:
         self._is_running = False
 
     async def run(self) -> NoReturn:
-        """Close idle connections after a while, and when cancelled."""
+        """Close idle webhook connections periodically, and all of them when cancelled."""
         self._is_running = True
         try:
             while True:
@@ -68,7 +68,7 @@ class WebhookConnectionPool:
             await self._close_idle_connections()
 
     def drain(self) -> None:
-        """Close connections as soon as they are idle: a server's shutdown waits for tunnels."""
+        """Close connections as soon as they are idle, so that they do not delay shutdown."""
         self._is_draining.set()
 
     async def send(

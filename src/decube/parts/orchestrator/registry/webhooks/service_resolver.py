@@ -116,7 +116,7 @@ async def resolve_host(name: str, port: int, *, allows_loopback: bool) -> Resolv
 def open_tunnel(
     listers: ServiceBackend, endpoint: ResolvedEndpoint
 ) -> AbstractAsyncContextManager[socket.socket | None]:
-    """Connect to an endpoint through its node's agent; yield None if it must be dialled."""
+    """Open a tunnel to an endpoint's pod via its node agent; yield None to connect directly."""
     if endpoint.pod is None or listers.tunnels is None:
         return nullcontext()
     return listers.tunnels.open(endpoint.pod, endpoint.port)

@@ -222,7 +222,7 @@ class VolumeBindingPlugin:
         )
 
     def _claim_holding_volume(self, volume: PersistentVolume) -> ObjectKey | None:
-        """Return the claim in a volume's `claimRef`, or the one that is about to be there."""
+        """Return the key of the PVC in a PV's `claimRef`, or else of the PVC assumed for it."""
         if (reference := volume.spec.claim_ref) is not None:
             return reference.namespace, reference.name
         if (key := self._storage.assumed_claims.get(volume.metadata.name)) is None:

@@ -84,7 +84,7 @@ def ip_warnings(address: str, path: str) -> Iterator[str]:
 
 
 def node_label_warnings(key: str, path: str) -> Iterator[str]:
-    """Warn about a field whose value is a deprecated label of nodes."""
+    """Warn about a field whose value is a deprecated node label."""
     if key in DEPRECATED_NODE_LABELS:
         yield f"{path}: {key} is {DEPRECATED_NODE_LABELS[key]}"
 

@@ -76,7 +76,7 @@ def _containers_with_paths(spec: PodSpec, path: str) -> Iterator[tuple[str, Cont
 
 
 def _node_selector_warnings(spec: PodSpec, path: str) -> Iterator[str]:
-    """Warn about deprecated labels of nodes."""
+    """Warn about deprecated node labels in a pod's node selector and node affinity."""
     for key in spec.get("nodeSelector", ()):
         if key in DEPRECATED_NODE_LABELS:
             yield f"{path}.nodeSelector[{key}]: {DEPRECATED_NODE_LABELS[key]}"
@@ -180,7 +180,7 @@ def _port_warnings(spec: PodSpec, path: str) -> Iterator[str]:
 
 
 def _describe_port_conflict(port: ContainerPort, other: ContainerPort) -> str:
-    """Return how the host sides of two equal container ports conflict, "" if they do not."""
+    """Describe the `hostIP` or `hostPort` conflict of two equal container ports, or return ""."""
     has_same_host_port = port.get("hostPort") == other.get("hostPort")
     if has_same_host_port and port.get("hostIP") == other.get("hostIP"):
         return "duplicate"
@@ -227,7 +227,7 @@ def _files_of_volume_source(source: Mapping[str, Any]) -> Iterator[tuple[str, st
 def _overlapping_files(
     files: Iterator[tuple[str, str]],
 ) -> Iterator[tuple[tuple[str, str], tuple[str, str]]]:
-    """Yield each file with the earlier ones that have the same path, or one above or below it."""
+    """Yield each volume file with the earlier files whose path is equal, a parent or a child."""
     compared = [(path.rstrip("/"), source) for path, source in islice(files, _COMPARED_MAX)]
     directories = [f"{path}/" for path, _ in compared]
     for index, directory in enumerate(directories):

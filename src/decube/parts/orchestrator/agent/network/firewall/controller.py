@@ -41,7 +41,7 @@ _SERVER_PORTS_REMEDY: Final = (
 
 
 class FirewallController:
-    """Opens the firewalls again whenever they or the traffic have changed."""
+    """Keeps rules in the host's firewalls that allow pod and tunnel traffic."""
 
     def __init__(self, traffic: PodTraffic, problems: NodeProblemTracker, clock: Clock) -> None:
         self._traffic = traffic
@@ -52,12 +52,12 @@ class FirewallController:
         self._read_failures = 0
 
     def update(self, traffic: PodTraffic) -> None:
-        """Follow a change of the nodes or of the tunnel."""
+        """Set the pod and tunnel traffic that the firewalls must allow, and request a sync."""
         self._traffic = traffic
         self._has_new_traffic.set()
 
     async def run(self) -> None:
-        """Keep the firewalls open until cancelled, and leave them so."""
+        """Keep the rules that allow pod traffic until cancelled, and leave them in place."""
         filters, checked = None, None
         retry_s, retry_at_s = _POLL_PERIOD_S, math.inf
         while True:
@@ -80,7 +80,7 @@ class FirewallController:
             await wait_at_most(self._has_new_traffic.wait(), _POLL_PERIOD_S)
 
     async def read_filters(self) -> HostFilters | None:
-        """Return the host's filters, or None after a failure. A lasting one is a node problem."""
+        """Return the host's firewall state, or None on failure. Report repeated failures."""
         try:
             filters = await self._reader.read()
         except OSError as error:
@@ -94,7 +94,7 @@ class FirewallController:
         return filters
 
     async def _sync(self, filters: HostFilters, traffic: PodTraffic) -> bool:
-        """Open the firewalls, and return whether that changed one. Raises `Unavailable`."""
+        """Allow pod traffic in the firewalls; return whether one changed. Raises `Unavailable`."""
         try:
             async with asyncio.timeout(_SYNC_S_MAX):
                 has_changed = await sync_firewalls(filters, traffic)
@@ -109,7 +109,7 @@ class FirewallController:
 
 
 async def read_host_filters() -> HostFilters:
-    """Return the packet filters in this thread's network namespace. Raises `Unavailable`."""
+    """Return the firewall state of this thread's network namespace. Raises `Unavailable`."""
     try:
         return await HostFilterReader().read()
     except OSError as error:
@@ -117,7 +117,7 @@ async def read_host_filters() -> HostFilters:
 
 
 async def sync_firewalls(filters: HostFilters, traffic: PodTraffic | None) -> bool:
-    """Accept the traffic, or with None remove the agent's rules. Raises `Unavailable`.
+    """Allow pod traffic in all firewalls, or with None remove those rules. Raises `Unavailable`.
 
     Returns whether that changed anything.
     """
@@ -136,7 +136,7 @@ async def remove_firewall_rules() -> None:
 
 
 async def find_closed_chains(filters: HostFilters, traffic: PodTraffic) -> list[ClosedChain]:
-    """Return the chains that drop pod traffic unless they are opened. Raises `Unavailable`."""
+    """Return the firewall chains that drop pod traffic by default. Raises `Unavailable`."""
     closed = firewalld.list_closed_chains(traffic) if firewalld.is_running(filters) else []
     of_iptables: set[tuple[str, str, str]] = set()
     for program, family in iptables.find_programs(filters):

@@ -30,7 +30,7 @@ _OWN_RULE: Final = 'rule priority="4789" '
 
 
 class Zone(NamedTuple):
-    """The part of a zone's runtime configuration that concerns the agent."""
+    """The part of a firewalld zone's runtime configuration that concerns the agent."""
 
     is_active: bool
     interfaces: list[str]
@@ -38,12 +38,12 @@ class Zone(NamedTuple):
 
 
 def is_running(filters: HostFilters) -> bool:
-    """Return whether firewalld has its table. With its old backend it is one more iptables user."""
+    """Return whether firewalld runs with its nftables backend; the other counts as iptables."""
     return any(chain.table == FIREWALLD_TABLE for chain in filters.chains)
 
 
 async def sync_zones(traffic: PodTraffic | None) -> bool:
-    """Accept the traffic, or with None remove the agent's settings. Raises `Unavailable`.
+    """Allow pod traffic in firewalld, or with None remove those settings. Raises `Unavailable`.
 
     Returns whether that changed anything.
     """
@@ -109,7 +109,7 @@ def list_closed_chains(traffic: PodTraffic) -> list[ClosedChain]:
 
 
 def _tunnel_rules(traffic: PodTraffic) -> list[str]:
-    """Return the rich rules, exactly as firewalld lists them."""
+    """Return the firewalld rich rules that allow tunnel traffic, exactly as it lists them."""
     return [
         f'{_OWN_RULE}family="{ip_family_of(ip).lower()}" source address="{ip}" '
         f'port port="{traffic.tunnel_port}" protocol="udp" accept'

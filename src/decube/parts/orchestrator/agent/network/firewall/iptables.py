@@ -65,7 +65,7 @@ def find_programs(filters: HostFilters) -> Iterator[tuple[str, IpFamily]]:
 
 
 async def read_filter_table(program: str, family: IpFamily) -> FilterTable:
-    """Read a table with its program. Raises `Unavailable`."""
+    """Read the iptables table `filter` with `iptables-save`. Raises `Unavailable`."""
     return parse_filter_table(program, family, await run_program(f"{program}-save", "-t", "filter"))
 
 
@@ -79,7 +79,7 @@ def parse_filter_table(program: str, family: IpFamily, saved: str) -> FilterTabl
 
 
 async def sync_filter_table(table: FilterTable, traffic: PodTraffic | None) -> bool:
-    """Accept the traffic, or with None remove the agent's chains. Raises `Unavailable`.
+    """Allow pod traffic in iptables, or with None remove the agent's chains. Raises `Unavailable`.
 
     Returns whether that changed anything.
     """

@@ -73,7 +73,7 @@ class FilterChain(NamedTuple):
 
 
 class HostFilters(NamedTuple):
-    """The packet filters of a host. Two values differ if a rule was added or removed between."""
+    """A snapshot of the host's firewalls. Two differ if a rule was added or removed meanwhile."""
 
     chains: tuple[FilterChain, ...] = ()
     legacy_families: tuple[IpFamily, ...] = ()
@@ -82,14 +82,14 @@ class HostFilters(NamedTuple):
 
 
 class HostFilterReader:
-    """Reads the packet filters of the host, and those in nftables only after a transaction."""
+    """Reads the host's firewall state, and rereads nftables only after its ruleset has changed."""
 
     def __init__(self) -> None:
         self._generation: int | None = None
         self._nftables = HostFilters()
 
     async def read(self) -> HostFilters:
-        """Return the current filters. Raises `OSError`."""
+        """Return the host's current firewall state. Raises `OSError`."""
         generation = None
         with suppress(OSError):  # This kernel has no nftables.
             generation = read_generation()

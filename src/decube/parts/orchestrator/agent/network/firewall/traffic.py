@@ -10,7 +10,7 @@ Hook = Literal["input", "forward", "output"]
 
 
 class PodTraffic(NamedTuple):
-    """The addresses of the pod network, of both IP families."""
+    """The pod CIDRs, peer node IPs and tunnel port that host firewalls must allow."""
 
     cluster_cidrs: tuple[str, ...]
     peer_ips: tuple[str, ...] | None = None

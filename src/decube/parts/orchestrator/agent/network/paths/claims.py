@@ -17,7 +17,7 @@ _Bound = tuple[int, int]
 
 
 class NodeClaims:
-    """Grants pod CIDRs and keys to the first Node that claims them.
+    """Resolves conflicts between Nodes: the first to claim a pod CIDR or WireGuard key owns it.
 
     This node's own pod CIDRs come before all others, because its bridge has their routes.
     """

@@ -44,7 +44,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class PathInputs(NamedTuple):
-    """What the agent knows about this node and its cluster."""
+    """This node's IPs and pod CIDRs, the tunnel mode and the peer nodes, for planning routes."""
 
     addresses: tuple[str, ...]
     pod_cidrs: tuple[str, ...]
@@ -54,7 +54,7 @@ class PathInputs(NamedTuple):
 
 
 class NodePathController:
-    """Plans the paths with the verdicts of its probes, and configures WireGuard and pods' MTU."""
+    """Routes pod traffic to other nodes, directly or through a tunnel, and sets the pods' MTU."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
         self,
@@ -84,7 +84,7 @@ class NodePathController:
         )
 
     def update(self, inputs: PathInputs) -> None:
-        """Follow a change of this node or of its peers."""
+        """Store the current state of this node and its peers, and request a sync of the routes."""
         for name, peer in self._inputs.peers.items() if self._inputs else ():
             if not peer.is_ready:
                 self._prober.forget_silence(name)
@@ -118,7 +118,7 @@ class NodePathController:
         return self._at_least_minimum(min(derived, self._configured_mtu or derived))
 
     def _at_least_minimum(self, size: int) -> int:
-        """Keep IPv6 alive on a small link. The kernel fragments the tunnel's packets then."""
+        """Raise an MTU to the IPv6 minimum if the cluster uses IPv6; the kernel then fragments."""
         return max(size, mtu.IPV6_MTU_MIN) if IPV6 in self._networks.families else size
 
     def _plan_paths(self, observed: ObservedNetwork) -> DesiredNetwork | None:
@@ -136,7 +136,7 @@ class NodePathController:
         return self._plan.network
 
     async def _configure(self, observed: ObservedNetwork) -> None:
-        """Do what follows the routes. Raises `Unavailable`."""
+        """Configure probes, pod MTU and WireGuard after the routes. Raises `Unavailable`."""
         if (plan := self._plan) is None:
             return
         self._prober.set_targets(plan.probe_targets)

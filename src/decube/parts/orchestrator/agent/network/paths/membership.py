@@ -41,7 +41,7 @@ _NOT_PUBLISHED: Final = NodeProblem(NETWORK_DEGRADED, "TunnelNotPublished")
 
 
 class PodNetworkMembership:
-    """Has the tunnel mode and the peers, and calls `on_change` when one of them changes."""
+    """Tracks the tunnel mode and the peer nodes, and calls `on_change` when they change."""
 
     def __init__(
         self,
@@ -74,7 +74,7 @@ class PodNetworkMembership:
             self._is_publication_due.set()
 
     async def run(self) -> None:
-        """Watch and publish until cancelled. Raises `Unauthenticated`."""
+        """Watch Nodes and the tunnel mode, and annotate this Node. Raises `Unauthenticated`."""
         await run_all(self._follow_nodes(), self._follow_setting(), self._publish_annotations())
 
     async def _follow_nodes(self) -> None:
@@ -127,7 +127,7 @@ class PodNetworkMembership:
                 await backoff.pause()
 
     def _update_mode(self) -> None:
-        """Choose the mode. A missing or invalid setting never turns the encryption off."""
+        """Choose the tunnel mode. A missing or invalid setting never turns encryption off."""
         configured = self._configured_mode
         if configured is None or not self._has_listed_nodes:
             return

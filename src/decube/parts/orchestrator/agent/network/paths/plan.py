@@ -47,7 +47,7 @@ _LINK_LOCAL_PREFIX: Final = 0xFE80 << 112
 
 
 class LocalNode(NamedTuple):
-    """This node's end of all paths."""
+    """This node's addresses and settings, from which the routes to other nodes are planned."""
 
     address: str
     """The IP from which tunnel packets are sent."""
@@ -68,7 +68,7 @@ class ProbeRoute(NamedTuple):
 
 
 class ProbeTarget(NamedTuple):
-    """The probes for one peer."""
+    """The reachability probes to send to one peer node."""
 
     control: ProbeRoute
     """Takes the path of the tunnel. A response shows that the peer's agent runs."""
@@ -101,7 +101,7 @@ def plan_paths(
     is_direct_working: Mapping[str, bool],
     observed: ObservedNetwork,
 ) -> PathPlan:
-    """Plan the paths to all peers. A peer without a verdict of the probes keeps its path.
+    """Plan direct or tunnel routes to all peer nodes. Without a probe result, a route stays.
 
     Of two peers with overlapping pod CIDRs or the same WireGuard key, only the older gets a path.
     """
@@ -123,7 +123,7 @@ def tunnel_port(mode: TunnelMode) -> int:
 
 
 def _admit_peer(local: LocalNode, peer: Peer, claims: NodeClaims, uplink: Uplink) -> str:
-    """Record a peer's claims, and return why it gets no path, or "" if it gets one."""
+    """Claim a peer node's pod CIDRs and key. Return why it gets no route, or ""."""
     for cidr in peer.pod_cidrs:
         # A node can register with any podCIDR, such as 0.0.0.0/0.
         if not _is_in_pod_network(cidr, local.cluster_cidrs):
@@ -268,7 +268,7 @@ def _pod_probes(local: LocalNode, next_hops: Mapping[str, str]) -> Iterator[Prob
 
 
 def _discard_replies_to_probes(local: LocalNode) -> Iterator[Route]:
-    """Keep a peer's ICMP errors off the bridge. In IPv4 their address is that of broadcasts."""
+    """Yield `unreachable` routes that keep ICMPv6 replies to probes off the pod bridge."""
     for cidr in filter(is_ipv6, local.pod_cidrs):
         yield Route(_host_cidr(_derive_ips(cidr).probe_source), is_unreachable=True)
 
@@ -295,7 +295,7 @@ def _vtep_mac(pod_cidrs: tuple[str, ...]) -> str:
 
 
 def _link_local_ip(mac: str) -> str:
-    """Return a name for a VTEP as the gateway of IPv6 routes. No device needs to have it."""
+    """Return the link-local IP that stands for a VTEP as an IPv6 gateway. No device needs it."""
     return str(IPv6Address(_LINK_LOCAL_PREFIX | int(mac.replace(":", ""), 16)))
 
 

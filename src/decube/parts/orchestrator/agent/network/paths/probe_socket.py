@@ -40,7 +40,7 @@ _READS_PER_EVENT_MAX: Final = 64
 
 
 class Probe(NamedTuple):
-    """A request, or the response that returns its nonce."""
+    """A reachability probe between nodes: a request, or the response that echoes its nonce."""
 
     nonce: bytes
     is_direct_blocked: bool

@@ -43,7 +43,7 @@ _NONCE_BYTES: Final = 8
 
 @dataclass
 class PeerProbeState:
-    """What the probes of one peer have shown so far."""
+    """The results so far of the reachability probes to one peer node."""
 
     target: ProbeTarget
     heard_at_s: float
@@ -56,7 +56,7 @@ class PeerProbeState:
     _streak: tuple[bool, int] = (False, 0)
 
     def conclude_round(self) -> None:
-        """Update the verdict with the responses of a round."""
+        """Update whether the peer node is directly reachable, from one round of probe responses."""
         responses, self.responses, self.is_urgent = self.responses, set(), False
         self.unanswered_rounds = 0 if responses else self.unanswered_rounds + 1
         is_working = responses.issuperset(self.target.direct)
@@ -83,7 +83,7 @@ class PathProber:
         self._has_urgent_peer = asyncio.Event()
 
     def set_targets(self, targets: Mapping[str, ProbeTarget]) -> None:
-        """Replace the peers to probe. Those that stay keep their verdicts."""
+        """Replace the peer nodes to probe. Those that remain keep their probe results."""
         self._peers = {name: peer for name, peer in self._peers.items() if name in targets}
         self._by_source = {}
         for name, target in targets.items():
@@ -97,7 +97,7 @@ class PathProber:
                 self._by_source[route.peer_source] = (peer, route)
 
     def verdicts(self) -> dict[str, bool]:
-        """Return whether the direct path works, for each peer for which that is known."""
+        """Return whether each peer node is reachable without a tunnel, where that is known."""
         return {
             name: peer.is_direct_working
             for name, peer in self._peers.items()
@@ -114,7 +114,7 @@ class PathProber:
         ]
 
     def forget_silence(self, name: str) -> None:
-        """Give a peer the full time to respond again, because its agent has just returned."""
+        """Restart the timeout after which a peer node counts as unresponsive."""
         if peer := self._peers.get(name):
             peer.heard_at_s = self._clock.monotonic_s()
 

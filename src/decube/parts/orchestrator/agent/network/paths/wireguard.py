@@ -46,7 +46,7 @@ _WGALLOWEDIP_A_FAMILY, _WGALLOWEDIP_A_IPADDR, _WGALLOWEDIP_A_CIDR_MASK = 1, 2, 3
 
 
 class _DeviceState(NamedTuple):
-    """What the kernel reports. The keys are empty until one is set."""
+    """The WireGuard device's state in the kernel. The keys are empty until one is set."""
 
     private_key: bytes
     public_key: bytes
@@ -55,7 +55,7 @@ class _DeviceState(NamedTuple):
 
 
 class WireGuardDevice:
-    """Keeps the key, the port and the peers of the device, also after it was recreated."""
+    """Keeps the WireGuard device's key, port and peers configured, also after it is recreated."""
 
     def __init__(self) -> None:
         self.public_key = b""
@@ -63,7 +63,7 @@ class WireGuardDevice:
         self._private_key = b""
 
     def sync(self, peers: Mapping[bytes, WireGuardPeer]) -> None:
-        """Change what differs in the existing device. Blocks. Raises `OSError`."""
+        """Update the WireGuard device's key, port and peers. Blocks. Raises `OSError`."""
         with NetlinkClient(NETLINK_GENERIC) as kernel:
             family = _resolve_family(kernel)
             device = _read_device(kernel, family)

@@ -27,7 +27,7 @@ _LOOP_TIMEOUT_S: Final = 30.0
 
 
 def authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> dict[str, object]:
-    """Return `authorizer` and `authorizer.requestResource` for a request. Call it on the loop."""
+    """Return the CEL `authorizer` variables for a request. Call this on the event loop."""
     loop, loop_thread = asyncio.get_running_loop(), threading.get_ident()
     user = attributes.options.user
 
@@ -54,7 +54,7 @@ def authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> dict[
 
 
 def _is_allowed(guard: Guard, user: User | None, question: AccessQuestion) -> bool:
-    """Authorize an action. The server's own controllers, which have no user, may do anything."""
+    """Return whether RBAC allows an action; always True for built-in controllers (no user)."""
     if question.service_account is not None:
         namespace, name = question.service_account
         groups = service_account_groups(namespace)

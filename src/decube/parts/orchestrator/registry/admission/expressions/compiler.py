@@ -111,11 +111,11 @@ _UNTYPED: Final = with_patch_types(UNTYPED_ENVIRONMENT).with_variables(
 
 
 class InvalidExpression(Exception):
-    """An expression does not compile, or has the wrong type."""
+    """A CEL expression does not compile, or has the wrong result type."""
 
 
 class ExpressionCompiler:
-    """Compiles the expressions of one policy or webhook. `variables` are names and expressions."""
+    """Compiles the CEL expressions and `variables` of one admission policy or webhook."""
 
     def __init__(
         self,
@@ -139,11 +139,11 @@ class ExpressionCompiler:
         self._stored: dict[tuple[str, Role], Program | str] = {}
 
     def compile(self, source: str, role: Role) -> Program:
-        """Compile a new expression. Raises `InvalidExpression`."""
+        """Compile and type-check a CEL expression. Raises `InvalidExpression`."""
         return _compile(source, self._environment(role, self._variable_types), _RESULT_TYPES[role])
 
     def declare_variable(self, name: str, source: str) -> None:
-        """Compile a new variable for the expressions after it. Raises `InvalidExpression`."""
+        """Compile a policy variable and declare it for later use. Raises `InvalidExpression`."""
         declared = DYN
         try:
             declared = _variable_type(self.compile(source, "variable").result_type)
@@ -151,14 +151,14 @@ class ExpressionCompiler:
             self._variable_types[name] = declared
 
     def stored_program(self, source: str, role: Role) -> Program | str:
-        """Return the cached program of a stored expression, or why there is none."""
+        """Return the cached CEL program of a stored expression, or its compile error message."""
         if (source, role) not in self._stored:
             self.stored_variables()
             self._stored[source, role] = self._compile_stored(source, role, self._variable_types)
         return self._stored[source, role]
 
     def stored_variables(self) -> Mapping[str, Program | str]:
-        """Return the cached programs of the variables, or why there are none."""
+        """Return the cached CEL program, or the compile error, of each policy variable by name."""
         if self._variables is None:
             # Another thread may do the same, so only the finished dictionaries are shared.
             programs: dict[str, Program | str] = {}
@@ -174,7 +174,7 @@ class ExpressionCompiler:
     def _compile_stored(
         self, source: str, role: Role, variables: Mapping[str, Type]
     ) -> Program | str:
-        """Compile a stored expression: without types, if only an earlier release accepts it."""
+        """Compile a stored CEL expression, retrying without type checks; else return the error."""
         try:
             return _compile(source, self._environment(role, variables), _RESULT_TYPES[role])
         except InvalidExpression as error:
@@ -211,7 +211,7 @@ def _compile(source: str, environment: Environment, result_types: tuple[Type, ..
 
 
 def _variable_type(result: Type) -> Type:
-    """Return the type of `variables.name`: all but primitives, lists and maps become `dyn`."""
+    """Return a policy variable's CEL type: `dyn` unless it is a primitive, null, list or map."""
     if result.kind in ("list", "map"):
         return Type(result.kind, result.name, tuple(map(_variable_type, result.parameters)))
     return result if result.kind in ("primitive", "null") else DYN

@@ -30,7 +30,7 @@ _MUTATIONS: Final[tuple[Role, ...]] = ("applyConfiguration", "jsonPatch")
 
 
 def find_expression_errors(item: Object) -> FieldErrorList:
-    """Return the errors in the expressions of a policy or a webhook configuration."""
+    """Return the CEL compile errors of an admission policy or a webhook configuration."""
     errors, spec = FieldErrorList(), item.get("spec") or {}
     compiler = ExpressionCompiler("", params_type=DYN if spec.get("paramKind") else None)
     for path, source, role, name in _expressions_of(item):
@@ -52,7 +52,7 @@ def find_expression_errors(item: Object) -> FieldErrorList:
 def find_type_errors(
     policy: AnyObject, object_type: Type, params_type: Type | None
 ) -> Mapping[str, str]:
-    """Return the type errors of a policy's validations for one kind, by their field paths."""
+    """Type-check a policy's CEL validations against one kind; return the errors by field path."""
     compiler, errors = ExpressionCompiler("", (), params_type, object_type), {}
     with suppress(CostLimitExceeded):
         for path, source, role, name in _expressions_of(dict(policy)):
@@ -68,7 +68,7 @@ def find_type_errors(
 
 
 def _expressions_of(item: Object) -> Iterator[tuple[str, str, Role, str]]:
-    """Yield the path, source and role of each expression, and the name of its entry, if any."""
+    """Yield the field path, text, role and name (if any) of each CEL expression in an object."""
     spec = item.get("spec") or {}
     sections = [
         (f"spec.{name}", spec.get(name), field, role) for name, field, role in _POLICY_FIELDS

@@ -40,14 +40,14 @@ _NOT_IN_REQUEST: Final = ("object", "oldObject")
 
 
 class ExpressionResult(NamedTuple):
-    """The value of an expression, or its error."""
+    """The result of evaluating a CEL expression: a value or an error message."""
 
     value: Value = None
     error: str = ""
 
 
 class ExpressionEvaluator:
-    """Evaluates the expressions of one policy or webhook, and compiles each on its first use."""
+    """Evaluates the CEL expressions of one admission policy or webhook, compiling them lazily."""
 
     def __init__(
         self,
@@ -67,7 +67,7 @@ class ExpressionEvaluator:
         params: AnyObject | None = None,
         namespace: AnyObject | None = None,
     ) -> dict[str, Value]:
-        """Return the variables for a request in the API version of a kind."""
+        """Return the CEL variables, such as `object` and `request`, for an admission request."""
         request = attributes.to_admission_request("", kind)
         user = {name: value for name, value in request["userInfo"].items() if value}
         fields = {name: value for name, value in request.items() if name not in _NOT_IN_REQUEST}
@@ -83,9 +83,9 @@ class ExpressionEvaluator:
     async def evaluate(
         self, sources: Sequence[str], role: Role, inputs: Mapping[str, Value]
     ) -> list[ExpressionResult]:
-        """Evaluate expressions that share a budget. If it runs out, that is the error of all.
+        """Evaluate CEL expressions within one cost budget; if it is exceeded, all of them fail.
 
-        The value of a message is usable or "", and that of a mutation is JSON.
+        An invalid `messageExpression` result becomes "", and a mutation's result becomes JSON.
         """
         if not sources:
             return []
@@ -97,7 +97,7 @@ class ExpressionEvaluator:
     async def match(
         self, conditions: Sequence[MatchCondition], inputs: Mapping[str, Value]
     ) -> tuple[bool, str]:
-        """Evaluate `matchConditions`. Return whether all are true, and errors if none is false."""
+        """Return whether all `matchConditions` are true, and their errors unless one is false."""
         sources = [condition["expression"] for condition in conditions]
         results = await self.evaluate(sources, "matchCondition", inputs)
         if any(result.value is False for result in results):
@@ -140,7 +140,7 @@ def _convert_result(value: Value, role: Role) -> ExpressionResult:
 
 
 class _Activation(CustomMap):
-    """The value of `variables`, which evaluates each at most once, and the budget of a request."""
+    """A policy's CEL `variables` map: evaluates each variable lazily, within a cost budget."""
 
     cel_type = struct("kubernetes.variables")
 
@@ -153,7 +153,7 @@ class _Activation(CustomMap):
         self._errors: dict[str, str] = {}
 
     def evaluate(self, program: Program) -> tuple[Value, str]:
-        """Return a program's value or error. Raises `CostLimitExceeded` beyond the budget."""
+        """Run a CEL program and return its value and error. Raises `CostLimitExceeded`."""
         value, error, cost = program.evaluate({**self._inputs, "variables": self}, CALL_COST_MAX)
         self._budget -= cost
         if self._budget < 0:

@@ -46,7 +46,7 @@ async def validate_resize_fits_node(pod: Pod, listers: ObjectLister | None) -> N
 
 
 def _rejection(pod: Pod, cause: str, reason: str) -> StatusError:
-    """Return a 403 with the cause by which a vertical autoscaler decides to evict instead."""
+    """Return the 403 error for a pod resize, with a `cause` that a vertical autoscaler can read."""
     error = forbidden(PODS, name_of(pod), reason)
     error.details["causes"] = [{"reason": cause}]
     return error

@@ -54,7 +54,7 @@ class _PodSecurityInspector:
     def forbidden_security_context_setters_and_values(
         self, path: str, is_forbidden: Callable[[Any], bool]
     ) -> tuple[list[str], list[Any]]:
-        """Return who (pod or containers) sets forbidden `securityContext` values, and which."""
+        """Return the pod or containers that set a forbidden `securityContext`, and the values."""
         path = f"securityContext.{path}"
         pod_value = _value_at_field_path(self.spec, path)
         values = [pod_value] if pod_value is not None and is_forbidden(pod_value) else []

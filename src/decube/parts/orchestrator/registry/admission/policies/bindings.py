@@ -58,7 +58,7 @@ class PolicyWithBindings(Generic[PolicyT, BindingT]):
         return name_of(self.source)
 
     def counts_failure(self, error: str) -> bool:
-        """Return whether an error in the policy counts: `failurePolicy` is not `Ignore`.
+        """Return whether a policy error fails the request: `failurePolicy` is not `Ignore`.
 
         Logs the first ignored error, so that a policy does not stop working unnoticed.
         """

@@ -141,7 +141,7 @@ async def _log_audit_annotations(policy: _Policy, inputs: dict[str, Any]) -> lis
 
 
 def _violations_of_errors(policy: _Policy, errors: list[str]) -> list[_PolicyViolation]:
-    """Return the errors that are not "" as violations, unless `failurePolicy` is `Ignore`."""
+    """Convert CEL evaluation errors to policy violations, unless `failurePolicy` is `Ignore`."""
     return [_PolicyViolation(error) for error in errors if error and policy.counts_failure(error)]
 
 

@@ -42,9 +42,9 @@ class InvalidExpression(Exception):
 def compile_expression(
     rule: Object, field: str, schema: SchemaNode | None
 ) -> tuple[CheckedExpression, Program]:
-    """Compile a field of a rule, like `compileRule`. Raises `InvalidExpression`.
+    """Compile a CRD validation rule's `rule` or `messageExpression`. Raises `InvalidExpression`.
 
-    Without a schema, `self` is `dyn`, and the result may have any type.
+    Like `compileRule`. Without a schema, `self` is `dyn`, and the result may have any type.
     """
     result_type, compilation, wrong_result, program = _FIELDS[field]
     self_type = DYN if schema is None else schema.type
@@ -66,7 +66,7 @@ def compile_expression(
 
 
 class StoredExpression(NamedTuple):
-    """An expression of a stored CRD. With an `error`, its `program` has no types, if it has one."""
+    """A compiled CEL expression of a CRD. After a compile `error`, `program` is untyped or None."""
 
     program: Program | None
     error: str = ""
@@ -81,14 +81,14 @@ class StoredRule(NamedTuple):
 
 
 class RuleCompiler:
-    """Compiles the rules of one CRD version when an object first needs them, and keeps them."""
+    """Compiles the CEL validation rules of one CRD version on first use, and caches them."""
 
     def __init__(self, root: StructuralSchema) -> None:
         self.root = root
         self._compiled: dict[StructuralSchema, tuple[SchemaNode, list[StoredRule]]] = {}
 
     def rules_of(self, schema: StructuralSchema) -> tuple[SchemaNode, list[StoredRule]]:
-        """Return a part of the schema as CEL sees it, and its own rules."""
+        """Return a schema node's CEL type information and its compiled validation rules."""
         if schema not in self._compiled:
             node = SchemaNode(schema.source, is_root=schema is self.root)
             self._compiled[schema] = (
@@ -102,7 +102,7 @@ class RuleCompiler:
 
 
 def _compile_stored(rule: Object, field: str, schema: SchemaNode) -> StoredExpression:
-    """Compile a stored expression: without types, if only an earlier release accepts it."""
+    """Compile a CEL expression of a stored CRD, retrying without type checks if that fails."""
     if not rule.get(field):
         return StoredExpression(None)
     try:

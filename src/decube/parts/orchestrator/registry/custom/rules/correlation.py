@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Correlation:
-    """A value, its old value, and their schema."""
+    """The new and old value of a custom resource's field, with its schema, for ratcheting."""
 
     __slots__ = ("_is_unchanged", "new", "old", "schema")
 
@@ -27,7 +27,7 @@ class Correlation:
         self._is_unchanged: bool | None = None
 
     def is_unchanged(self) -> bool:
-        """Return whether both values are equal, and known to the schema. Like `CachedDeepEqual`."""
+        """Return whether the new value equals the old one and has no unknown fields."""
         if self._is_unchanged is None:
             self._is_unchanged = self._compare()
         return self._is_unchanged
@@ -55,7 +55,7 @@ class Correlation:
 def old_items(
     items: list[JsonValue], old: JsonValue, schema: StructuralSchema
 ) -> Iterator[JsonValue]:
-    """Yield for each item of a list the old item with the same keys, or None."""
+    """Yield for each new list item the old item with the same list map keys, or None."""
     keys = _map_keys(schema)
     candidates = old if keys and isinstance(old, list) else []
     spend(10 * (len(items) + len(candidates)))

@@ -35,7 +35,7 @@ _SHOWN_FACTOR_MAX: Final = 100
 
 
 class _SchemaPart(NamedTuple):
-    """A part of a schema, with how often it can occur in an object (None: without a limit)."""
+    """A node of a CRD's schema, with its path and maximum cardinality (None: unbounded)."""
 
     path: str
     schema: StructuralSchema
@@ -45,7 +45,7 @@ class _SchemaPart(NamedTuple):
 
 
 def find_rule_errors(root: StructuralSchema, path: str) -> FieldErrorList:
-    """Return the errors in the rules of a structural schema, and of defaults that violate them."""
+    """Return the errors of a CRD schema's CEL rules, and of the defaults that violate them."""
     checker = _RuleChecker(root)
     parts = list(_parts_with_rules(_SchemaPart(path, root, 1, "")))
     try:
@@ -64,7 +64,7 @@ def find_rule_errors(root: StructuralSchema, path: str) -> FieldErrorList:
 
 
 def _parts_with_rules(part: _SchemaPart) -> Iterator[_SchemaPart]:
-    """Yield a schema and those in it, as far as they or their children have rules."""
+    """Yield each schema node that has CEL validation rules, or a descendant with such rules."""
     path, schema, count_max, uncorrelatable = part
     if not schema.has_cel_rules:
         return
@@ -87,7 +87,7 @@ def _parts_with_rules(part: _SchemaPart) -> Iterator[_SchemaPart]:
 
 
 class _RuleChecker:
-    """Checks the rules of one schema, and adds up their estimated costs."""
+    """Compiles the CEL rules of a CRD's schema, and checks their estimated cost against limits."""
 
     def __init__(self, root: StructuralSchema) -> None:
         self._root = root
@@ -119,7 +119,7 @@ class _RuleChecker:
     def _check_expression(
         self, rule: Object, field: str, rule_path: str, schema: SchemaNode, count_max: int
     ) -> frozenset[str] | None:
-        """Check a field of a rule. Return the variables that it uses, or None if it is invalid."""
+        """Compile a CEL expression and check its cost. Return its variables, None if invalid."""
         path = f"{rule_path}.{field}"
         try:
             checked, program = compile_expression(rule, field, schema)
@@ -160,7 +160,7 @@ def _cost_message(name: str, factor: float) -> str:
 
 
 def _as_internal_rule(rule: Object) -> Object:
-    """Return a rule with the field names of Kubernetes' internal type, which its errors show."""
+    """Return a validation rule with Go's field names, as Kubernetes' error messages show it."""
     defaults = {
         "rule": "",
         "message": "",

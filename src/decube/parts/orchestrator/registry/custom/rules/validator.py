@@ -39,7 +39,10 @@ _STEPS_PER_VALUE: Final = 50
 
 
 class _Field(NamedTuple):
-    """A value in an object. `ratchet` is the nearest one, going up, that has an old value."""
+    """A custom resource's field to validate, with its path, schema, new and old value.
+
+    `ratchet` has the old and new value of the field, or of its nearest ancestor with an old value.
+    """
 
     path: str
     schema: StructuralSchema
@@ -49,11 +52,11 @@ class _Field(NamedTuple):
 
 
 class _ValidationStopped(Exception):
-    """The cost limits allow no more rules."""
+    """Validation stopped because the CEL rules exceeded a cost limit."""
 
 
 class _Variables(dict[str, "Value"]):
-    """`self` and `oldSelf`, converted when a rule first reads them."""
+    """The CEL variables `self` and `oldSelf`, converted from JSON when a rule first reads them."""
 
     def __init__(
         self, field: _Field, schema: SchemaNode, *, is_optional: bool, is_untyped: bool
@@ -73,7 +76,7 @@ class _Variables(dict[str, "Value"]):
 
 
 class RuleValidator:
-    """Collects the errors and warnings of rules, within one cost budget."""
+    """Evaluates a CRD's CEL rules within one cost budget, and collects errors and warnings."""
 
     def __init__(self, compiler: RuleCompiler) -> None:
         self._compiler = compiler
@@ -84,18 +87,18 @@ class RuleValidator:
 
     @property
     def warnings(self) -> list[str]:
-        """The ratcheted errors, and the rules that run without types."""
+        """Warnings about failed rules on unchanged values, and about rules with type errors."""
         return [*map(str, self._ratcheted.to_list()), *self._untyped.values()]
 
     def validate_object(self, item: Object, old: Object | None) -> None:
-        """Evaluate the rules for a new or updated custom resource."""
+        """Evaluate the CRD's CEL validation rules on a new or updated custom resource."""
         root = self._compiler.root
         self._validate(
             _Field("", root, item, old, None if old is None else Correlation(item, old, root))
         )
 
     def validate_default(self, path: str, schema: StructuralSchema) -> None:
-        """Evaluate the rules for a schema's `default`, as an unchanged value and as a new one."""
+        """Evaluate the CEL rules on a schema's `default`, both with and without `oldSelf`."""
         error_count = len(self.errors)
         self._validate(_Field(path, schema, schema.default, schema.default, None))
         if len(self.errors) == error_count:
@@ -164,7 +167,7 @@ class RuleValidator:
                 _add_violation(errors, field, rule.source, self._message(field, rule, bound))
 
     def _message(self, field: _Field, rule: StoredRule, variables: _Variables) -> str:
-        """Return the detail for a rule that is false: from `messageExpression`, if that works."""
+        """Return the error message of a failed CEL rule, preferring its `messageExpression`."""
         default = rule.source.get("message", "").strip() or f"failed rule: {_rule_name(rule)}"
         if rule.message.program is None:
             return default
@@ -229,7 +232,7 @@ def _rule_name(rule: StoredRule) -> str:
 
 
 def _add_violation(errors: FieldErrorList, field: _Field, rule: Object, detail: str) -> None:
-    """Add the error for a rule that is false, by its `reason` and `fieldPath`."""
+    """Add the field error for a failed CEL rule, using the rule's `reason` and `fieldPath`."""
     suffix = resolve_field_path(rule.get("fieldPath", ""), field.schema.source)
     path = ".".join(filter(None, (field.path, suffix))) or _ROOT_PATH
     value = OMITTED if isinstance(field.value, (dict, list)) else field.value

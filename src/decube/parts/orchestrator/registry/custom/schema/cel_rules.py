@@ -19,7 +19,7 @@ _CONTROL_CHARACTERS: Final = dict(zip("abfnrtv", "\a\b\f\n\r\t\v", strict=True))
 
 
 def validate_cel_rule_definitions(schema: Object, path: str, errors: FieldErrorList) -> None:
-    """Validate the messages, `reason` and `fieldPath` of the rules of one schema."""
+    """Validate the messages, `reason` and `fieldPath` of a schema's `x-kubernetes-validations`."""
     for index, rule in enumerate(schema.get(VALIDATIONS) or ()):
         field = f"{path}.{VALIDATIONS}[{index}]"
         _validate_rule_and_message(rule, field, errors)

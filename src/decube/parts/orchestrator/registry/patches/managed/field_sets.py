@@ -111,7 +111,7 @@ def _normalize_fields_v1_leaf(node: FieldSet) -> FieldSet:
 
 
 def with_sorted_steps(fields: FieldSet) -> FieldSet:
-    """Return a set in the order in which Go encodes it: its clients compare the encoded bytes."""
+    """Return a `FieldsV1` set with its keys sorted as in Go, since clients compare the bytes."""
     ordered: FieldSet = msgspec.to_builtins(fields, order="sorted")
     return ordered
 

@@ -71,11 +71,11 @@ class CronJobStrategy(Strategy[CronJob]):
             errors.invalid("metadata.name", name, f"must be no more than {_NAME_MAX} characters")
 
     def warnings(self, cron_job: CronJob) -> Iterator[str]:
-        """Warn about the Job template."""
+        """Return the API warnings for a CronJob's `jobTemplate`."""
         return job_spec_warnings(cron_job["spec"]["jobTemplate"]["spec"], "spec.jobTemplate.spec")
 
     def warnings_on_create(self, cron_job: CronJob) -> Iterator[str]:
-        """Also warn about a name that is not a DNS label."""
+        """Return the warnings for a new CronJob, including one if its name is not a DNS label."""
         yield from name_warnings(cron_job)
         yield from self.warnings(cron_job)
 

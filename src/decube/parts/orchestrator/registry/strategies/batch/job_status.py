@@ -30,7 +30,7 @@ _PREREQUISITES: Final = {"Failed": "FailureTarget", "Complete": "SuccessCriteria
 
 
 def validate_job_status_transition(job: Job, old: Job, errors: FieldErrorList) -> None:
-    """Validate that a Job's new status is consistent, and undoes nothing that is final."""
+    """Validate that a Job's new status is consistent, and reverts no terminal state."""
     spec, status, old_status = job["spec"], job["status"], old.get("status", {})
     _validate_conditions(status, old_status, errors)
     _validate_times(spec, status, old_status, errors)
@@ -153,7 +153,7 @@ def _validate_indexes(spec: JobSpec, status: JobStatus, errors: FieldErrorList) 
 
 
 def _parse_intervals(indexes: str) -> Iterator[tuple[int, int]]:
-    """Yield the first and the last index of each interval in a valid text such as `1,3-5`."""
+    """Yield the first and last index of each range in Job completion indexes such as `1,3-5`."""
     for interval in filter(None, indexes.split(",")):
         first, _, last = interval.partition("-")
         yield int(first), int(last or first)

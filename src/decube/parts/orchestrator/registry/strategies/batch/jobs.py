@@ -148,15 +148,15 @@ class JobStrategy(Strategy[Job]):
         validate_non_negative(job["status"], counts, "status", errors)
 
     def validate_status_transition(self, job: Job, old: Job, errors: FieldErrorList) -> None:
-        """Validate the status that an external controller writes."""
+        """Validate a Job status transition that an external controller makes."""
         validate_job_status_transition(job, old, errors)
 
     def warnings(self, job: Job) -> Iterator[str]:
-        """Warn about the spec."""
+        """Return the API warnings for a Job's spec and pod template."""
         return job_spec_warnings(job["spec"], "spec")
 
     def warnings_on_create(self, job: Job) -> Iterator[str]:
-        """Also warn about a name that is not a DNS label."""
+        """Return the warnings for a new Job, including one if its name is not a DNS label."""
         yield from name_warnings(job)
         yield from self.warnings(job)
 

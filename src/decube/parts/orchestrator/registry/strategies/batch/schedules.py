@@ -32,7 +32,7 @@ _DURATION_UNITS: Final = ("ns", "us", "µs", "μs", "ms", "s", "m", "h")
 
 
 class _Bounds(NamedTuple):
-    """The values of a cron field. `names` stand for the values from `minimum` on."""
+    """The allowed range of a cron field, and its `names`, such as `jan`, from `minimum` on."""
 
     minimum: int
     maximum: int
@@ -51,7 +51,7 @@ _FIELD_BOUNDS: Final = (
 
 
 class _Field(NamedTuple):
-    """The values of a cron field, and whether a term is `*` or `?` without a step."""
+    """A parsed cron field: the values it matches, and whether it has `*` or `?` without a step."""
 
     values: frozenset[int]
     has_star: bool
@@ -88,7 +88,7 @@ class CronJobSchedule:
 
 
 def parse_schedule(schedule: str, zone: tzinfo = UTC) -> timedelta | _SpecSchedule:
-    """Parse a schedule, like `ParseStandard`. Raises `ValueError`."""
+    """Parse a CronJob's `schedule`, like cron's `ParseStandard`. Raises `ValueError`."""
     if len(schedule) > _LENGTH_MAX:
         raise ValueError(f"the expression has more than {_LENGTH_MAX} characters")
     if schedule.startswith(_EVERY):
@@ -103,14 +103,14 @@ def parse_schedule(schedule: str, zone: tzinfo = UTC) -> timedelta | _SpecSchedu
 
 
 class _SpecSchedule:
-    """The times at which five cron fields match the clock of a time zone, like `SpecSchedule`."""
+    """A five-field cron expression in a time zone, like cron's `SpecSchedule`."""
 
     def __init__(self, fields: list[_Field], zone: tzinfo) -> None:
         self._minutes, self._hours, self._days, self._months, self._weekdays = fields
         self._zone = zone
 
     def after(self, start: datetime) -> Iterator[datetime]:
-        """Yield the times of the next years after `start`, ascending and in UTC."""
+        """Yield the scheduled times after `start` in UTC, ascending, for a limited time span."""
         first_day, start_s = start.astimezone(self._zone).date(), start.timestamp()
         for days in range(_SEARCHED_DAYS_MAX):
             for time_s in self._times_on(first_day + timedelta(days)):
@@ -118,7 +118,7 @@ class _SpecSchedule:
                     yield datetime.fromtimestamp(time_s, UTC)
 
     def latest(self, after: datetime, until: datetime) -> datetime | None:
-        """Return the last time in the interval `(after, until]`, if there is one."""
+        """Return the last scheduled time in the interval `(after, until]`, if there is one."""
         last_day, until_s = until.astimezone(self._zone).date(), until.timestamp()
         # The interval can begin and end in the middle of a local day, and a day can have 23 hours.
         for days in range(min((until - after).days + 3, _SEARCHED_DAYS_MAX)):
@@ -129,7 +129,7 @@ class _SpecSchedule:
         return None
 
     def _times_on(self, day: date) -> list[float]:
-        """Return the times on a local day, ascending and in seconds since 1970."""
+        """Return the scheduled times on a local date, as ascending Unix timestamps."""
         if not self._matches_day(day):
             return []
         midnight_s = datetime.combine(day, time(), UTC).timestamp()
@@ -145,7 +145,7 @@ class _SpecSchedule:
         )
 
     def _matches_day(self, day: date) -> bool:
-        """Return whether the month and the two day fields match, like `dayMatches`."""
+        """Return whether a date matches the cron month and day fields, like `dayMatches`."""
         if day.month not in self._months.values:
             return False
         matches = day.day in self._days.values, day.isoweekday() % 7 in self._weekdays.values
@@ -157,14 +157,14 @@ class _SpecSchedule:
 
 
 def _parse_field(field: str, bounds: _Bounds) -> _Field:
-    """Parse a list of terms, like `getField`."""
+    """Parse one comma-separated field of a cron expression, like cron's `getField`."""
     terms = [_parse_term(term, bounds) for term in field.split(",") if term]
     values = frozenset(value for term in terms for value in term.values)
     return _Field(values, any(term.has_star for term in terms))
 
 
 def _parse_term(term: str, bounds: _Bounds) -> _Field:
-    """Parse a term such as `3`, `mon-fri` or `*/2`, like `getRange`."""
+    """Parse a cron range such as `3`, `mon-fri` or `*/2`, like cron's `getRange`."""
     span, *steps = term.split("/")
     low, *highs = span.split("-")
     is_star = low in ("*", "?")

@@ -100,7 +100,7 @@ class SecretStrategy(StatuslessStrategy[Secret]):
         _validate_immutable_data(secret, old, ("data",), errors)
 
     def warnings(self, secret: Secret) -> Iterator[str]:
-        """Warn if the certificate and the key of a TLS Secret are no pair."""
+        """Warn if the certificate and the private key of a TLS Secret do not match."""
         data = secret.get("data", {})
         if secret["type"] == "kubernetes.io/tls":
             pems = (base64.b64decode(data.get(key, "")) for key in ("tls.crt", "tls.key"))
@@ -154,5 +154,5 @@ class ServiceAccountStrategy(StatuslessStrategy[ServiceAccount]):
             ]
 
     def warnings_on_create(self, account: ServiceAccount) -> Iterator[str]:
-        """Warn about a deprecated annotation."""
+        """Warn if a new ServiceAccount has a deprecated annotation."""
         return annotation_warnings(account, _DEPRECATED_ACCOUNT_ANNOTATIONS)

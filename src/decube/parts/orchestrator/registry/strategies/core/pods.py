@@ -169,7 +169,7 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         return 1 if grace_s < 0 else int(grace_s)
 
     def warnings_on_create(self, pod: Pod) -> Iterator[str]:
-        """Warn about a new pod's name and spec. An update cannot correct them."""
+        """Return the API warnings for a new pod's name and spec."""
         yield from name_warnings(pod, "the Pod's hostname")
         yield from pod_warnings(pod)
 
@@ -203,7 +203,7 @@ def _keep_only_resource_changes(pod: Pod, old: Pod) -> None:
 
 
 def _reset_all_but_spec(pod: Pod, old: Pod, spec: PodSpec) -> None:
-    """Make a pod the stored one with a new spec, and keep its new `managedFields`."""
+    """Reset a pod to its stored version, except for the given spec and its `managedFields`."""
     metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}
     fields = cast("Object", pod)
     fields.clear()

@@ -38,7 +38,7 @@ class PodTemplateStrategy(StatuslessStrategy[PodTemplate]):
         validate_pod_template(pod_template["template"], "template", errors)
 
     def warnings(self, pod_template: PodTemplate) -> Iterator[str]:
-        """Warn about the template."""
+        """Return the API warnings for a PodTemplate's `template`."""
         return pod_warnings(pod_template["template"], "template")
 
 
@@ -84,10 +84,10 @@ class ReplicationControllerStrategy(CoreGroupStrategy[ReplicationController]):
         validate_replica_counts(controller, old, errors)
 
     def warnings(self, controller: ReplicationController) -> Iterator[str]:
-        """Warn about the pod template."""
+        """Return the API warnings for a ReplicationController's pod template."""
         return pod_warnings(controller["spec"]["template"], "spec.template")
 
     def warnings_on_create(self, controller: ReplicationController) -> Iterator[str]:
-        """Also warn about a name that is not a DNS label."""
+        """Return the warnings for a new ReplicationController, such as for a non-DNS-label name."""
         yield from name_warnings(controller)
         yield from self.warnings(controller)

@@ -36,9 +36,9 @@ _FIELDS_PER_FAMILY: Final[tuple[tuple[Literal["clusterIPs", "ipFamilies"], str, 
 def resolve_ip_families(
     spec: ServiceSpec, old: ServiceSpec, cluster_families: Sequence[str], errors: FieldErrorList
 ) -> None:
-    """Complete `ipFamilyPolicy` and `ipFamilies` in place, like `initIPFamilyFields`.
+    """Default a Service's `ipFamilyPolicy` and `ipFamilies` in place, like `initIPFamilyFields`.
 
-    `old` is empty for a new Service, and so is `errors`. Each step relies on the ones before it.
+    `old` is empty for a new Service. `errors` must be empty: each step relies on the earlier ones.
     """
     # Such a Service has neither addresses nor pods, so it can have families that the cluster lacks.
     is_only_name = spec.get("clusterIP") == "None" and not spec.get("selector")
@@ -90,7 +90,7 @@ def _validate_family_names(spec: ServiceSpec, errors: FieldErrorList) -> None:
 
 
 def _validate_cluster_ips(spec: ServiceSpec, errors: FieldErrorList) -> None:
-    """Validate the addresses, like `ValidateServiceClusterIPsRelatedFields`."""
+    """Validate a Service's `clusterIPs`, like `ValidateServiceClusterIPsRelatedFields`."""
     addresses, first = spec.get("clusterIPs", []), spec.get("clusterIP", "")
     if first and addresses[:1] != [first]:
         errors.invalid(_IPS_PATH, addresses, "first value must match `clusterIP`")
@@ -119,9 +119,9 @@ def _validate_cluster_ips(spec: ServiceSpec, errors: FieldErrorList) -> None:
 def _apply_policy_to_second_family(
     spec: ServiceSpec, old: ServiceSpec, errors: FieldErrorList
 ) -> None:
-    """Let only `ipFamilyPolicy` decide between one and two families.
+    """Drop a Service's unchanged secondary cluster IP and IP family if it becomes `SingleStack`.
 
-    A change to `SingleStack` releases the second cluster IP and family, if they are unchanged.
+    Adds an error if an update removes them under any other `ipFamilyPolicy`.
     """
     policy = spec["ipFamilyPolicy"]
     for field, singular, plural in _FIELDS_PER_FAMILY:
@@ -141,7 +141,7 @@ def _apply_policy_to_second_family(
 def _families_with_those_of_cluster_ips(
     spec: ServiceSpec, cluster_families: Sequence[str], errors: FieldErrorList
 ) -> list[str]:
-    """Return `ipFamilies`, extended by the families of the cluster IPs beyond its end."""
+    """Return `ipFamilies`, with missing entries inferred from the Service's `clusterIPs`."""
     families, addresses = list(spec.get("ipFamilies", ())), spec.get("clusterIPs", [])
     for index, address in enumerate(addresses):
         if address == "None" or index < len(families):

@@ -289,7 +289,7 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
                 errors.forbidden("spec.resources.requests.storage", detail)
 
     def warnings(self, claim: PersistentVolumeClaim) -> Iterator[str]:
-        """Warn about a deprecated annotation, and about fractions of bytes."""
+        """Warn about a claim's deprecated annotation, and about a fractional storage size."""
         yield from annotation_warnings(claim, _DEPRECATED_CLAIM_ANNOTATIONS)
         yield from claim_spec_warnings(claim["spec"], "spec")
 
