@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from contextlib import suppress
+from copy import copy
+from typing import TYPE_CHECKING, NamedTuple
 
-from decube.kit.errors import Denied
+from decube.kit.errors import Corrupt, Denied, Invalid, NotFound
 from decube.kit.offload import offload
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
@@ -26,6 +28,18 @@ if TYPE_CHECKING:
     from decube.parts.jobs.types import StepJob
 
 
+class UnsetSecret(NamedTuple):
+    """A secret that a job declares, and that has no value."""
+
+    job: str
+    name: str
+
+    @property
+    def command(self) -> str:
+        """The command that sets it."""
+        return f"decube jobs secrets set {self.job} {self.name}"
+
+
 class JobCatalog:
     """Looks up jobs, admits requests to run them, and decrypts their secrets."""
 
@@ -34,6 +48,27 @@ class JobCatalog:
         self.get = jobs.get
         self.seal = secrets.seal
         self.open = secrets.open
+
+    def assuming(self, job: Job) -> JobCatalog:
+        """Return a catalog with this definition of a job, which a dry run does not store."""
+
+        async def get(name: str) -> Job:
+            return job if name == job.metadata.name else await self.get(name)
+
+        catalog = copy(self)
+        catalog.get = get
+        return catalog
+
+    async def reachable_jobs(self, name: str) -> dict[str, Job]:
+        """Return a job and those that its steps name at any depth, without unreadable ones."""
+        jobs: dict[str, Job] = {}
+        remaining = [name]
+        while remaining:
+            if (name := remaining.pop()) not in jobs:
+                with suppress(NotFound, Invalid, Corrupt):
+                    jobs[name] = await self.get(name)
+                    remaining += (step.job for step in jobs[name].spec.steps if step.job)
+        return jobs
 
     async def admit(self, job: Job, user: User, given: Mapping[str, str]) -> RunArguments:
         """Authorize a user to run a job and validate the arguments. Raises `Denied`, `Invalid`."""
@@ -55,11 +90,14 @@ class JobCatalog:
         validate_passed_arguments(job.spec, jobs, arguments.plain | arguments.secret)
         return jobs
 
-    async def unset_secrets(self, job: Job) -> list[str]:
-        """Return the secrets that a job declares, and that have no value."""
-        declared = job.spec.env_vars.secrets
-        present = await self._secrets.names(job.metadata.name) if declared else ()
-        return [secret.name for secret in declared if secret.name not in present]
+    async def unset_secrets(self, job: str) -> list[UnsetSecret]:
+        """Return the secrets without a value, of a job and of those that its steps name."""
+        unset: list[UnsetSecret] = []
+        for owner, definition in (await self.reachable_jobs(job)).items():
+            declared = [secret.name for secret in definition.spec.env_vars.secrets]
+            present = await self._secrets.names(owner) if declared else ()
+            unset += (UnsetSecret(owner, name) for name in declared if name not in present)
+        return unset
 
     async def secret(self, job: str, name: str) -> str:
         """Return the value of one secret of a job, "" if it is unset. Raises `KeyMissing`."""

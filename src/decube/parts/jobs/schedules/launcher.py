@@ -208,10 +208,8 @@ class ScheduleLauncher:
         job = schedule.spec.job
         if not schedule.spec.at or not (unset := await self._runs.unset_secrets(job)):
             return ()
-        command = f"decube jobs secrets set {job} {unset[0]}"
-        return [
-            _Miss(due, f"its run waits for the secret {unset[0]}, and starts after `{command}`")
-        ]
+        name, command = unset[0].name, unset[0].command
+        return [_Miss(due, f"its run waits for the secret {name}, and starts after `{command}`")]
 
     async def _unfinished_run_ids(
         self, schedule: Schedule, *, is_needed: bool = False

@@ -14,7 +14,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
 from decube.parts.jobs.runs.dispatch.queue import run_id_of, run_key
 from decube.parts.jobs.runs.ids import created_at
-from decube.parts.jobs.runs.states import fail_pending, is_finished
+from decube.parts.jobs.runs.states import awaits_decision, fail_pending, is_finished
 from decube.parts.jobs.runs.storage import RUNS
 from decube.parts.jobs.runs.types import Run, RunRequest, RunSpec
 from decube.parts.jobs.schedules.types import StoredArguments
@@ -27,9 +27,11 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.model.metadata import ResourceVersion
     from decube.objects.objects import Companions
-    from decube.parts.jobs.definitions.catalog import JobCatalog
+    from decube.parts.jobs.definitions.catalog import JobCatalog, UnsetSecret
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
+    from decube.parts.jobs.runs.dispatch.queue import RunSummary
     from decube.parts.jobs.runs.service import RunService
+    from decube.parts.jobs.schedules.types import ScheduleSpec
     from decube.store.types import Operation
 
 
@@ -77,12 +79,12 @@ class RunSubmitter(Protocol):
         """Cancel a run, if it is unfinished."""
         ...
 
-    async def unset_secrets(self, job: str) -> Sequence[str]:
+    async def unset_secrets(self, job: str) -> Sequence[UnsetSecret]:
         """Return the secrets for which the runs of a job would wait."""
         ...
 
-    async def obstacle(self, user: User, job: Job, arguments: StoredArguments) -> str:
-        """Return why a schedule's run of this definition of a job could not start, or ""."""
+    async def obstacle(self, schedule: ScheduleSpec, changed: Job) -> str:
+        """Return why a schedule's run could not start with a job's new definition, or ""."""
         ...
 
     async def stall_reason(self, run_id: Name) -> str:
@@ -104,6 +106,7 @@ class QueueSubmitter:
         self._catalog = catalog
         self._dispatcher = dispatcher
         self.new_id = runs.new_id
+        self.unset_secrets = catalog.unset_secrets
 
     async def admit(
         self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
@@ -148,31 +151,30 @@ class QueueSubmitter:
         """Cancel a run, if it is unfinished."""
         await self._runs.cancel(run_id, by)
 
-    async def unset_secrets(self, job: str) -> Sequence[str]:
-        """Return the secrets for which the runs of a job would wait."""
-        definition = await self._find_job(job)
-        return () if definition is None else await self._catalog.unset_secrets(definition)
-
-    async def obstacle(self, user: User, job: Job, arguments: StoredArguments) -> str:
-        """Return why a schedule's run of this definition of a job could not start, or ""."""
+    async def obstacle(self, schedule: ScheduleSpec, changed: Job) -> str:
+        """Return why a schedule's run could not start with a job's new definition, or ""."""
+        catalog = self._catalog.assuming(changed)
+        jobs = await catalog.reachable_jobs(schedule.job)
+        if changed.metadata.name not in jobs:
+            return ""
+        job, arguments = jobs[schedule.job], schedule.arguments
         try:
-            given = {**arguments.plain, **self._catalog.open(arguments.secret)}
-            admitted = await self._catalog.admit(job, user, given)
+            given = {**arguments.plain, **catalog.open(arguments.secret)}
+            admitted = await catalog.admit(job, schedule.owner, given)
             if job.spec.steps:
-                await self._catalog.admit_steps(job, user, admitted)
-            unset = await self._catalog.unset_secrets(job)
+                await catalog.admit_steps(job, schedule.owner, admitted)
+            unset = await catalog.unset_secrets(schedule.job)
         except (Invalid, Denied, Corrupt) as error:
             return error.message
         if not unset:
             return ""
-        command = f"decube jobs secrets set {job.metadata.name} {unset[0]}"
-        return f"secret {unset[0]} has no value: set it with `{command}`"
+        return f"secret {unset[0].name} has no value: set it with `{unset[0].command}`"
 
     async def stall_reason(self, run_id: Name) -> str:
         """Return why an unfinished run makes no progress, or "" if it does."""
         try:
             run = await self._runs.get(run_id)
-            if run.spec.is_workflow and (step := self._blocked_step_of(run_id)):
+            if run.spec.is_workflow and (step := self._stalled_step_of(run_id)):
                 run = await self._runs.get(step)
         except NotFound:
             return ""
@@ -181,8 +183,9 @@ class QueueSubmitter:
         status = run.status
         if is_finished(run):
             return ""
-        if status.state == "LOST":
-            return f"run {run_id} is lost, and waits for a decision: {status.reason}"
+        if status.state == "LOST" or awaits_decision(run):
+            doubt = "is lost" if status.state == "LOST" else "is in doubt"
+            return f"run {run_id} {doubt}, and waits for a decision: {status.reason}"
         # The delay before a retry is part of a run's progress.
         if status.state != "PENDING" or (status.attempt and not status.is_blocked):
             return ""
@@ -217,13 +220,26 @@ class QueueSubmitter:
         except (NotFound, Invalid, Corrupt):
             return None
 
-    def _blocked_step_of(self, workflow: str) -> str:
-        """Return a run below a workflow's run that lacks a prerequisite, or ""."""
-        runs = self._dispatcher.runs
+    def _stalled_step_of(self, workflow: str) -> str:
+        """Return a run below a workflow's run that holds it up, or "".
+
+        A step that waits for an executor does so only if no other step is active.
+        """
+        runs, waiting, is_active = self._dispatcher.runs, "", False
         for entry in runs.entries():
-            parent = entry.view.spec.parent if entry.view.status.is_blocked else ""
-            while parent and parent != workflow and (ancestor := runs.get(run_key(parent))):
-                parent = ancestor.view.spec.parent
-            if parent == workflow:
+            if not self._is_below(entry.view, workflow):
+                continue
+            status = entry.view.status
+            if status.is_blocked or status.is_in_doubt or status.state == "LOST":
                 return run_id_of(entry)
-        return ""
+            if status.state == "PENDING" and not status.attempt:
+                waiting = waiting or run_id_of(entry)
+            elif not entry.view.spec.is_workflow:
+                is_active = True
+        return "" if is_active else waiting
+
+    def _is_below(self, run: RunSummary, workflow: str) -> bool:
+        parent, runs = run.spec.parent, self._dispatcher.runs
+        while parent and parent != workflow and (ancestor := runs.get(run_key(parent))):
+            parent = ancestor.view.spec.parent
+        return parent == workflow

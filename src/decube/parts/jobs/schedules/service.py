@@ -142,7 +142,7 @@ class ScheduleService:
         return await self._launcher.launch_now(await self.get(name), self._clock.now(), user)
 
     async def warnings_for(self, job: Job) -> Sequence[str]:
-        """Return a warning for each schedule that cannot run this definition of its job."""
+        """Return a warning for each schedule that cannot start with this definition of a job."""
         warnings: list[str] = []
         now, token = self._clock.now(), ""
         try:
@@ -150,9 +150,9 @@ class ScheduleService:
                 page = await self.list(continue_token=token)
                 for schedule in page.items:
                     spec = schedule.spec
-                    if spec.job != job.metadata.name or (spec.at and spec.at <= rfc3339(now)):
+                    if spec.at and spec.at <= rfc3339(now):
                         continue
-                    if reason := await self._runs.obstacle(spec.owner, job, spec.arguments):
+                    if reason := await self._runs.obstacle(spec, job):
                         name = schedule.metadata.name
                         warnings.append(f"schedule {name} cannot start job {spec.job}: {reason}")
                 if not (token := page.continue_token):

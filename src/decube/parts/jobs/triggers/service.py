@@ -22,6 +22,7 @@ from decube.model.names import quoted, validate_name
 from decube.model.timestamps import rfc3339
 from decube.objects.objects import Companions
 from decube.objects.pagination import ListQuery
+from decube.parts.jobs.definitions.step_jobs import read_step_jobs
 from decube.parts.jobs.triggers.types import (
     TRIGGERS,
     PayloadCondition,
@@ -191,14 +192,13 @@ class TriggerService:
         return await self._objects.delete("", name, check=partial(_require_same_spec, old))
 
     async def warnings_for(self, job: Job) -> Sequence[str]:
-        """Return a warning for each trigger that cannot run this definition of its job."""
+        """Return a warning for each trigger that cannot start with this definition of a job."""
         warnings: list[str] = []
         token = ""
         try:
             while len(warnings) < _WARNINGS_MAX:
                 page = await self.list(continue_token=token)
-                matching = (item for item in page.items if item.spec.job == job.metadata.name)
-                for trigger in matching:
+                for trigger in page.items:
                     if reason := await self._obstacle(trigger.spec, job):
                         name = trigger.metadata.name
                         warnings.append(
@@ -224,9 +224,11 @@ class TriggerService:
         """Authorize the owner, and validate all that is known before a delivery."""
         TRIGGERS.check(trigger)
         self.authorize(trigger.spec.owner)
-        await self._admit_to_job(trigger.spec, await self._catalog.get(trigger.spec.job))
+        await self._admit_to_job(trigger.spec, self._catalog)
 
-    async def _admit_to_job(self, spec: TriggerSpec, job: Job) -> None:
+    @staticmethod
+    async def _admit_to_job(spec: TriggerSpec, catalog: JobCatalog) -> None:
+        job = await catalog.get(spec.job)
         variables = job.spec.env_vars
         parameters = {parameter.name: parameter for parameter in variables.args}
         others = tuple(
@@ -235,14 +237,15 @@ class TriggerService:
         )
         job = replace(job, spec=replace(job.spec, env_vars=replace(variables, args=others)))
         try:
-            arguments = await self._catalog.admit(job, spec.owner, spec.arguments)
+            arguments = await catalog.admit(job, spec.owner, spec.arguments)
         except Invalid as error:
             if (missing := error.field) in parameters and missing not in spec.arguments:
                 hint = f"give {missing}=VALUE, or `--from-payload {missing}=PATH` for each delivery"
                 error.details = {**error.details, "hint": hint}
             raise
+        await read_step_jobs(spec.job, job.spec, catalog.get)
         with suppress(Invalid):  # whether the arguments of steps are valid depends on the payload
-            await self._catalog.admit_steps(job, spec.owner, arguments)
+            await catalog.admit_steps(job, spec.owner, arguments)
         for name in (*spec.arguments, *spec.from_payload):
             if name not in parameters:
                 raise Invalid(
@@ -259,9 +262,12 @@ class TriggerService:
                     hint="take it from the payload, or make it a secret of the job",
                 )
 
-    async def _obstacle(self, spec: TriggerSpec, job: Job) -> str:
+    async def _obstacle(self, spec: TriggerSpec, changed: Job) -> str:
+        catalog = self._catalog.assuming(changed)
+        if changed.metadata.name not in await catalog.reachable_jobs(spec.job):
+            return ""
         try:
-            await self._admit_to_job(spec, job)
+            await self._admit_to_job(spec, catalog)
         except (Invalid, Denied, NotFound) as error:
             return error.message
         return ""

@@ -41,8 +41,8 @@ async def test_a_new_and_a_changed_schedule_wake_the_timer(scene: Scene) -> None
             "soon", ScheduleChange(job="backup", at="2026-01-01T13:00"), ADA
         )
         await scene.schedules.update("yearly", ScheduleChange(cron="5 13 * * *"), ADA)
-        while not scene.runs.queued:
-            await scene.clock.advance(60)
+        await scene.advance_to("13:00")
+        await scene.wait_for_runs(1)
         await scene.advance_to("13:30")
         await scene.wait_for_runs(2)
     assert [run.schedule for run in scene.runs.queued] == ["soon", "yearly"]

@@ -206,6 +206,27 @@ async def test_times_are_missed_while_a_run_cannot_start(
     assert "is still waiting: no executor is connected" in reasons[-1]
 
 
+async def schedule_workflow(product: Product) -> None:
+    """Schedule a workflow that runs `backup` through another workflow."""
+    await product.jobs.create("inner", JobSpec(steps=(Step("save", job="backup"),)), {})
+    await product.jobs.create("outer", JobSpec(steps=(Step("all", job="inner"),)), {})
+    await product.schedules.create("hourly", ScheduleChange(job="outer", cron="@hourly"), ADA)
+
+
+async def test_a_change_of_a_step_warns_about_its_scheduled_workflow(product: Product) -> None:
+    await schedule_workflow(product)
+    stored = await product.jobs.get("backup")
+    variables = EnvVars(args=(Parameter("target", required=True),))
+    dry_run = replace(stored, spec=replace(stored.spec, env_vars=variables))
+    (warning,) = await product.schedules.warnings_for(dry_run)
+    assert warning.startswith("schedule hourly cannot start job outer: ")
+    assert "parameter target of job backup is required" in warning
+    (warning,) = await change_variables(product, EnvVars((SecretName("KEY"),)))
+    assert "`decube jobs secrets set backup KEY`" in warning
+    other = await product.jobs.create("other", JobSpec(command=("true",)), {})
+    assert await product.schedules.warnings_for(other) == []
+
+
 async def test_a_one_time_run_that_waits_for_a_secret_is_notified(product: Product) -> None:
     """Only a later time noticed a run that waits, and there was none."""
     change = ScheduleChange(job="backup", at="2026-01-01T13:00:00Z")

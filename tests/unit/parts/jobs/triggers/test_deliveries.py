@@ -291,3 +291,16 @@ async def test_all_authors_of_a_trigger_are_requesters_of_its_workflow(server: S
     assert await requesters("1", SECRET) == {ADA.name, "carol"}
     await server.triggers.rotate("ci", SecretRotation(secret=NEW_SECRET), ADA)
     assert await requesters("2", NEW_SECRET) == {ADA.name, "carol"}
+
+
+async def test_a_change_of_a_step_warns_about_the_trigger_of_its_workflow(server: Server) -> None:
+    stored = await server.jobs.create("save", JobSpec(command=("true",)), {})
+    steps = (Step("a", job="save"),)
+    await server.jobs.update("deploy", replace(JOB, command=(), steps=steps), {})
+    await server.create()
+    assert await server.triggers.warnings_for(stored) == []
+    variables = EnvVars(args=(Parameter("target", required=True),))
+    dry_run = replace(stored, spec=replace(stored.spec, env_vars=variables))
+    (warning,) = await server.triggers.warnings_for(dry_run)
+    assert warning.startswith("trigger ci cannot start job deploy: ")
+    assert "parameter target of job save is required" in warning

@@ -17,6 +17,7 @@ from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recov
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Denied, Invalid
 from decube.kit.tasks import cancel_and_wait
+from decube.model.names import Name
 from decube.model.recovery import Rollback
 from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.definitions.catalog import JobCatalog
@@ -27,6 +28,7 @@ from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, parse_outbox_key
 from decube.parts.jobs.runs.service import RunService
 from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.runs.types import RunRequest
+from decube.parts.jobs.schedules.runs import QueueSubmitter
 from decube.parts.jobs.types import JobSpec
 from decube.parts.jobs.workflows.approvals import Decision
 from decube.parts.jobs.workflows.service import WorkflowService
@@ -51,6 +53,7 @@ class Server(NamedTuple):
     dispatcher: Dispatcher
     workflows: WorkflowService
     is_leader: asyncio.Event
+    submitter: QueueSubmitter
 
     async def start(self, spec: JobSpec, **arguments: str) -> str:
         await self.jobs.create("flow", spec, {"database": "orders"})
@@ -73,6 +76,10 @@ class Server(NamedTuple):
 
     async def ended(self, run_id: str) -> Run:
         return await self.until(run_id, lambda run: run.status.finished_at)
+
+    async def stall_reason(self, run_id: str) -> str:
+        await self.dispatcher.runs.wait_until((await self.store.status()).revision)
+        return await self.submitter.stall_reason(Name(run_id))
 
     async def connect(self, name: str) -> FakeExecutor:
         executor = await FakeExecutor.connect(self.dispatcher, name)
@@ -101,7 +108,8 @@ async def server(tmp_path: Path) -> AsyncIterator[Server]:
                 storage, runs, dispatcher, clock, is_leader=is_leader.is_set, file_size=any_size
             )
             stack.push_async_callback(cancel_and_wait, asyncio.create_task(workflows.engine.run()))
-        yield Server(store, jobs, runs, dispatcher, workflows, is_leader)
+        submitter = QueueSubmitter(runs, catalog, dispatcher)
+        yield Server(store, jobs, runs, dispatcher, workflows, is_leader, submitter)
 
 
 async def take(executor: FakeExecutor) -> Assignment:
@@ -212,6 +220,17 @@ async def test_cancelling_reaches_the_steps_of_a_nested_workflow(server: Server)
     assert (await server.ended(run_id)).status.state == "CANCELLED"
 
 
+async def test_a_workflow_whose_steps_only_wait_holds_up_its_schedule(server: Server) -> None:
+    """It counted as running, so the schedule skipped all later times without notice."""
+    executor = await server.connect("one")
+    run_id = await server.start(workflow(step("a"), step("b", requires={"zone": "gone"})))
+    assignment = await take(executor)
+    assert await server.stall_reason(run_id) == ""
+    await executor.report(assignment, "SUCCEEDED", 0)
+    assert "is still waiting" in (reason := await server.stall_reason(run_id))
+    assert "zone=gone" in reason
+
+
 async def test_after_a_rollback_a_retry_continues_with_the_step_in_doubt(server: Server) -> None:
     run_id = await server.start(workflow(step("a"), step("b", "a")))
     await succeed(await server.connect("one"))
@@ -220,6 +239,7 @@ async def test_after_a_rollback_a_retry_continues_with_the_step_in_doubt(server:
     rollback = Rollback(restored=rows, now=SystemClock().now())
     await apply_plan(plan_recovery(rollback), server.store.txn)
     run = await server.until(run_id, lambda run: "went back in time" in run.status.reason)
+    assert "waits for a decision" in await server.stall_reason(run_id)
     executor = await server.connect("one")
     assert not (await executor.work()).assignments
     retry = await server.workflows.retry(run_id, ANN, is_from_failed=True)
