@@ -231,7 +231,7 @@ def _validate_input(
     if sources != 1 or bool(taken.step) == bool(taken.parameter):
         raise Invalid("an input has a step with a value or a file, or a parameter", field=field)
     if taken.parameter:
-        _validate_parameter_reference(taken.parameter, spec, field)
+        _referenced_parameter(taken.parameter, spec, field)
         return
     producer = _earlier_step(taken.step, earlier, field)
     if taken.file and (reason := file_name_error(taken.file)):
@@ -258,7 +258,8 @@ def _validate_condition(
             field=field,
         )
     if condition.parameter:
-        _validate_parameter_reference(condition.parameter, spec, field)
+        parameter = _referenced_parameter(condition.parameter, spec, field)
+        _validate_compared_value(parameter, condition.equals or condition.not_equals or "")
         return
     other = _earlier_step(condition.step, earlier, field)
     if unknown := [state for state in condition.states if state not in _END_STATES]:
@@ -280,6 +281,16 @@ def _validate_condition(
         )
 
 
+def _validate_compared_value(parameter: Parameter, value: str) -> None:
+    """Reject a value that the parameter can never have: the condition would be constant."""
+    reason = value_error(parameter, value) if value else ""
+    if not reason and parameter.type == "boolean" and value != value.lower():
+        reason = f"is passed in lower case: write {value.lower()}"
+    if reason:
+        message = f"a condition compares with {quoted(value)}, but parameter {parameter.name}"
+        raise Invalid(f"{message} {reason}", field="conditions")
+
+
 def _earlier_step(name: str, earlier: Mapping[str, Step], field: str) -> Step:
     if name not in earlier:
         raise Invalid(
@@ -289,12 +300,14 @@ def _earlier_step(name: str, earlier: Mapping[str, Step], field: str) -> Step:
     return earlier[name]
 
 
-def _validate_parameter_reference(name: str, spec: JobSpec, field: str) -> None:
+def _referenced_parameter(name: str, spec: JobSpec, field: str) -> Parameter:
+    """Return a parameter that a step uses. Raises `Invalid` if it is unknown or secret."""
     parameter = next((declared for declared in spec.env_vars.args if declared.name == name), None)
     if parameter is None:
         raise Invalid(f"{field} names {quoted(name)}, which is not a parameter", field=field)
     if parameter.secret:
         raise Invalid(f"{field} would reveal the secret parameter {name}", field=field)
+    return parameter
 
 
 def _validate_range(number: int, field: str, lowest: int, highest: int) -> None:

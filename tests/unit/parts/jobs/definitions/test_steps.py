@@ -99,6 +99,29 @@ async def test_a_step_on_kubernetes_takes_values_but_no_files() -> None:
             await publish(spec)
 
 
+@pytest.mark.parametrize("test", ["equals", "not_equals"])
+@pytest.mark.parametrize(
+    ("parameter", "valid", "invalid", "message"),
+    [
+        ({"type": "boolean"}, "true", "True", "in lower case: write true"),
+        ({"type": "boolean"}, "", "yes", "must be true or false"),
+        ({"choices": ["production"]}, "production", "prod", "must be one of production"),
+    ],
+)
+def test_a_condition_compares_only_with_a_possible_value(
+    test: str, parameter: dict[str, Any], valid: str, invalid: str, message: str
+) -> None:
+    """With `not_equals: True`, a step ran in spite of its parameter `dry_run`."""
+
+    def validate(value: str) -> None:
+        guarded = step("a", conditions=[{"parameter": "p", test: value}])
+        validate_steps(workflow(guarded, env_vars={"args": [{"name": "p", **parameter}]}))
+
+    validate(valid)
+    with pytest.raises(Invalid, match=message):
+        validate(invalid)
+
+
 def test_a_cycle_is_spelled_out() -> None:
     with pytest.raises(Invalid, match="a needs b needs c needs a"):
         validate_steps(workflow(step("a", "b"), step("b", "c"), step("c", "a")))
