@@ -322,6 +322,22 @@ def test_a_job_starts_from_its_form_and_shows_its_log_as_text(page: Page) -> Non
     assert page.get_by_role("log").inner_text().splitlines()[1:] == ["<b>red</b>", "100%␇"]
 
 
+def test_the_form_of_a_job_sends_what_it_shows(server: Orchestrator, page: Page) -> None:
+    parameters = [
+        {"name": "scope", "default": "all"},
+        {"name": "force", "type": "boolean", "required": True, "default": "False"},
+        {"name": "hosts", "default": "a\nb"},
+    ]
+    script = 'echo "[$scope] $force $(printf %s "$hosts" | tr "\\n" +)"'
+    job = {"name": "clean", "command": ["sh", "-c", script], "env_vars": {"args": parameters}}
+    created = cli_of(server)("jobs", "create", "-f", "-", typed=json.dumps(job))
+    assert created.returncode == 0, created.stderr
+    page.goto(f"http://{server.rest_address}/#/jobs/clean")
+    page.get_by_label("scope").clear()
+    page.locator("form").get_by_role("button", name="Run").click()
+    page.get_by_role("log").get_by_text("[] false a+b").wait_for()
+
+
 def test_a_workflow_is_approved_and_shows_the_log_of_each_machine(
     server: Orchestrator, page: Page
 ) -> None:

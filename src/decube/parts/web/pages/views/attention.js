@@ -171,7 +171,7 @@ export function AttentionOfPods({ object }) {
 }
 
 function OfApprovals() {
-  // Only an awaited approval or a doubt gives a running workflow a reason.
+  // Only an approval, a doubt or missing machines give a running workflow a reason.
   const problems = useSource(list("runs"))
     .items.filter((run) => run.is_workflow && run.state === "RUNNING" && run.reason)
     .map((run) => ({
@@ -179,7 +179,7 @@ function OfApprovals() {
       kind: "Run",
       name: run.job,
       href: to(["runs", run.id]),
-      state: "needs a decision",
+      state: / lacks machines: /.test(run.reason) ? "waits for machines" : "needs a decision",
       tone: "busy",
       why: sentence(run.reason),
     }));

@@ -84,7 +84,11 @@ function RunForm({ job }) {
   const submit = async (event) => {
     event.preventDefault();
     const form = new FormData(/** @type {HTMLFormElement} */ (event.target));
-    const filled = [...form].filter(([, value]) => (value instanceof File ? value.name : value));
+    // An emptied field with a default means "", or the server would apply the default again.
+    const hasDefault = (name) => parameters.some((each) => each.name === name && each.default);
+    const filled = [...form].filter(([name, value]) =>
+      value instanceof File ? value.name : value || hasDefault(name),
+    );
     setIsBusy(true);
     try {
       const values = await Promise.all(
@@ -122,9 +126,15 @@ function Field({ parameter }) {
   if (type === "file") return html`<input name=${name} required=${required} type="file" />`;
   const values = type === "boolean" ? ["true", "false"] : choices;
   if (values.length) {
-    return html`<select name=${name}>${required || html`<option></option>`}${values.map(
-      (value) => html`<option key=${value} selected=${value === usual}>${value}</option>`,
-    )}</select>`;
+    const chosen = type === "boolean" ? usual.toLowerCase() : usual;
+    return html`<select name=${name} required=${required && !usual}>
+      ${!usual && html`<option></option>`}
+      ${values.map((value) => html`<option key=${value} selected=${value === chosen}>${value}</option>`)}
+    </select>`;
+  }
+  // An input would drop the line breaks.
+  if (usual.includes("\n") && !secret) {
+    return html`<textarea name=${name} required=${required} defaultValue=${usual}></textarea>`;
   }
   return html`<input name=${name} required=${required} defaultValue=${usual} autocomplete="off"
     type=${secret ? "password" : "text"} pattern=${pattern || undefined} />`;
