@@ -34,7 +34,7 @@ def set_secret(
         Parameter(
             name=["--file", "-f"],
             allow_leading_hyphen=True,
-            help="File with the value, which is stored byte for byte; - is standard input.",
+            help="File with the value, which is stored byte for byte; UTF-16 is converted.",
         ),
     ] = None,
     server: Server = Server(),
@@ -43,8 +43,8 @@ def set_secret(
     """Set a secret that a job declares. Runs get it as an environment variable.
 
     The value is asked for without showing it, or read from --file or standard
-    input. It is stored unchanged, except that a single line on standard input
-    loses its line break. Nothing can show it again.
+    input (also --file -). It is stored unchanged, except that a single line on
+    standard input or in UTF-16 loses its line break. Nothing can show it again.
 
     For example:
 
