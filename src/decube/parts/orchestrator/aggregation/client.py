@@ -2,6 +2,11 @@
 
 The client certificate proves that the request comes from this server, and the `X-Remote-*` headers
 name the user on whose behalf it is made. No such header of the caller is ever passed on.
+
+It does not use `decube.client.http_client`, because a proxy relays requests that it does not know.
+That client repeats any request that fails on an idle connection, drops the headers of responses,
+and streams only on new connections. This one repeats only a GET, keeps the headers, and streams
+every response on a pooled connection, which any request may upgrade.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""One HTTP/1.1 connection to an extension server, which streams the bodies of responses."""
+"""One HTTP/1.1 connection to an extension server, which streams the bodies of responses.
+
+`client.py` explains why the aggregator does not use the common HTTP client.
+"""
 
 from __future__ import annotations
 
