@@ -48,6 +48,19 @@ def download(lab: Lab) -> Release:
     return build_release(lab.media, has_archive=True, has_deb=True)
 
 
+def on_one_line(commands: str) -> str:
+    return " ".join(commands.replace("\\\n", " ").split())
+
+
+def hint_without_systemd(shell: RootShell, arguments: str) -> str:
+    """Run a command that must fail because the machine has no systemd, and return its hint."""
+    done = shell.machine.attempt(f"decube {arguments}")
+    assert done.returncode != 0
+    message, _, hint = done.stderr.partition("\n")
+    assert "needs systemd, which does not run on this machine" in message, done.stderr
+    return on_one_line(hint)
+
+
 def test_the_guide_on_installing(lab: Lab, download: Release, tmp_path: Path) -> None:
     first, second, third = (RootShell(lab.add(), download.archive) for _ in range(3))
     with Guide("install.md", tmp_path) as guide:
@@ -72,6 +85,13 @@ def test_the_guide_on_installing(lab: Lab, download: Release, tmp_path: Path) ->
         third.run("tar -xf decube-*.tar.gz; ln -s $PWD/decube-*/bin/decube /usr/local/bin")
         server, executor = guide.commands("decube up --agent")
         third.run("rm -r /run/systemd/system")  # Programs recognise systemd by it.
+        hint = hint_without_systemd(third, "install")
+        assert on_one_line(f"{server} {executor}") in hint
+        address = first.machine.address
+        join = f"join {address} --token {guide.placeholders['TOKEN']} --as"
+        assert f"decube agent --server {address} " in hint_without_systemd(third, f"{join} node")
+        assert "decube executor start " in hint_without_systemd(third, f"{join} executor")
+        assert "docs/howto/three-machines.md" in hint_without_systemd(third, f"{join} server")
         third.start(server)
         wait_for(third.machine, "decube health")
         third.start(executor)
