@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
+from decube.model.reserved_keys import OWNER_NAME
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -38,7 +40,7 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
 
 
 ANONYMOUS: Final = User(name="system:anonymous", groups=(UNAUTHENTICATED,), method="anonymous")
-OWNER: Final = User(name="system:owner", groups=(ADMINISTRATORS,), method="socket")
+OWNER: Final = User(name=OWNER_NAME, groups=(ADMINISTRATORS,), method="socket")
 """The owner of the server's data directory."""
 
 _RESERVED: Final = frozenset({ANONYMOUS.name, AUTHENTICATED, UNAUTHENTICATED})

@@ -24,6 +24,8 @@ SIGNING_KEYS_PREFIX: Final = b"/decube/access/signing-keys/"
 """The public keys that verify signed tokens."""
 SECRET_HEADER: Final = "decube-server-secret"  # noqa: S105 - a name
 """The gRPC metadata key with which a server presents the secret to an etcd port."""
+OWNER_NAME: Final = "system:owner"
+"""The user name of the owner of a server's data directory."""
 OWNER_HEADER: Final = "decube-owner-token"
 """The gRPC metadata key with which a server's owner presents the token in `OWNER_TOKEN_FILE`."""
 OWNER_TOKEN_FILE: Final = "etcd-token"  # noqa: S105 - a name

@@ -115,10 +115,10 @@ def runs(
 
 def _caller_name(client: RestClient) -> str:
     """Return the caller's user name, which is the server's owner if access control is off."""
-    from decube.access.users import OWNER
+    from decube.model.reserved_keys import OWNER_NAME
 
     caller = client.call("GET", USER)
-    return str(caller["user"]) if caller["is_on"] else OWNER.name
+    return str(caller["user"]) if caller["is_on"] else OWNER_NAME
 
 
 def status(run: str, /, *, server: Server = Server(), output: Output = "table") -> None:
