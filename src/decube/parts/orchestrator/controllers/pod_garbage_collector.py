@@ -24,7 +24,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.model.pods import is_terminal
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_terminal
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
@@ -95,7 +95,7 @@ class PodGarbageCollectorController(CustomQueueController[str]):
                 pod = cached.decode_selected_fields(_DECODE)
                 if not pod.spec.containers:
                     continue  # A record of the flat API has its own retention.
-                if pod.status.phase in ("Succeeded", "Failed"):
+                if pod.status.phase in TERMINAL_PHASES:
                     terminal += [] if pod.metadata.deletion_timestamp else [(cached, pod)]
                 elif pod.metadata.deletion_timestamp and not cached.node_name:
                     # No kubelet will end it, and a Job keeps its finalizer on it until it ends.
