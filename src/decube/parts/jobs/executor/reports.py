@@ -72,7 +72,7 @@ class AttemptReporter:
         return reports
 
     def give_back(self, reports: Sequence[Report], verdicts: Sequence[Verdict]) -> None:
-        """Handle the server's answers to borrowed status reports; unanswered ones are resent."""
+        """Handle the responses to borrowed status reports; those without one are resent."""
         self._taken.difference_update(map(_key, reports))
         self._apply_verdicts(reports, verdicts)
         self._added.set()

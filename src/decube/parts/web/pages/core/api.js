@@ -68,7 +68,7 @@ export async function request(path, { method = "GET", body, type, accept, signal
     });
   } catch (error) {
     if (signal?.aborted) throw error;
-    throw new Failure(0, "the server does not answer");
+    throw new Failure(0, "the server does not respond");
   }
   if (response.ok) return response;
   const failure = await failureOf(response);
@@ -92,7 +92,7 @@ async function failureOf(response) {
   } catch {
     // A proxy responded with HTML.
   }
-  return new Failure(response.status, `the server answered with status ${response.status}`);
+  return new Failure(response.status, `the server responded with status ${response.status}`);
 }
 
 /** End the session of this tab, also if the server does not respond. */

@@ -51,7 +51,7 @@ export async function finish() {
   }
   const { issuer, name, nonce, verifier, back } = kept;
   if ((query.get("iss") ?? issuer) !== issuer) {
-    throw new Error(`the answer is not from ${name}: begin again`);
+    throw new Error(`the response is not from ${name}: begin again`);
   }
   const code = query.get("code");
   if (!code) {

@@ -48,7 +48,7 @@ class Server extends Source {
 
   /** A lost network closes no connection, and the other streams are as dead as this one. */
   #silent() {
-    this.failure = new Failure(0, "the server does not answer");
+    this.failure = new Failure(0, "the server does not respond");
     this.changed();
     reconnect();
   }

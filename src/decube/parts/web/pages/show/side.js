@@ -62,7 +62,7 @@ function State() {
   const name = state?.node.node_id ?? document.body.dataset.node;
   // Anonymous users may not read the state while access control is on.
   if (failure?.status === 401 || failure?.status === 403) return html`<a href="#/">${name}</a>`;
-  const word = failure ? "No answer" : trouble ? "Unhealthy" : "Healthy";
+  const word = failure ? "No response" : trouble ? "Unhealthy" : "Healthy";
   return html`<a href="#/" title=${trouble}>
     <strong class=${word === "Healthy" ? "good" : "bad"}>${word}</strong> ${name}</a>`;
 }

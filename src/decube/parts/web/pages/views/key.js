@@ -25,7 +25,7 @@ async function history(key, known) {
   while (found.length < HISTORY_MAX) {
     const query = new URLSearchParams({ key, revision: String(revision) });
     const version = await call(`api/v1/key?${query}`).then(
-      (answer) => answer.key,
+      (response) => response.key,
       (error) => {
         if (!found.length) throw error;
       },
