@@ -32,7 +32,7 @@ from decube.kit.release import running_release
 from decube.parts.orchestrator.agent import preflight
 from decube.parts.orchestrator.agent.network.overlaps import (
     LocalNetwork,
-    find_overlaps,
+    find_cidr_overlaps,
     read_local_networks,
 )
 
@@ -130,7 +130,7 @@ def check_networks(
     networks: ClusterNetworks, local_networks: Iterable[LocalNetwork]
 ) -> Iterator[Finding]:
     """Compare the cluster's networks with those of the machine."""
-    for local, overlap in find_overlaps(networks, local_networks).items():
+    for local, overlap in find_cidr_overlaps(networks, local_networks).items():
         yield Finding(
             f"{local} overlaps {overlap}",
             "a new cluster takes others with --set orchestrator.pod_network=CIDR and "

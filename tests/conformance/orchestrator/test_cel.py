@@ -12,15 +12,15 @@ from tests.support.orchestrator.api_servers import RealApiServer, Request
 from tests.support.orchestrator.cel_generator import FIELDS, CelGenerator
 
 from decube.parts.orchestrator.cel.kubernetes.environment import CALL_COST_MAX
-from decube.parts.orchestrator.cel.kubernetes.schema_types import SchemaNode
+from decube.parts.orchestrator.cel.kubernetes.schema_types import CelSchemaNode
 from decube.parts.orchestrator.cel.kubernetes.schema_values import to_cel_value
 from decube.parts.orchestrator.registry.custom.rules.compiler import (
     InvalidExpression,
     RuleCompiler,
     compile_expression,
 )
-from decube.parts.orchestrator.registry.custom.rules.definitions import find_rule_errors
-from decube.parts.orchestrator.registry.custom.rules.validator import RuleValidator
+from decube.parts.orchestrator.registry.custom.rules.definitions import find_cel_rule_errors
+from decube.parts.orchestrator.registry.custom.rules.validator import CelRuleValidator
 from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
 if TYPE_CHECKING:
@@ -90,9 +90,11 @@ def differences(real: set[str], ours: set[str]) -> list[str]:
 
 def estimate(rule: Json, field: str = "rule") -> int | None:
     """Return the estimated cost of an expression for `SPEC`, or None if it does not compile."""
-    schema = SchemaNode(SPEC)
+    schema = CelSchemaNode(SPEC)
     try:
-        return compile_expression(rule, field, schema)[0].estimate_cost(schema.size_of_path)
+        return compile_expression(rule, field, schema)[0].estimate_cost(
+            schema.size_range_at_field_path
+        )
     except InvalidExpression:
         return None
 
@@ -132,7 +134,7 @@ class InstalledKind:
         return self._real.send(Request(method, path + query, item)).item
 
     def compare(self, fields: Json, old: Json | None = None) -> list[str]:
-        validator = RuleValidator(self._compiler)
+        validator = CelRuleValidator(self._compiler)
         validator.validate_object(fields, old)
         ours = normalize((error.field, error.message) for error in validator.errors)
         found = differences(causes_of(self.write(fields, old)), ours)
@@ -154,7 +156,7 @@ def test_definitions_get_the_same_errors_and_estimates(real: RealApiServer, seed
             }
     schema = object_of(properties)
     request = Request("POST", f"{CRDS}?dryRun=All", new_crd("dry", schema))
-    errors = find_rule_errors(StructuralSchema(schema), "spec.validation.openAPIV3Schema")
+    errors = find_cel_rule_errors(StructuralSchema(schema), "spec.validation.openAPIV3Schema")
     ours = normalize((error.field, error.message) for error in errors)
     found = differences(causes_of(real.send(request).item), ours)
     rules = {name: field["items"]["x-kubernetes-validations"] for name, field in properties.items()}
@@ -191,7 +193,7 @@ def test_objects_get_the_same_results(real: RealApiServer, seed: int) -> None:
 @pytest.mark.parametrize("seed", SEEDS)
 def test_evaluations_have_the_same_cost(real: RealApiServer, seed: int) -> None:
     """Each rule is padded to exactly the cost limit, and then to one more."""
-    generator, schema = CelGenerator(seed), SchemaNode(SPEC)
+    generator, schema = CelGenerator(seed), CelSchemaNode(SPEC)
     spec, rules, costs = {**generator.spec(), "many": MANY}, {}, {}
     padding = "sets.intersects(self.many, self.many) && self.pad.trim().size() > 0"
     for index in range(12):

@@ -26,7 +26,7 @@ from decube.parts.orchestrator.agent.volumes.pod_directories import (
     PodDirectoryStore,
     remove_pod_directory,
 )
-from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, open_without_links
+from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, open_without_symlinks
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -84,7 +84,10 @@ def test_a_link_that_is_swapped_in_does_not_change_a_sub_path(volume: Path, tmp_
         bind_sub_path(volume, "data", target)
     # The same swap between the resolution of links and the opening.
     for path in ("data", "data/file", "data/new"):
-        with pytest.raises(OSError, match="symbolic links"), open_without_links(volume, Path(path)):
+        with (
+            pytest.raises(OSError, match="symbolic links"),
+            open_without_symlinks(volume, Path(path)),
+        ):
             pass
     assert not (tmp_path / "host" / "new").exists()
 

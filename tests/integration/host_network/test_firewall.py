@@ -17,9 +17,9 @@ from tests.support.waiting import wait_until
 
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.controller import (
-    describe_remedy,
-    find_closed_chains,
-    read_host_filters,
+    describe_firewall_fix,
+    find_chains_blocking_pods,
+    read_host_firewall_state,
     remove_firewall_rules,
     sync_firewalls,
 )
@@ -28,14 +28,14 @@ from decube.parts.orchestrator.agent.network.firewall.ports import (
     Port,
     find_closed_ports,
 )
-from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
+from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
 pytestmark = [pytest.mark.requires("nft"), pytest.mark.requires("iptables")]
-TRAFFIC: Final = PodTraffic(DUAL_STACK.pod_cidrs, ("172.30.0.2", "fd00::2"))
+TRAFFIC: Final = AllowedPodTraffic(DUAL_STACK.pod_cidrs, ("172.30.0.2", "fd00::2"))
 CLOSED: Final = """*filter
 :INPUT ACCEPT [0:0]
 :FORWARD DROP [0:0]
@@ -73,21 +73,21 @@ def saved(program: str) -> list[str]:
 def test_rules_come_before_the_default_and_leave_no_trace(backend: str) -> None:
     shell(load(CLOSED, backend))
     program = f"iptables-{backend}"
-    original, before = saved(program), asyncio.run(read_host_filters())
+    original, before = saved(program), asyncio.run(read_host_firewall_state())
     asyncio.run(sync_firewalls(before, TRAFFIC))
     rules = saved(program)
     assert rules[rules.index("-A INPUT -j DECUBE-INPUT") + 1].startswith("-A INPUT -j REJECT")
     assert rules[rules.index("-A FORWARD -j DECUBE-FORWARD") - 1] == "-A FORWARD -j DOCKER-USER"
     assert ":DECUBE-OUTPUT" not in rules
-    opened = asyncio.run(read_host_filters())
+    opened = asyncio.run(read_host_firewall_state())
     assert opened != before
-    for found, family in iptables.find_programs(opened):
+    for found, family in iptables.find_iptables_programs(opened):
         table = asyncio.run(iptables.read_filter_table(found, family))
         assert not iptables.plan_commands(table, TRAFFIC)
         assert not iptables.plan_commands(table, TRAFFIC._replace(peer_ips=None))
     for ip in ("ip", "ip6"):
         shell(f"{ip}tables-{backend} -P OUTPUT DROP")
-        before, opened = opened, asyncio.run(read_host_filters())
+        before, opened = opened, asyncio.run(read_host_firewall_state())
         assert opened != before
     asyncio.run(remove_firewall_rules())
     assert saved(program) == original
@@ -137,12 +137,12 @@ def test_the_remedy_for_a_hand_written_chain_opens_it(rules: str, *, is_closed: 
         for hook in ("input", "forward", "output")
     )
     shell(f"nft 'table inet filter {{ {' '.join(chains)} }}'".replace("chain ", "chain my_"))
-    filters = asyncio.run(read_host_filters())
-    closed = asyncio.run(find_closed_chains(filters, TRAFFIC))
+    filters = asyncio.run(read_host_firewall_state())
+    closed = asyncio.run(find_chains_blocking_pods(filters, TRAFFIC))
     assert len(closed) == 3 * is_closed
-    assert ("6443 and 8080" in describe_remedy(closed)) == is_closed
+    assert ("6443 and 8080" in describe_firewall_fix(closed)) == is_closed
     shell("\n".join(chain.command for chain in closed))
-    assert not asyncio.run(find_closed_chains(filters, TRAFFIC))
+    assert not asyncio.run(find_chains_blocking_pods(filters, TRAFFIC))
 
 
 @pytest.mark.usefixtures("host")
@@ -167,7 +167,9 @@ def test_the_remedy_for_a_hand_written_chain_opens_it(rules: str, *, is_closed: 
 def test_a_port_is_closed_if_no_rule_can_accept_it(script: str, expected: str) -> None:
     def find() -> list[ClosedPorts]:
         ports = [Port(6443), Port(7980, "udp"), Port(8080)]
-        return asyncio.run(find_closed_ports(asyncio.run(read_host_filters()), ports, "IPv4"))
+        return asyncio.run(
+            find_closed_ports(asyncio.run(read_host_firewall_state()), ports, "IPv4")
+        )
 
     shell(script)
     found = find()

@@ -58,7 +58,7 @@ def machines(tmp_path: Path) -> Iterator[dict[str, LoopbackOnly]]:
         asyncio.run(
             ensure_network(
                 partial(pod_network.plan_pod_bridge, config),
-                lambda _: pod_network.plan_local_cluster_ips(NETWORKS),
+                lambda _: pod_network.plan_loopback_cluster_ips(NETWORKS),
                 lambda _: pod_network.plan_bridge_netfilter(),
             )
         )

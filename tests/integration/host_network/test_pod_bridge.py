@@ -18,7 +18,7 @@ from decube.parts.orchestrator.agent.network.masquerade import load_masquerade_r
 from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
 from decube.parts.orchestrator.agent.network.pod_network import (
     PodNetworkConfig,
-    plan_local_cluster_ips,
+    plan_loopback_cluster_ips,
     plan_pod_bridge,
 )
 from decube.parts.orchestrator.agent.network.reconciler import ensure_network
@@ -43,7 +43,7 @@ def host() -> Iterator[None]:
 
 def ensure(directory: Path, cidrs: tuple[str, ...] = CIDRS) -> None:
     config = PodNetworkConfig(cidrs, NETWORKS, CniPaths(directory, directory))
-    cluster_ips = plan_local_cluster_ips(NETWORKS)
+    cluster_ips = plan_loopback_cluster_ips(NETWORKS)
     asyncio.run(ensure_network(lambda _: cluster_ips, partial(plan_pod_bridge, config)))
 
 

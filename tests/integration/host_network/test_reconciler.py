@@ -24,8 +24,8 @@ from decube.parts.orchestrator.agent.network.desired import (
     VxlanConfig,
 )
 from decube.parts.orchestrator.agent.network.reconciler import (
+    DesiredNetworkProvider,
     HostNetworkReconciler,
-    NetworkContribution,
     ensure_network,
 )
 from decube.parts.orchestrator.node_state.problems import (
@@ -34,7 +34,10 @@ from decube.parts.orchestrator.node_state.problems import (
     NodeProblemTracker,
 )
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
-from decube.parts.orchestrator.service_proxy.nftables_monitor import own_transaction, watch_tables
+from decube.parts.orchestrator.service_proxy.nftables_monitor import (
+    track_own_nftables_transaction,
+    watch_nftables_tables,
+)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
@@ -93,7 +96,7 @@ async def until(condition: Callable[[], object]) -> None:
 async def running(desired: DesiredNetwork) -> AsyncIterator[NodeProblemTracker]:
     problems = NodeProblemTracker()
     reconciler = HostNetworkReconciler(problems, SystemClock())
-    reconciler.add(NetworkContribution(PROBLEM, "no paths", lambda _: desired))
+    reconciler.add(DesiredNetworkProvider(PROBLEM, "no paths", lambda _: desired))
     await reconciler.reconcile()
     task = asyncio.create_task(reconciler.run())
     try:
@@ -183,7 +186,10 @@ def test_a_failure_is_a_problem_until_its_cause_is_gone_and_blocks_nothing_else(
 def test_only_changes_of_other_programs_to_a_watched_table_are_noticed() -> None:
     async def change_tables() -> None:
         ours, marker = asyncio.Event(), asyncio.Event()
-        with watch_tables({"ours"}, ours.set), watch_tables({"marker"}, marker.set):
+        with (
+            watch_nftables_tables({"ours"}, ours.set),
+            watch_nftables_tables({"marker"}, marker.set),
+        ):
             await commit_transaction(["table ip ours { set ips { type ipv4_addr; }; }\n"])
             shell("nft add table ip theirs; nft add table ip marker")
             await until(marker.is_set)
@@ -191,7 +197,7 @@ def test_only_changes_of_other_programs_to_a_watched_table_are_noticed() -> None
             shell("nft add element ip ours ips '{ 10.0.0.1 }'")
             await until(ours.is_set)
             ours.clear()
-            with own_transaction():
+            with track_own_nftables_transaction():
                 shell("nft add chain ip ours own; nft flush ruleset")
             await until(ours.is_set)
 

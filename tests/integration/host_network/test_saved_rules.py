@@ -15,7 +15,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.process.boot import read_boot_id
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.service_proxy.saved_rules import SavedRules
+from decube.parts.orchestrator.service_proxy.saved_rules import NftablesRulesFile
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 pytestmark = pytest.mark.requires("nft")
 
 
-async def save_at_stop(rules: SavedRules, script: str) -> None:
-    saving = asyncio.create_task(rules.keep_saved())
+async def save_at_stop(rules: NftablesRulesFile, script: str) -> None:
+    saving = asyncio.create_task(rules.run_save_loop())
     await asyncio.sleep(0)
-    rules.save_soon(lambda: [script])
+    rules.schedule_save(lambda: [script])
     await cancel_and_wait(saving)
 
 
@@ -34,13 +34,16 @@ def test_only_missing_tables_of_this_boot_are_restored(tmp_path: Path) -> None:
     async def scenario() -> None:
         problems, clock, never = NodeProblemTracker(), SystemClock(), asyncio.Event()
         names = ("old", "intact", "absent")
-        tables = {name: SavedRules(tmp_path, name, problems, clock) for name in names}
+        tables = {name: NftablesRulesFile(tmp_path, name, problems, clock) for name in names}
         for name, rules in tables.items():
             await save_at_stop(rules, f"add table ip {name}\nadd chain ip {name} from_{name}\n")
         old = tmp_path / "nftables" / "old.nft"
         old.write_text(old.read_text().replace(read_boot_id(), "another"))
         shell("nft add table ip intact")
-        tasks = [asyncio.create_task(each.restore_until(never.wait())) for each in tables.values()]
+        tasks = [
+            asyncio.create_task(each.restore_rules_until_synced(never.wait()))
+            for each in tables.values()
+        ]
         for _ in range(2):  # The second round comes after all first ones.
             await until(lambda: "from_absent" in shell("nft list ruleset"))
             listing = shell("nft list ruleset; nft delete table ip absent")
@@ -54,7 +57,7 @@ def test_only_missing_tables_of_this_boot_are_restored(tmp_path: Path) -> None:
 
 async def test_a_file_that_cannot_be_written_is_a_problem_of_the_node(tmp_path: Path) -> None:
     problems = NodeProblemTracker()
-    rules = SavedRules(tmp_path, "decube_host_ports", problems, SystemClock())
+    rules = NftablesRulesFile(tmp_path, "decube_host_ports", problems, SystemClock())
     (tmp_path / "nftables").touch()
     await save_at_stop(rules, "")
     assert [problem.reason for problem in problems.messages] == ["HostPortsNotSaved"]

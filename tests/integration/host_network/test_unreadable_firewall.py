@@ -10,20 +10,20 @@ from tests.support.network.loopback_only import LoopbackOnly
 
 from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.agent.network.firewall.controller import FirewallController
-from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
+from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 
 def test_only_a_lasting_failure_to_read_the_firewall_is_reported() -> None:
     problems = NodeProblemTracker()
-    firewall = FirewallController(PodTraffic(("10.240.0.0/12",)), problems, SystemClock())
+    firewall = FirewallController(AllowedPodTraffic(("10.240.0.0/12",)), problems, SystemClock())
 
     async def read_without_descriptors(times: int) -> list[str]:
         limits = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
         try:
             for _ in range(times):
-                assert await firewall.read_filters() is None
+                assert await firewall.read_firewall_state() is None
         finally:
             resource.setrlimit(resource.RLIMIT_NOFILE, limits)
         return [problem.reason for problem in problems.messages]
@@ -31,7 +31,7 @@ def test_only_a_lasting_failure_to_read_the_firewall_is_reported() -> None:
     async def fail_and_recover() -> None:
         assert await read_without_descriptors(2) == []
         assert await read_without_descriptors(1) == ["FirewallUnreadable"]
-        assert await firewall.read_filters() is not None
+        assert await firewall.read_firewall_state() is not None
         assert await read_without_descriptors(2) == []
 
     with closing(LoopbackOnly()) as network, network.entered():

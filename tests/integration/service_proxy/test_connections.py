@@ -16,7 +16,7 @@ from tests.support.waiting import wait_until
 from decube.kit.net.ip_families import IPV4
 from decube.parts.orchestrator.model.nftables_syntax import nft_delete_table_script
 from decube.parts.orchestrator.service_proxy.netlink import (
-    list_remembered_clients,
+    list_session_affinity_entries,
     service_table_exists,
 )
 from decube.parts.orchestrator.service_proxy.nft import (
@@ -171,8 +171,8 @@ def test_session_affinity_ends_after_its_timeout(cluster: Cluster) -> None:
     client = cluster.network.machines[0]
     ask(client, ADDRESS, 80)
     with client.entered():
-        assert "clients_1" in list_remembered_clients(IPV4)
-        wait_until(lambda: not list_remembered_clients(IPV4)["clients_1"], "it is forgotten")
+        assert "clients_1" in list_session_affinity_entries(IPV4)
+        wait_until(lambda: not list_session_affinity_entries(IPV4)["clients_1"], "it is forgotten")
     assert ask(client, ADDRESS, 80)
 
 

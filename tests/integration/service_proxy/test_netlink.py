@@ -19,8 +19,8 @@ from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxySt
 from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
 from decube.parts.orchestrator.service_proxy.netlink import (
     can_send_elements_by_netlink,
-    encode_batch,
-    send_batch,
+    encode_nftables_batch,
+    send_netlink_batch,
 )
 from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 from decube.parts.orchestrator.service_proxy.table import INITIAL_CHAINS
@@ -99,5 +99,5 @@ def test_a_rejected_change_changes_nothing(machine: LoopbackOnly) -> None:
         )
         assert all(map(can_send_elements_by_netlink, parts))
         with pytest.raises(Unavailable, match="No such file"):
-            send_batch(encode_batch(parts))
+            send_netlink_batch(encode_nftables_batch(parts))
         assert elements() == before

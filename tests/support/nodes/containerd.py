@@ -26,7 +26,7 @@ from decube.containers.cgroups import PodCgroup, is_cgroup_v2
 from decube.containers.client import ContainerRuntime
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.mounts import unmount_all_below
-from decube.parts.orchestrator.agent.node_services.handover import stop_standby
+from decube.parts.orchestrator.agent.node_services.handover import stop_standby_process
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -220,7 +220,7 @@ def private_containerd(
             containerd.remove_pods()
         containerd.stop()
         with network.entered():
-            stop_standby()
+            stop_standby_process()
         for pods in containerd.pod_directories:
             unmount_all_below(pods)
         # An agent shares it with containers.

@@ -24,15 +24,18 @@ from decube.kit.tasks import run_all
 from decube.model.cluster_networks import ClusterNetworks
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE, CniPaths
 from decube.parts.orchestrator.agent.network.firewall.controller import FirewallController
-from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
-from decube.parts.orchestrator.agent.network.paths.controller import NodePathController, PathInputs
+from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
+from decube.parts.orchestrator.agent.network.paths.controller import (
+    NodePathController,
+    NodeRoutingInputs,
+)
 from decube.parts.orchestrator.agent.network.paths.membership import PodNetworkMembership
-from decube.parts.orchestrator.agent.network.paths.peers import Peer
+from decube.parts.orchestrator.agent.network.paths.peers import PeerNode
 from decube.parts.orchestrator.agent.network.paths.plan import tunnel_port
 from decube.parts.orchestrator.agent.network.pod_network import PodNetworkConfig, plan_pod_bridge
 from decube.parts.orchestrator.agent.network.reconciler import (
+    DesiredNetworkProvider,
     HostNetworkReconciler,
-    NetworkContribution,
 )
 from decube.parts.orchestrator.node_state.problems import (
     NETWORK_UNAVAILABLE,
@@ -69,7 +72,7 @@ class NetworkNode:
     ) -> None:
         cidrs = {"IPv4": f"10.240.{number}.0/24", "IPv6": f"fd00:240:0:{number}::/64"}
         pod_cidrs = tuple(cidrs[family] for family in networks.families)
-        self.peer = Peer(f"node-{number}", tuple(addresses), pod_cidrs, "auto")
+        self.peer = PeerNode(f"node-{number}", tuple(addresses), pod_cidrs, "auto")
         self.machine = machine
         self.pod = LoopbackOnly()
         with self.pod.entered():
@@ -119,7 +122,7 @@ class NetworkNode:
 
     @contextmanager
     def running(
-        self, peers: Sequence[Peer] | ClientConfig, mode: TunnelMode = "auto"
+        self, peers: Sequence[PeerNode] | ClientConfig, mode: TunnelMode = "auto"
     ) -> Iterator[None]:
         """Run the components, with fixed peers or with the Nodes and the mode of a server."""
         stop = Event()
@@ -140,16 +143,18 @@ class NetworkNode:
             stop.set()
             thread.join()
 
-    async def _run_components(self, peers: Sequence[Peer] | ClientConfig, mode: TunnelMode) -> None:
+    async def _run_components(
+        self, peers: Sequence[PeerNode] | ClientConfig, mode: TunnelMode
+    ) -> None:
         problems, clock, own, networks = self.problems, SystemClock(), self.peer, self._networks
         reconciler = HostNetworkReconciler(problems, clock)
-        firewall = FirewallController(PodTraffic(networks.pod_cidrs), problems, clock)
+        firewall = FirewallController(AllowedPodTraffic(networks.pod_cidrs), problems, clock)
         membership: PodNetworkMembership | None = None
 
-        def update(mode: TunnelMode | None, peers: dict[str, Peer]) -> None:
-            paths.update(PathInputs(own.addresses, own.pod_cidrs, mode, peers))
+        def update(mode: TunnelMode | None, peers: dict[str, PeerNode]) -> None:
+            paths.update(NodeRoutingInputs(own.addresses, own.pod_cidrs, mode, peers))
             ips = tuple(ip for peer in peers.values() for ip in peer.addresses)
-            firewall.update(PodTraffic(networks.pod_cidrs, ips, tunnel_port(mode or "auto")))
+            firewall.update(AllowedPodTraffic(networks.pod_cidrs, ips, tunnel_port(mode or "auto")))
 
         def plan_bridge(observed: ObservedNetwork) -> DesiredNetwork:
             config = PodNetworkConfig(own.pod_cidrs, networks, self._cni, paths.pod_mtu(observed))
@@ -161,7 +166,7 @@ class NetworkNode:
 
         paths = NodePathController(networks, reconciler, problems, clock, on_wireguard_key=publish)
         bridge_failed = NodeProblem(NETWORK_UNAVAILABLE, "PodNetworkFailed")
-        reconciler.add(NetworkContribution(bridge_failed, "no bridge", plan_bridge))
+        reconciler.add(DesiredNetworkProvider(bridge_failed, "no bridge", plan_bridge))
         if isinstance(peers, list):
             update(mode, {peer.name: peer for peer in peers if peer.name != own.name})
             await run_all(reconciler.run(), paths.run(), firewall.run())

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.controllers.config import ControllerConfig
 from decube.parts.orchestrator.controllers.manager import new_controllers
 from decube.parts.orchestrator.controllers.runtime.controller import AnyController, Controller
 from decube.parts.orchestrator.controllers.runtime.runner import controller_task_factories
-from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.identity.signers import UserCertificateSigner
 from decube.parts.orchestrator.model.errors import StatusError
@@ -131,7 +131,7 @@ class Cluster:
     def all(self, kind: ResourceKind) -> list[Object]:
         """Return all objects of a kind, as controllers see them."""
         return list(
-            Snapshot(
+            CacheSnapshot(
                 lambda cached_kind: self.caches.for_kind(cached_kind).cache, SystemClock().now()
             ).list_all_objects(kind)
         )
@@ -149,7 +149,9 @@ class Cluster:
         """Wait until all pods run and no controller wants to change anything."""
 
         def is_settled() -> bool:
-            snapshot = Snapshot(lambda kind: self.caches.for_kind(kind).cache, SystemClock().now())
+            snapshot = CacheSnapshot(
+                lambda kind: self.caches.for_kind(kind).cache, SystemClock().now()
+            )
             return all(self.status(pod) is None for pod in self.all(PODS)) and not any(
                 controller.plan(item, snapshot).steps
                 for controller in planning_controllers(self.caches)
@@ -174,7 +176,7 @@ class Cluster:
                     await self._serve(event.after)
 
     async def _serve(self, entry: Entry[IndexedFields]) -> None:
-        snapshot = Snapshot(lambda kind: self.caches.for_kind(kind).cache, SystemClock().now())
+        snapshot = CacheSnapshot(lambda kind: self.caches.for_kind(kind).cache, SystemClock().now())
         pod = cast("Object", snapshot.decode_full_object(CachedObject(PODS, entry)))
         name = pod["metadata"]["name"]
         with suppress(StatusError):
@@ -243,7 +245,7 @@ class _Objects(Entries[IndexedFields]):
         return iter(self)
 
 
-def snapshot_of(now: datetime, *items: Object, last_rejection: str = "") -> Snapshot:
+def snapshot_of(now: datetime, *items: Object, last_rejection: str = "") -> CacheSnapshot:
     """Return a snapshot with these objects, for planning functions."""
     found: dict[ResourceKind, _Objects] = {}
     for number, item in enumerate(items, 1):
@@ -254,4 +256,4 @@ def snapshot_of(now: datetime, *items: Object, last_rejection: str = "") -> Snap
         view = decode_indexed_fields(row)
         indexed = tuple((name, value) for name, of in INDEXES.items() for value in of(view))
         found.setdefault(kind, _Objects()).add(Entry(row, view, indexed))
-    return Snapshot(lambda kind: found.get(kind, _Objects()), now, last_rejection)
+    return CacheSnapshot(lambda kind: found.get(kind, _Objects()), now, last_rejection)

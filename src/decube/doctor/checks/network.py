@@ -25,11 +25,11 @@ from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.parts.orchestrator.agent.cluster_networks import read_saved_cluster_networks
 from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config
 from decube.parts.orchestrator.agent.network.firewall.controller import (
-    find_closed_chains,
-    read_host_filters,
+    find_chains_blocking_pods,
+    read_host_firewall_state,
 )
 from decube.parts.orchestrator.agent.network.firewall.ports import Port, find_closed_ports
-from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
+from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.agent.network.overlaps import read_local_networks
 from decube.parts.orchestrator.agent.network.pod_network import find_disabled_required_sysctls
 
@@ -159,8 +159,10 @@ def check_firewall(target: Target) -> Iterator[Result]:
     if not has_no_third_party_cni_config(_CNI_DIRECTORY):
         yield Result("skipped", "a third-party CNI plugin provides the pod network")
         return
-    traffic = PodTraffic(_networks_of(target).pod_cidrs)
-    closed = asyncio.run(find_closed_chains(asyncio.run(read_host_filters()), traffic))
+    traffic = AllowedPodTraffic(_networks_of(target).pod_cidrs)
+    closed = asyncio.run(
+        find_chains_blocking_pods(asyncio.run(read_host_firewall_state()), traffic)
+    )
     problems = (
         Result(
             "error" if target.agent_data else "warning",
@@ -184,7 +186,7 @@ def check_own_ports(target: Target) -> Iterator[Result]:
         yield Result("skipped", "only root can inspect the firewall")
         return
     host = target.installation.host if target.installation else default_route_host()
-    filters = asyncio.run(read_host_filters())
+    filters = asyncio.run(read_host_firewall_state())
     problems = (
         Result(
             "warning",

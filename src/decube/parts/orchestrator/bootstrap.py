@@ -57,14 +57,16 @@ async def create_system_objects(
     secret = Put(KUBERNETES_SECRET_KEY, RandomIds().token().encode())
     await store.txn(Txn(compares=(is_absent(secret.key),), success=(secret,)))
     for priority_class in SYSTEM_PRIORITY_CLASSES:
-        await _create_if_missing(registry, PRIORITY_CLASSES, priority_class)
+        await _create_object_if_missing(registry, PRIORITY_CLASSES, priority_class)
     for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await read_namespaces_with_pods(store))):
-        await _create_if_missing(registry, NAMESPACES, {"metadata": {"name": name}})
+        await _create_object_if_missing(registry, NAMESPACES, {"metadata": {"name": name}})
     await _ensure_service_cidr(registry)
     if has_dns:
-        await _create_if_missing(registry, SERVICES, _new_kube_dns_service(networks.dns_address))
+        await _create_object_if_missing(
+            registry, SERVICES, _new_kube_dns_service(networks.dns_address)
+        )
     if pod_tunnel:
-        await _publish_pod_tunnel(registry, pod_tunnel)
+        await _publish_pod_tunnel_setting(registry, pod_tunnel)
     await reconcile_kubernetes_policies(store)
 
 
@@ -97,11 +99,11 @@ async def _create_api_services(registry: Registry) -> None:
     await registry.create_many(API_SERVICES, missing)
 
 
-async def _publish_pod_tunnel(registry: Registry, mode: str) -> None:
+async def _publish_pod_tunnel_setting(registry: Registry, mode: str) -> None:
     """Write the setting `orchestrator.pod_tunnel` into the ConfigMap that all agents watch."""
     (namespace, name), data = TUNNEL_CONFIG_MAP, {TUNNEL_MODE_KEY: mode}
     metadata = {"namespace": namespace, "name": name}
-    await _create_if_missing(registry, CONFIG_MAPS, {"metadata": metadata, "data": data})
+    await _create_object_if_missing(registry, CONFIG_MAPS, {"metadata": metadata, "data": data})
     # A webhook may reject even an update that changes nothing.
     if (await registry.get(CONFIG_MAPS, namespace, name)).get("data") != data:
         await registry.update(
@@ -131,7 +133,7 @@ async def _ensure_service_cidr(registry: Registry) -> None:
     """Create the default ServiceCIDR, and mark it as ready."""
     spec = {"cidrs": list(registry.networks.service_cidrs)}
     status = WriteOptions(subresource="status")
-    await _create_if_missing(
+    await _create_object_if_missing(
         registry, SERVICE_CIDRS, {"metadata": {"name": _SERVICE_CIDR_NAME}, "spec": spec}
     )
     now = registry.current_timestamp
@@ -158,7 +160,7 @@ def _with_ready_condition(service_cidr: ServiceCIDR, now: str) -> ServiceCIDR:
     return {**service_cidr, "status": {"conditions": [condition]}}
 
 
-async def _create_if_missing(registry: Registry, kind: ResourceKind, obj: AnyObject) -> None:
+async def _create_object_if_missing(registry: Registry, kind: ResourceKind, obj: AnyObject) -> None:
     """Create an object if it is missing. A rejection by a webhook is only logged."""
     metadata = obj["metadata"]
     with suppress(StatusError):

@@ -101,7 +101,7 @@ class KubernetesControlPlanePart(Part):
         self._listers = ObjectLister(
             self._leases, self._watch_caches, self._clock, PodTunnelDialer(links)
         )
-        registry = self._registry = self._new_registry(self._leases)
+        registry = self._registry = self._new_resource_registry(self._leases)
         self._token_key = options.token_key or derive_token_key(identity.secret)
         self._usage = ResourceUsageCache(self._clock)
         self._addresses = NetworkPolicyPeerIpPublisher(self._watch_caches)
@@ -116,13 +116,13 @@ class KubernetesControlPlanePart(Part):
             self._watch_caches, self._listers, identity.secret, self._clock
         )
         self._drain = drain
-        router = self._new_router(guard, links, registrar)
+        router = self._new_api_router(guard, links, registrar)
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.servers = ApiServerDiscovery(store, self._clock)
         self._manifest_tasks: tuple[Task, ...] = ()
 
-    def _new_router(
+    def _new_api_router(
         self, guard: AlwaysOnGuard, links: AgentConnectionBroker, registrar: MachineRegistrar | None
     ) -> Router:
         return Router(
@@ -178,18 +178,18 @@ class KubernetesControlPlanePart(Part):
             Task("kubernetes-watch-caches", self._watch_caches.run),
             Task("kubernetes-policy-addresses", self._addresses.run),
             Task("kubernetes-readiness", self._readiness.run),
-            Task("kubernetes-aggregator", self._run_aggregator),
-            Task("kubernetes-webhook-connections", self._run_webhook_connections),
+            Task("kubernetes-aggregator", self._run_api_aggregator),
+            Task("kubernetes-webhook-connections", self._run_webhook_connection_pool),
             Task("kubernetes-servers", self.servers.run),
             Task("kubernetes-open-streams", self.api.streams.run),
             *self._manifest_tasks,
         )
 
-    async def _run_aggregator(self) -> None:
+    async def _run_api_aggregator(self) -> None:
         with self._drain.calls(self._aggregator.close):
             await self._aggregator.run()
 
-    async def _run_webhook_connections(self) -> None:
+    async def _run_webhook_connection_pool(self) -> None:
         with self._drain.calls(self._listers.webhook_connections.drain):
             await self._listers.webhook_connections.run()
 
@@ -261,9 +261,9 @@ class KubernetesControlPlanePart(Part):
         return controllers
 
     def _new_registry_for_controllers(self, store: Store) -> Registry:
-        return self._new_registry(EncryptingStore(store, self._encryption))
+        return self._new_resource_registry(EncryptingStore(store, self._encryption))
 
-    def _new_registry(self, store: Store) -> Registry:
+    def _new_resource_registry(self, store: Store) -> Registry:
         return Registry(
             store,
             self._clock,

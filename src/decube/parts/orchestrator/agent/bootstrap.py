@@ -58,7 +58,7 @@ async def join_cluster(server: str, token: str, name: str, file: Path, now: date
     existing = _read_kubeconfig(file) if await asyncio.to_thread(file.exists) else None
     known = ca_fingerprint(existing.ca) if existing else ""
     previous = existing.client if existing and known == fingerprint else None
-    if previous and _is_valid(previous, now):
+    if previous and _is_client_certificate_valid(previous, now):
         return
     server = server or (existing.server if existing else "")
     if not server:
@@ -105,14 +105,14 @@ def swap_in_previous_certificate(name: str, file: Path, now: datetime) -> bool:
     if not previous_file.exists():
         return False
     current, previous = _read_kubeconfig(file), _read_kubeconfig(previous_file)
-    if previous.ca != current.ca or not _is_valid(previous.client, now):
+    if previous.ca != current.ca or not _is_client_certificate_valid(previous.client, now):
         return False
     _write_kubeconfig(file, current._replace(client=previous.client), name)
     _write_kubeconfig(previous_file, current, name)
     return True
 
 
-def _is_valid(client: _ClientCredentials, now: datetime) -> bool:
+def _is_client_certificate_valid(client: _ClientCredentials, now: datetime) -> bool:
     return summarize_certificate(client.certificate).validity.is_valid(now)
 
 

@@ -65,10 +65,10 @@ class ClientCertificateManager:
                     cause = self.replace_error_if_certificate_expired(error)
                     _log.error("the certificate cannot be renewed", error=cause.message)
                     next_renewal_s = now_s + _RENEWAL_INTERVAL_S_MIN
-            self._report_validity(problems)
+            self._report_invalid_certificate(problems)
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
-    def _report_validity(self, problems: NodeProblemTracker) -> None:
+    def _report_invalid_certificate(self, problems: NodeProblemTracker) -> None:
         """Report a node problem while the clock is outside the certificate's validity period."""
         validity = self._validity
         if validity is None or validity.is_valid(self._clock.now()):

@@ -60,13 +60,13 @@ class KubeletMetrics:
         try:
             yield
         finally:
-            self._observe_since(name, tuple(labels.items()), started_s)
+            self._observe_duration(name, tuple(labels.items()), started_s)
 
     @contextmanager
     def track_runtime_operation(self, operation: str) -> Iterator[None]:
         """Count and time a call to the runtime, such as `create_container`."""
         with (
-            self._count_attempt("runtime_operations", operation_type=operation),
+            self._count_attempt_and_error("runtime_operations", operation_type=operation),
             self.time("runtime_operations_duration_seconds", operation_type=operation),
         ):
             yield
@@ -74,20 +74,20 @@ class KubeletMetrics:
     @contextmanager
     def track_sandbox_start(self, pod: Pod) -> Iterator[None]:
         """Count an attempt to start a pod's sandbox, and its failure."""
-        with self._count_attempt("started_pods"):
+        with self._count_attempt_and_error("started_pods"):
             if pod["spec"].get("hostUsers", True):
                 yield
             else:
-                with self._count_attempt("started_user_namespaced_pods"):
+                with self._count_attempt_and_error("started_user_namespaced_pods"):
                     yield
 
     def record_status_change(self, pod: Pod, status: PodStatus, first_seen_s: float) -> None:
         """Record the start of a pod and the exits of containers that its new status reports."""
         if phase_of(pod) == "Pending" and status.get("phase") == "Running":
-            self._observe_since("pod_start_duration_seconds", (), first_seen_s)
+            self._observe_duration("pod_start_duration_seconds", (), first_seen_s)
         for field, container_type in _CONTAINER_TYPES.items():
-            known = _exits_by_container_id(pod.get("status", {}), field)
-            for container_id, state in _exits_by_container_id(status, field).items():
+            known = _terminated_states_by_container_id(pod.get("status", {}), field)
+            for container_id, state in _terminated_states_by_container_id(status, field).items():
                 if container_id not in known:
                     self.count(
                         "terminated_containers_total",
@@ -106,7 +106,7 @@ class KubeletMetrics:
             page.add_histograms(f"kubelet_{name}", _HELP_TEXTS[name], series)
 
     @contextmanager
-    def _count_attempt(self, name: str, **labels: str) -> Iterator[None]:
+    def _count_attempt_and_error(self, name: str, **labels: str) -> Iterator[None]:
         self.count(f"{name}_total", **labels)
         # `rate` misses the first error of a series that did not exist before it.
         self._counters[f"{name}_errors_total"][tuple(labels.items())] += 0
@@ -116,14 +116,14 @@ class KubeletMetrics:
             self.count(f"{name}_errors_total", **labels)
             raise
 
-    def _observe_since(self, name: str, labels: _Labels, started_s: float) -> None:
+    def _observe_duration(self, name: str, labels: _Labels, started_s: float) -> None:
         histograms = self._histograms[name]
         if labels not in histograms:
             histograms[labels] = Histogram(_BOUNDS_S)
         histograms[labels].observe(self._clock.monotonic_s() - started_s)
 
 
-def _exits_by_container_id(
+def _terminated_states_by_container_id(
     status: PodStatus, field: _StatusList
 ) -> dict[str, ContainerStateTerminated]:
     return {

@@ -105,15 +105,17 @@ def is_selinux_enabled() -> bool:
 
 def supports_selinux_labels(path: Path) -> bool:
     """Return whether a path's filesystem supports SELinux labels, like `GetSELinuxSupport`."""
-    return is_selinux_enabled() and b"seclabel" in re.split(b"[ ,]", _mount_details(path.resolve()))
+    return is_selinux_enabled() and b"seclabel" in re.split(
+        b"[ ,]", _mountinfo_fields_for_path(path.resolve())
+    )
 
 
 def _has_shared_propagation(target: Path) -> bool:
     """Return whether the mount that contains a directory has shared mount propagation."""
-    return b" shared:" in _mount_details(target).partition(b" - ")[0]
+    return b" shared:" in _mountinfo_fields_for_path(target).partition(b" - ")[0]
 
 
-def _mount_details(path: Path) -> bytes:
+def _mountinfo_fields_for_path(path: Path) -> bytes:
     mounts = dict(_read_mount_table())
     names = map(os.fsencode, (path, *path.parents))
     return next(mounts[name] for name in names if name in mounts)

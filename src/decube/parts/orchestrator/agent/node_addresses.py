@@ -146,7 +146,7 @@ class NodeAddressTracker:
     def refresh(self) -> None:
         """Select the addresses again, from the machine's current state."""
         host = self._read_host_addresses()
-        self._remember_interfaces(host.assigned)
+        self._save_interfaces_of_node_ips(host.assigned)
         addresses = select_node_addresses(self._config, host, self.addresses, self._interfaces)
         assigned = {entry.address for entry in host.assigned}
         # An `--ip` that no interface ever had is translated by a router, and so never missing.
@@ -173,7 +173,7 @@ class NodeAddressTracker:
         sources = map(route_source, (*servers, *self._resolved_servers))
         return HostAddressSnapshot(interface_addresses(), list(sources), default_route_sources())
 
-    def _remember_interfaces(self, assigned: Iterable[InterfaceAddress]) -> None:
+    def _save_interfaces_of_node_ips(self, assigned: Iterable[InterfaceAddress]) -> None:
         """Save the interface of each `--ip`, because the address can change during a reboot."""
         found = {
             entry.address: entry.interface
@@ -201,9 +201,9 @@ def select_node_addresses(
     """
     selected: dict[IpFamily, str] = {}
     for family in IP_FAMILIES:
-        kept = _of_family(previous, family)
-        if configured := _of_family(config.configured, family):
-            selected[family] = _follow_configured_address(configured[0], host, kept, interfaces)
+        kept = _filter_by_ip_family(previous, family)
+        if configured := _filter_by_ip_family(config.configured, family):
+            selected[family] = _configured_ip_or_replacement(configured[0], host, kept, interfaces)
         elif address := _detect_address(family, host, kept, config.excluded):
             selected[family] = address
     if previous and previous[0] not in _LOOPBACKS:
@@ -213,7 +213,7 @@ def select_node_addresses(
     return addresses or tuple(selected.values()) or (_LOOPBACK_ADDRESSES[config.families[0]],)
 
 
-def _follow_configured_address(
+def _configured_ip_or_replacement(
     address: str, host: HostAddressSnapshot, previous: Sequence[str], interfaces: Mapping[str, str]
 ) -> str:
     """Return a configured `--ip`, or if it is gone, its replacement on the same interface."""
@@ -224,7 +224,7 @@ def _follow_configured_address(
         for entry in host.assigned
         if entry.interface == interfaces[address] and entry.is_stable
     ]
-    candidates = _of_family(on_interface, ip_family_of(address))
+    candidates = _filter_by_ip_family(on_interface, ip_family_of(address))
     preferred = (ip for ip in (*previous, *host.server_sources) if ip in candidates)
     return next(iter((*preferred, *candidates, *previous, address)))
 
@@ -242,7 +242,10 @@ def _detect_address(
     }
     for sources in (host.server_sources, host.default_sources):
         routed = [
-            ip for source in sources if source in usable for ip in _stable_for(source, usable)
+            ip
+            for source in sources
+            if source in usable
+            for ip in _prefer_stable_addresses(source, usable)
         ]
         if routed:  # The order of the servers changes with each failover.
             return next((ip for ip in previous if ip in routed), routed[0])
@@ -254,7 +257,7 @@ def _detect_address(
     return next(iter((*(ip for ip in previous if ip in usable), *others)), "")
 
 
-def _stable_for(source: str, usable: Mapping[str, InterfaceAddress]) -> list[str]:
+def _prefer_stable_addresses(source: str, usable: Mapping[str, InterfaceAddress]) -> list[str]:
     """Return a route's source, or its interface's stable addresses if it is a temporary one."""
     if usable[source].is_stable:
         return [source]
@@ -265,7 +268,7 @@ def _stable_for(source: str, usable: Mapping[str, InterfaceAddress]) -> list[str
     return stable or [source]
 
 
-def _of_family(addresses: Iterable[str], family: str) -> list[str]:
+def _filter_by_ip_family(addresses: Iterable[str], family: str) -> list[str]:
     return [address for address in addresses if ip_family_of(address) == family]
 
 

@@ -26,12 +26,16 @@ def default_node_name() -> str:
 
 def find_node_name(kubeconfig: Path, data_directory: Path) -> str:
     """Return the name in a node's certificate, else that of the last start, else the host name."""
-    return _certified_name(kubeconfig) or _saved_name(data_directory) or default_node_name()
+    return (
+        _node_name_from_certificate(kubeconfig)
+        or _read_saved_node_name(data_directory)
+        or default_node_name()
+    )
 
 
 def require_certificate_for_name(kubeconfig: Path, name: str) -> None:
     """Raise `Conflict` if a kubeconfig has the certificate of another node."""
-    if (certified := _certified_name(kubeconfig)) and certified != name:
+    if (certified := _node_name_from_certificate(kubeconfig)) and certified != name:
         raise Conflict(
             f'this machine has joined as node "{certified}", not as "{name}"',
             hint="leave out --name; to rename the node, run `decube agent reset` and join again",
@@ -40,21 +44,21 @@ def require_certificate_for_name(kubeconfig: Path, name: str) -> None:
 
 def save_node_name(data_directory: Path, name: str) -> None:
     """Store the name for the next start. Raises `StartFailure`."""
-    if _saved_name(data_directory) != name:
+    if _read_saved_node_name(data_directory) != name:
         try:
             replace_file(data_directory / NODE_NAME_FILE, f"{name}\n".encode())
         except OSError as error:
             raise unwritable_directory_error(data_directory, error) from error
 
 
-def _saved_name(data_directory: Path) -> str:
+def _read_saved_node_name(data_directory: Path) -> str:
     try:
         return (data_directory / NODE_NAME_FILE).read_text().strip()
     except (OSError, ValueError):
         return ""
 
 
-def _certified_name(kubeconfig: Path) -> str:
+def _node_name_from_certificate(kubeconfig: Path) -> str:
     """Return the node that a kubeconfig's certificate is for, "" for other credentials."""
     try:
         user = summarize_certificate(read_client_certificate(kubeconfig)[0]).common_name

@@ -78,20 +78,22 @@ class NodeShutdownManager:
                         await self._handle_shutdowns(bus)
             except Unavailable as error:
                 if not self._pods.is_shutting_down:  # Otherwise the bus is expected to end.
-                    self._warn(f"pods will not stop gracefully at a shutdown: {error.message}")
+                    self._record_warning_event(
+                        f"pods will not stop gracefully at a shutdown: {error.message}"
+                    )
             await asyncio.sleep(_RETRY_S)
 
     async def _handle_shutdowns(self, bus: SystemBus) -> None:
         await bus.subscribe(_LOGIND, "PrepareForShutdown")
         grace_period_s = await self._negotiate_grace_period_s(bus)
         while True:
-            await _wait_for_logind(bus, is_shutting_down=False)
+            await _wait_for_logind_shutdown_state(bus, is_shutting_down=False)
             self._resume_pods()
             (lock,) = await bus.call(
                 _LOGIND, "Inhibit", "shutdown", "DeCube", "Pods need time to stop", "delay"
             )
             try:
-                await _wait_for_logind(bus, is_shutting_down=True)
+                await _wait_for_logind_shutdown_state(bus, is_shutting_down=True)
                 await self._stop_pods(grace_period_s)
             finally:
                 os.close(int(lock))
@@ -99,7 +101,7 @@ class NodeShutdownManager:
     async def _negotiate_grace_period_s(self, bus: SystemBus) -> float:
         """Raise logind's limit for delays if necessary. Return the grace period that fits in it."""
         needed_s = math.ceil(self._grace_period_s + 2 * _REPORT_S)
-        if (limit_s := await _read_delay_limit_s(bus)) >= needed_s:
+        if (limit_s := await _read_max_inhibit_delay_s(bus)) >= needed_s:
             return self._grace_period_s
         reason = "another file of logind.conf.d overrides InhibitDelayMaxSec"
         try:
@@ -112,9 +114,9 @@ class NodeShutdownManager:
             await bus.call(_SYSTEMD, "KillUnit", "systemd-logind.service", "main", signal.SIGHUP)
             for _ in range(_RELOAD_ATTEMPTS):
                 await asyncio.sleep(_RELOAD_INTERVAL_S)
-                if (limit_s := await _read_delay_limit_s(bus)) >= needed_s:
+                if (limit_s := await _read_max_inhibit_delay_s(bus)) >= needed_s:
                     return self._grace_period_s
-        self._warn(f"pods have only {limit_s:g} s to stop at a shutdown: {reason}")
+        self._record_warning_event(f"pods have only {limit_s:g} s to stop at a shutdown: {reason}")
         return self._grace_period_s * limit_s / needed_s
 
     async def _stop_pods(self, grace_period_s: float) -> None:
@@ -122,9 +124,9 @@ class NodeShutdownManager:
         self._set_shutting_down(is_shutting_down=True)
         self._events.record_node_event("Shutdown", "Shutdown manager detected shutdown event")
         workers = [worker for worker in self._pods.workers() if worker.is_active]
-        critical = list(filter(_is_critical, workers))
+        critical = list(filter(_is_critical_pod, workers))
         critical_s = grace_period_s * _CRITICAL_PODS_SHARE
-        ordinary = [worker for worker in workers if not _is_critical(worker)]
+        ordinary = [worker for worker in workers if not _is_critical_pod(worker)]
         for group, grace_s in ((ordinary, grace_period_s - critical_s), (critical, critical_s)):
             for worker in group:
                 is_temporary = should_restart_after_boot(worker.pod, is_static=worker.is_static)
@@ -147,22 +149,22 @@ class NodeShutdownManager:
         self._pods.is_shutting_down = is_shutting_down
         self._node_status.set_shutting_down(is_shutting_down=is_shutting_down)
 
-    def _warn(self, message: str) -> None:
+    def _record_warning_event(self, message: str) -> None:
         if message != self._last_warning:
             self._last_warning = message
             self._events.record_node_event("GracefulShutdownDegraded", message, is_warning=True)
 
 
-async def _wait_for_logind(bus: SystemBus, *, is_shutting_down: bool) -> None:
+async def _wait_for_logind_shutdown_state(bus: SystemBus, *, is_shutting_down: bool) -> None:
     while bool(await bus.get_property(_LOGIND, "PreparingForShutdown")) != is_shutting_down:
         await bus.wait_for_signal()
 
 
-async def _read_delay_limit_s(bus: SystemBus) -> float:
+async def _read_max_inhibit_delay_s(bus: SystemBus) -> float:
     return int(await bus.get_property(_LOGIND, "InhibitDelayMaxUSec")) / 1e6
 
 
-def _is_critical(worker: PodWorker) -> bool:
+def _is_critical_pod(worker: PodWorker) -> bool:
     return worker.is_static or has_critical_priority(worker.pod)
 
 

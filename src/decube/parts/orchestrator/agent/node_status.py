@@ -237,7 +237,9 @@ class NodeStatusUpdater:
         )
         node = self._cached_node()
         reported = node.get("status", {}).get("addresses") or []
-        is_current &= not node or _with_foreign_addresses(status["addresses"], node) == reported
+        is_current &= (
+            not node or _keep_addresses_set_by_others(status["addresses"], node) == reported
+        )
         if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
             status |= await read_runtime_features_status(self._runtime)
             await self._patch_node_status(status, node)
@@ -308,14 +310,14 @@ class NodeStatusUpdater:
         patch: dict[str, object] = {**status}
         del patch["addresses"]
         if node:  # Their merge key is `type`, which two addresses share if dual-stack.
-            addresses = _with_foreign_addresses(status["addresses"], node)
+            addresses = _keep_addresses_set_by_others(status["addresses"], node)
             patch["addresses"] = [*addresses, {"$patch": "replace"}]
         path = NODES.path(name=self._host.name, subresource="status")
         media_type = "application/strategic-merge-patch+json"
         await self._api.call("PATCH", path, {"status": patch}, media_type=media_type)
 
 
-def _with_foreign_addresses(own: list[NodeAddress], node: Node) -> list[NodeAddress]:
+def _keep_addresses_set_by_others(own: list[NodeAddress], node: Node) -> list[NodeAddress]:
     """Add the addresses that others have given a Node, such as a cloud's `ExternalIP`."""
     reported = node.get("status", {}).get("addresses") or ()
     return [*own, *(entry for entry in reported if entry["type"] not in _OWN_ADDRESS_TYPES)]

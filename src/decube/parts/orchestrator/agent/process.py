@@ -42,7 +42,7 @@ from decube.parts.orchestrator.agent.health import (
 from decube.parts.orchestrator.agent.image_sources import ImageSourceManager
 from decube.parts.orchestrator.agent.kubelet_api.api import KubeletApi
 from decube.parts.orchestrator.agent.kubelet_api.listener import KubeletPortListener
-from decube.parts.orchestrator.agent.kubelet_api.sources import NodeSources
+from decube.parts.orchestrator.agent.kubelet_api.sources import KubeletApiDataSources
 from decube.parts.orchestrator.agent.network.cni_config import (
     CniPaths,
     has_no_third_party_cni_config,
@@ -52,7 +52,10 @@ from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
 from decube.parts.orchestrator.agent.network.policy_controller import NetworkPolicyController
 from decube.parts.orchestrator.agent.node_addresses import NodeAddressConfig, NodeAddressTracker
 from decube.parts.orchestrator.agent.node_name import save_node_name
-from decube.parts.orchestrator.agent.node_services.handover import Handover, request_handover
+from decube.parts.orchestrator.agent.node_services.handover import (
+    SocketHandover,
+    request_sockets_from_standby,
+)
 from decube.parts.orchestrator.agent.node_services.manager import NodeServiceManager
 from decube.parts.orchestrator.agent.node_shutdown import NodeShutdownManager
 from decube.parts.orchestrator.agent.node_status import (
@@ -114,7 +117,7 @@ async def _run_agent_components(
     client_config: ClientConfig, options: AgentOptions, ready: Callable[[str], None]
 ) -> None:
     # First of all: a standby gives way to an agent that has the lock but does not contact it.
-    handover = await asyncio.to_thread(request_handover)
+    handover = await asyncio.to_thread(request_sockets_from_standby)
     servers, clock = ApiServerAddressTracker(client_config, options.data / "servers"), SystemClock()
     client_config, containerd = servers.client_config, ManagedContainerd(options.containerd)
     await containerd.ensure()
@@ -211,11 +214,11 @@ class _AgentComponentWiring:
         self.node_status = NodeStatusUpdater(
             api, runtime, host, self._nodes, clock, problems=problems, events=self.node.events
         )
-        self.node_status.on_node_created = self._csi.node_writer.forget_written_state
+        self.node_status.on_node_created = self._csi.node_writer.reset_csi_node_write_cache
         self._pods = PodManager(
             api, self.node, options.unsafe_sysctls, self.node_status.allocatable
         )
-        self.kubelet_api = KubeletApi(NodeSources(self.node, self._pods, options))
+        self.kubelet_api = KubeletApi(KubeletApiDataSources(self.node, self._pods, options))
         self._collector = NodeGarbageCollector(runtime, config, clock, self._images_exempt_from_gc)
 
     def _create_network_components(
@@ -250,7 +253,7 @@ class _AgentComponentWiring:
         return {*self._image_sources.images_exempt_from_gc(), *self.node.volumes.images_in_use()}
 
     def background_tasks(
-        self, ready: Callable[[str], None], handover: Handover | None
+        self, ready: Callable[[str], None], handover: SocketHandover | None
     ) -> dict[str, Loop]:
         """Return the tasks that every agent runs, by name."""
         options, servers, services = self._options, self._servers, self._services

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.agent.network.cleanup import remove_pod_network_f
 from decube.parts.orchestrator.agent.network.cni_config import IPAM_DIRECTORY
 from decube.parts.orchestrator.agent.node_addresses import INTERFACES_FILE
 from decube.parts.orchestrator.agent.node_name import NODE_NAME_FILE
-from decube.parts.orchestrator.agent.node_services.handover import stop_standby
+from decube.parts.orchestrator.agent.node_services.handover import stop_standby_process
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
 from decube.parts.orchestrator.agent.volumes.pod_directories import (
@@ -52,7 +52,7 @@ async def reset_node(paths: AgentPathConfig) -> None:
     errors = []
     containerd = ManagedContainerd(paths.containerd)
     networks = read_saved_cluster_networks(paths.data)
-    await asyncio.to_thread(stop_standby)
+    await asyncio.to_thread(stop_standby_process)
     # Sandboxes first: the runtime needs the CNI configuration to release IPs and ports.
     for step in (
         remove_pods(paths),

@@ -56,13 +56,13 @@ class Aggregator:
     @property
     def servers(self) -> Mapping[str, ExtensionServer]:
         """The extension API servers in use, available or not, by `GROUP/VERSION`."""
-        self._sync_with_cache()
+        self._sync_servers_with_api_services()
         return self._serving
 
     @property
-    def servers_by_api_service(self) -> Mapping[str, ExtensionServer]:
+    def extension_servers_by_api_service(self) -> Mapping[str, ExtensionServer]:
         """All extension API servers by APIService name, including an unused metrics-server."""
-        self._sync_with_cache()
+        self._sync_servers_with_api_services()
         return self._servers
 
     @property
@@ -70,7 +70,7 @@ class Aggregator:
         """Whether the APIServices have been read from the store."""
         return self._cache.revision > 0
 
-    def server_for_path(self, path: str) -> ExtensionServer | None:
+    def extension_server_for_path(self, path: str) -> ExtensionServer | None:
         """Return the extension API server for a URL path, or None if the path is served locally."""
         if not (servers := self.servers):
             return None
@@ -97,16 +97,16 @@ class Aggregator:
         """Return the front-proxy authentication settings that extension API servers need."""
         return await asyncio.to_thread(request_header_settings, self._secret)
 
-    async def wait_for_first_server(self) -> None:
+    async def wait_for_first_extension_server(self) -> None:
         """Wait until an extension API server has been registered for the first time."""
-        self._sync_with_cache()
+        self._sync_servers_with_api_services()
         await self._has_had_server.wait()
 
     async def run(self) -> None:
         """Keep the discovery and OpenAPI documents of all servers current, until cancelled."""
         pollers: dict[ExtensionServer, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as tasks:
-            informer = list_and_watch(self._cache, lambda _: self._sync_with_cache())
+            informer = list_and_watch(self._cache, lambda _: self._sync_servers_with_api_services())
             tasks.create_task(informer, name="api-services")
             while True:
                 await self._has_changed.wait()
@@ -122,7 +122,7 @@ class Aggregator:
         for server in self._servers.values():
             server.client.close()
 
-    def _sync_with_cache(self) -> None:
+    def _sync_servers_with_api_services(self) -> None:
         if self._changes == self._cache.changes:
             return
         self._changes = self._cache.changes
@@ -133,7 +133,9 @@ class Aggregator:
             api_service = decode_stored_object(API_SERVICES, entry.row.value, 0)
             if api_service["spec"].get("service") and not is_built_in_api(api_service):
                 name = api_service["metadata"]["name"]
-                self._servers[name] = self._updated_server(previous.pop(name, None), api_service)
+                self._servers[name] = self._create_or_update_extension_server(
+                    previous.pop(name, None), api_service
+                )
         for server in previous.values():
             server.client.close()
         self._serving = {
@@ -145,7 +147,7 @@ class Aggregator:
         self._aggregated_objects.api_versions = frozenset(self._serving)
         self._has_changed.set()
 
-    def _updated_server(
+    def _create_or_update_extension_server(
         self, server: ExtensionServer | None, api_service: APIService
     ) -> ExtensionServer:
         # Most clusters have no extension server, and need none of this code.
@@ -154,11 +156,13 @@ class Aggregator:
             extension_server,
         )
 
-        target = client.ExtensionTarget.from_api_service(api_service)
+        target = client.ApiServiceBackend.from_api_service(api_service)
         if server is None or server.client.target != target:
             if server is not None:
                 server.client.close()
-            new_client = client.ExtensionClient(target, self._backend, self._secret, self._clock)
+            new_client = client.ExtensionServerClient(
+                target, self._backend, self._secret, self._clock
+            )
             server = extension_server.ExtensionServer(api_service, new_client, self._clock)
             if self._is_closed:
                 new_client.close()

@@ -40,7 +40,7 @@ from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     ResolvedEndpoint,
     ServiceBackend,
-    open_tunnel,
+    open_tunnel_to_endpoint,
     resolve_service,
 )
 
@@ -58,7 +58,7 @@ _CERTIFICATE_AGE_MAX: Final = timedelta(hours=1)
 _FRONT_PROXY_HEADER_PREFIX: Final = "x-remote-"
 
 
-class ExtensionTarget(NamedTuple):
+class ApiServiceBackend(NamedTuple):
     """The Service of an APIService, and how the certificate of its server is verified."""
 
     namespace: str
@@ -85,7 +85,7 @@ class ExtensionTarget(NamedTuple):
         return f"{self.name}.{self.namespace}.svc"
 
 
-class ExtensionRequest(NamedTuple):
+class ExtensionServerRequest(NamedTuple):
     """A request on behalf of `user`. `path` is percent-encoded, and includes the query string."""
 
     user: User
@@ -101,11 +101,11 @@ class _IdleConnection(NamedTuple):
     since_s: float
 
 
-class ExtensionClient:
+class ExtensionServerClient:
     """The HTTP client of one APIService. Each request goes to a random ready endpoint."""
 
     def __init__(
-        self, target: ExtensionTarget, backend: ServiceBackend, secret: str, clock: Clock
+        self, target: ApiServiceBackend, backend: ServiceBackend, secret: str, clock: Clock
     ) -> None:
         self.target = target
         self._backend = backend
@@ -118,7 +118,7 @@ class ExtensionClient:
         self._tunnel_tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
 
-    async def send(self, request: ExtensionRequest, timeout_s: float) -> Connection:
+    async def send(self, request: ExtensionServerRequest, timeout_s: float) -> Connection:
         """Send a request, and return its connection once the head of the response has arrived.
 
         The caller must `release` the connection. Raises `Unavailable` and `StatusError`.
@@ -131,13 +131,17 @@ class ExtensionClient:
                 )
                 if (idle := self._take_idle_connection(endpoint)) is not None:
                     try:
-                        return await self._exchange(idle, endpoint, request, message)
+                        return await self._send_request_on_connection(
+                            idle, endpoint, request, message
+                        )
                     except Unavailable:
                         # The server may just have closed it, but only a read is safe to repeat.
                         if request.method != "GET":
                             raise
                 connection = await self._connect(endpoint)
-                return await self._exchange(connection, endpoint, request, message)
+                return await self._send_request_on_connection(
+                    connection, endpoint, request, message
+                )
 
     def release(self, connection: Connection) -> None:
         """Keep a connection for another request if its response was read, or else close it."""
@@ -164,7 +168,7 @@ class ExtensionClient:
         for connection in self._long_running:
             connection.close()
 
-    def _encode_request(self, request: ExtensionRequest) -> bytes:
+    def _encode_request(self, request: ExtensionServerRequest) -> bytes:
         headers = [
             ("host", f"{self.target.host}:{self.target.port}"),
             *(
@@ -187,11 +191,11 @@ class ExtensionClient:
                 return connection
         return None
 
-    async def _exchange(
+    async def _send_request_on_connection(
         self,
         connection: Connection,
         endpoint: ResolvedEndpoint,
-        request: ExtensionRequest,
+        request: ExtensionServerRequest,
         message: bytes,
     ) -> Connection:
         self._busy[connection] = endpoint.address, endpoint.port
@@ -202,7 +206,7 @@ class ExtensionClient:
                 connection.close()
                 raise Unavailable("the APIService has changed, or this server is shutting down")
         try:
-            await connection.exchange(message)
+            await connection.send_request_and_read_headers(message)
         except BaseException:
             self.release(connection)
             raise
@@ -211,7 +215,9 @@ class ExtensionClient:
     async def _connect(self, endpoint: ResolvedEndpoint) -> Connection:
         tls, name = self._tls_context(), self.target.host
         async with AsyncExitStack() as stack:
-            tunnel = await stack.enter_async_context(open_tunnel(self._backend, endpoint))
+            tunnel = await stack.enter_async_context(
+                open_tunnel_to_endpoint(self._backend, endpoint)
+            )
             if tunnel is None:
                 reader, writer = await asyncio.open_connection(
                     endpoint.address,
@@ -226,7 +232,9 @@ class ExtensionClient:
                 reader, writer = await asyncio.open_unix_connection(
                     sock=tunnel.dup(), ssl=tls, server_hostname=name, limit=HEAD_BYTES_MAX
                 )
-            task = asyncio.create_task(_close_with(writer, stack.pop_all()), name="tunnel")
+            task = asyncio.create_task(
+                _close_tunnel_after_connection(writer, stack.pop_all()), name="tunnel"
+            )
         self._tunnel_tasks.add(task)
         task.add_done_callback(self._tunnel_tasks.discard)
         return Connection(reader, writer)
@@ -235,7 +243,7 @@ class ExtensionClient:
         """Return the TLS settings, with a recent client certificate. Raises `Unavailable`."""
         now = self._clock.now()
         if self._tls is None or abs(now - self._tls[1]) > _CERTIFICATE_AGE_MAX:
-            context = _context_that_trusts(self.target)
+            context = _tls_context_for_api_service(self.target)
             with NamedTemporaryFile() as file:  # Python's `ssl` reads keys only from files.
                 file.write(b"".join(issue_front_proxy_certificate(self._secret, now)))
                 file.flush()
@@ -253,7 +261,7 @@ def front_proxy_headers(user: User) -> Headers:
     headers = [
         (USER_HEADER, user.name),
         *([(UID_HEADER, user.uid)] if user.uid else []),
-        *((GROUP_HEADER, group) for group in user.groups if _fits_in_header(group)),
+        *((GROUP_HEADER, group) for group in user.groups if _is_safe_header_value(group)),
         *(
             (EXTRA_HEADER_PREFIX + quote(key, safe=""), value)
             for key, values in user.extra
@@ -261,17 +269,17 @@ def front_proxy_headers(user: User) -> Headers:
         ),
     ]
     for name, value in headers:
-        if not _fits_in_header(value):
+        if not _is_safe_header_value(value):
             raise bad_request(f"the user's {value!r} cannot be sent in the header {name}")
     return [(name, value.encode().decode("latin-1")) for name, value in headers]
 
 
-def _fits_in_header(value: str) -> bool:
+def _is_safe_header_value(value: str) -> bool:
     """Return whether a value is safe in an HTTP header: printable, without outer whitespace."""
     return value.isprintable() and value == value.strip()
 
 
-def _context_that_trusts(target: ExtensionTarget) -> ssl.SSLContext:
+def _tls_context_for_api_service(target: ApiServiceBackend) -> ssl.SSLContext:
     if target.skips_verification:
         return insecure_tls_context()
     try:
@@ -280,7 +288,9 @@ def _context_that_trusts(target: ExtensionTarget) -> ssl.SSLContext:
         raise Unavailable(f"unable to load root certificates: {error}") from error
 
 
-async def _close_with(writer: asyncio.StreamWriter, tunnel: AsyncExitStack) -> None:
+async def _close_tunnel_after_connection(
+    writer: asyncio.StreamWriter, tunnel: AsyncExitStack
+) -> None:
     """Close a tunnel once the connection that runs through it has closed."""
     async with tunnel:
         with suppress(OSError):

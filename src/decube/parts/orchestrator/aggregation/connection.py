@@ -73,7 +73,7 @@ class Connection:
         """Return the first value of a response header, or ""."""
         return next((value for field, value in self.headers if field == name), "")
 
-    async def exchange(self, message: bytes) -> None:
+    async def send_request_and_read_headers(self, message: bytes) -> None:
         """Send a request, and read the head of its final response. Raises `Unavailable`."""
         self._is_between_messages = False
         with network_errors_as_unavailable():

@@ -19,7 +19,10 @@ from decube.access.users import ADMINISTRATORS, User, groups_of_user
 from decube.kit.errors import Unavailable
 from decube.kit.http.messages import is_success
 from decube.kit.tasks import wait_for_any
-from decube.parts.orchestrator.aggregation.client import ExtensionClient, ExtensionRequest
+from decube.parts.orchestrator.aggregation.client import (
+    ExtensionServerClient,
+    ExtensionServerRequest,
+)
 from decube.parts.orchestrator.aggregation.connection import (
     Connection,
     network_errors_as_unavailable,
@@ -70,7 +73,7 @@ class _ApiResourceList(msgspec.Struct):
     resources: tuple[ApiResource, ...] | None = None
 
 
-class _OpenApiV3Link(msgspec.Struct):
+class _OpenApiV3DocumentUrl(msgspec.Struct):
     url: str = msgspec.field(name="serverRelativeURL")
 
     @property
@@ -79,7 +82,7 @@ class _OpenApiV3Link(msgspec.Struct):
 
 
 class _OpenApiV3Index(msgspec.Struct):
-    paths: dict[str, _OpenApiV3Link] = {}
+    paths: dict[str, _OpenApiV3DocumentUrl] = {}
 
 
 class _OpenApiV2Document(msgspec.Struct):
@@ -88,7 +91,7 @@ class _OpenApiV2Document(msgspec.Struct):
     parameters: dict[str, dict[str, msgspec.Raw]] = {}
 
 
-class _Status(msgspec.Struct):
+class _StatusResponseBody(msgspec.Struct):
     message: str = ""
     details: dict[str, Any] = {}
 
@@ -96,7 +99,9 @@ class _Status(msgspec.Struct):
 class ExtensionServer:
     """The extension API server behind one APIService, with its discovery and OpenAPI data."""
 
-    def __init__(self, api_service: APIService, client: ExtensionClient, clock: Clock) -> None:
+    def __init__(
+        self, api_service: APIService, client: ExtensionServerClient, clock: Clock
+    ) -> None:
         self.name = name_of(api_service)
         self.group = api_service["spec"].get("group", "")
         self.version = api_service["spec"].get("version", "")
@@ -171,24 +176,27 @@ class ExtensionServer:
         media_type = "application/merge-patch+json" if method == "PATCH" else _JSON
         headers = [("accept", accept), ("content-type", media_type)]
         content = b"" if body is None else msgspec.json.encode(body)
-        request = ExtensionRequest(_CONTROLLERS, method, path, headers, content)
-        async with self._controller_request(request) as response, asyncio.timeout(_REQUEST_S_MAX):
+        request = ExtensionServerRequest(_CONTROLLERS, method, path, headers, content)
+        async with (
+            self._send_controller_request(request) as response,
+            asyncio.timeout(_REQUEST_S_MAX),
+        ):
             return msgspec.json.decode(await response.read_body(_BODY_BYTES_MAX), type=result)
 
     def watch(self, path: str, accept: str) -> AbstractAsyncContextManager[Connection]:
         """Open a controller's watch. Failures in the `with` block become `StatusError`."""
         headers = [("accept", accept)]
-        return self._controller_request(
-            ExtensionRequest(_CONTROLLERS, "GET", path, headers, is_long_running=True)
+        return self._send_controller_request(
+            ExtensionServerRequest(_CONTROLLERS, "GET", path, headers, is_long_running=True)
         )
 
     async def refresh_discovery(self) -> None:
         """Read the server's list of resources. Raises `Unavailable`."""
         try:
-            status, _, body = await self._get_document(self.path())
+            status, _, body = await self._fetch_json_document(self.path())
             if not is_success(status):
                 raise Unavailable(f"bad status from {self.url}: {status}")  # noqa: TRY301
-            self.resources = _decode_document(body, _ApiResourceList).resources or ()
+            self.resources = _decode_json_response(body, _ApiResourceList).resources or ()
         except Unavailable:
             self._has_discovery_failed = True
             self.client.close_idle_connections(0)
@@ -218,19 +226,21 @@ class ExtensionServer:
             await wait_for_any(self._became_available.wait(), pause)
 
     async def _refresh_openapi_v3(self) -> None:
-        status, _, body = await self._get_document("/openapi/v3")
+        status, _, body = await self._fetch_json_document("/openapi/v3")
         if status == HTTPStatus.NOT_FOUND:
             self.openapi_v3_hash = None
         elif is_success(status):
-            link = _decode_document(body, _OpenApiV3Index).paths.get(f"apis/{self.api_version}")
+            link = _decode_json_response(body, _OpenApiV3Index).paths.get(
+                f"apis/{self.api_version}"
+            )
             self.openapi_v3_hash = None if link is None else link.hash
 
     async def _refresh_openapi_v2(self) -> None:
-        status, etag, body = await self._get_document("/openapi/v2", self._openapi_v2_etag)
+        status, etag, body = await self._fetch_json_document("/openapi/v2", self._openapi_v2_etag)
         if status == HTTPStatus.NOT_FOUND:
             self.openapi_v2, self._openapi_v2_etag = b"", ""
         elif is_success(status):
-            document, prefix = _decode_document(body, _OpenApiV2Document), f"{self.path()}/"
+            document, prefix = _decode_json_response(body, _OpenApiV2Document), f"{self.path()}/"
             document.paths = {
                 path: item for path, item in document.paths.items() if path.startswith(prefix)
             }
@@ -238,10 +248,10 @@ class ExtensionServer:
             if encoded != self.openapi_v2:
                 self.openapi_v2 = encoded
 
-    async def _get_document(self, path: str, etag: str = "") -> tuple[int, str, bytes]:
+    async def _fetch_json_document(self, path: str, etag: str = "") -> tuple[int, str, bytes]:
         """Return the status, `ETag` and body of a JSON document. Raises `Unavailable`."""
         headers = [("accept", _JSON), *([("if-none-match", etag)] if etag else [])]
-        request = ExtensionRequest(_AGGREGATOR, "GET", path, headers)
+        request = ExtensionServerRequest(_AGGREGATOR, "GET", path, headers)
         response = await self.client.send(request, _DISCOVERY_S_MAX)
         try:
             with network_errors_as_unavailable():
@@ -252,7 +262,9 @@ class ExtensionServer:
             self.client.release(response)
 
     @asynccontextmanager
-    async def _controller_request(self, request: ExtensionRequest) -> AsyncGenerator[Connection]:
+    async def _send_controller_request(
+        self, request: ExtensionServerRequest
+    ) -> AsyncGenerator[Connection]:
         if not self.is_available:
             message = "the server is currently unable to handle the request"
             raise StatusError("ServiceUnavailable", f"{message}: {self.name} is not available")
@@ -262,7 +274,7 @@ class ExtensionServer:
                 if not is_success(response.status):
                     async with asyncio.timeout(_REQUEST_S_MAX):
                         body = await response.read_body(_BODY_BYTES_MAX)
-                    raise _status_error(response.status, body)
+                    raise _status_error_from_response(response.status, body)
                 yield response
             finally:
                 self.client.release(response)
@@ -271,18 +283,18 @@ class ExtensionServer:
             raise StatusError("ServiceUnavailable", f"{self.name}: {cause}") from error
 
 
-def _decode_document(body: bytes, document_type: type[T]) -> T:
+def _decode_json_response(body: bytes, document_type: type[T]) -> T:
     try:
         return msgspec.json.decode(body, type=document_type)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Unavailable(f"the response cannot be decoded: {error}") from error
 
 
-def _status_error(code: int, body: bytes) -> StatusError:
+def _status_error_from_response(code: int, body: bytes) -> StatusError:
     """Convert an error response to a `StatusError`. `details.name` names the object, if any."""
-    status = _Status()
+    status = _StatusResponseBody()
     with suppress(msgspec.DecodeError, UnicodeDecodeError):
-        status = msgspec.json.decode(body, type=_Status)
+        status = msgspec.json.decode(body, type=_StatusResponseBody)
     message = status.message or f"the server responded with the status code {code}"
     reason = _REASONS.get(code, "InternalError")
     return StatusError(reason, message, name=status.details.get("name"))

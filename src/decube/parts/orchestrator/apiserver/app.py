@@ -26,7 +26,10 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     warning_headers,
     with_warnings,
 )
-from decube.parts.orchestrator.apiserver.http.websockets import read_handshake, wrap_send_for_watch
+from decube.parts.orchestrator.apiserver.http.websockets import (
+    process_websocket_handshake,
+    wrap_send_for_websocket_watch,
+)
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.serving.open_streams import OpenStreams, Revocation
@@ -111,7 +114,9 @@ class KubernetesApi:
                     request,
                     response.content,
                     revocation,
-                    wrap_send_for_watch(request, audit.wrap_asgi_send_to_record_status(send)),
+                    wrap_send_for_websocket_watch(
+                        request, audit.wrap_asgi_send_to_record_status(send)
+                    ),
                 )
             else:
                 observed = audit.wrap_asgi_send_to_record_status(
@@ -132,7 +137,7 @@ class KubernetesApi:
     ) -> Response | ChunkedResponse | HijackedResponse:
         try:
             if request.is_websocket:
-                read_handshake(request)
+                process_websocket_handshake(request)
             return await self._router.route(request)
         except StatusError as error:
             failure = error

@@ -170,7 +170,7 @@ class Router:
         user = await self.access.authenticate_request(request)
         if not self._aggregator.is_loaded and request.path.startswith("/apis"):
             await self._watch_caches.wait_until_synced(API_SERVICES)
-        if server := self._aggregator.server_for_path(request.path):
+        if server := self._aggregator.extension_server_for_path(request.path):
             await self._flow_control.admit(request, user)
             return await self._aggregated_apis.handle(server, user, request)
         return await self._route_local_request(user, request)

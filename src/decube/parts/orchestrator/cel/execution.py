@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.offload import HUGE, LARGE, offload
-from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, limit_steps
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, limit_evaluation_steps
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -22,22 +22,24 @@ STEPS_MAX: Final = 50_000_000
 """The limit for all rules of an object or a CRD, or for the expressions of a policy."""
 
 
-class _Interrupted(Exception):
+class _ThreadStepLimitExceeded(Exception):
     """A CEL evaluation exceeded the step limit of this attempt, and is retried in a thread."""
 
 
-async def run_metered(work: Callable[[], T], *, is_large: bool = False) -> T:
+async def run_with_step_limit(work: Callable[[], T], *, is_large: bool = False) -> T:
     """Run side-effect-free CEL work with a step limit, retrying in a thread if it takes long.
 
     With `is_large` it starts in a thread. Beyond `STEPS_MAX`, `spend` raises `CostLimitExceeded`.
     """
     attempts = ((0, _INLINE_STEPS), (LARGE, _LARGE_STEPS))
     for weight, steps in attempts[is_large:]:
-        with suppress(_Interrupted):
-            return await offload(weight, _call_with_limit, work, steps, _Interrupted)
-    return await offload(HUGE, _call_with_limit, work, STEPS_MAX, CostLimitExceeded)
+        with suppress(_ThreadStepLimitExceeded):
+            return await offload(
+                weight, _call_with_step_limit, work, steps, _ThreadStepLimitExceeded
+            )
+    return await offload(HUGE, _call_with_step_limit, work, STEPS_MAX, CostLimitExceeded)
 
 
-def _call_with_limit(work: Callable[[], T], steps: int, error: type[Exception]) -> T:
-    with limit_steps(steps, error):
+def _call_with_step_limit(work: Callable[[], T], steps: int, error: type[Exception]) -> T:
+    with limit_evaluation_steps(steps, error):
         return work()

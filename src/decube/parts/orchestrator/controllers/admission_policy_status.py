@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     ControllerContext,
     ObjectController,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, plan_update
+from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, plan_update
 from decube.parts.orchestrator.model.api import (
     ExpressionWarning,
     ParamKind,
@@ -29,7 +29,7 @@ from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES,
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 _KINDS_TO_CHECK_MAX: Final = 10
@@ -45,11 +45,11 @@ class AdmissionPolicyStatusController(ObjectController[ValidatingAdmissionPolicy
 
     @override
     async def reconcile(
-        self, policy: ValidatingAdmissionPolicy, snapshot: Snapshot, context: ControllerContext
-    ) -> Plan:
+        self, policy: ValidatingAdmissionPolicy, snapshot: CacheSnapshot, context: ControllerContext
+    ) -> ReconcilePlan:
         generation = policy["metadata"]["generation"]
         if policy.get("status", {}).get("observedGeneration", 0) >= generation:
-            return Plan()
+            return ReconcilePlan()
         warnings = await _cel_type_check_warnings(policy, context.caches.catalogue)
         status: ValidatingAdmissionPolicyStatus = {
             "observedGeneration": generation,
@@ -59,7 +59,7 @@ class AdmissionPolicyStatusController(ObjectController[ValidatingAdmissionPolicy
         def mutate(current: ValidatingAdmissionPolicy) -> ValidatingAdmissionPolicy:
             return {**current, "status": {**current.get("status", {}), **status}}
 
-        return Plan([plan_update(policy, mutate, "status")])
+        return ReconcilePlan([plan_update(policy, mutate, "status")])
 
 
 async def _cel_type_check_warnings(
@@ -67,15 +67,15 @@ async def _cel_type_check_warnings(
 ) -> list[ExpressionWarning]:
     """Return a warning for each expression with a type error, like `TypeChecker.Check`."""
     # Imported here, because only policies need CEL.
-    from decube.parts.orchestrator.cel.execution import run_metered  # noqa: PLC0415
+    from decube.parts.orchestrator.cel.execution import run_with_step_limit  # noqa: PLC0415
     from decube.parts.orchestrator.cel.language.types import DYN  # noqa: PLC0415
     from decube.parts.orchestrator.registry.admission.expressions.definitions import (  # noqa: PLC0415
-        find_type_errors,
+        find_policy_type_check_errors,
     )
     from decube.parts.orchestrator.registry.custom.cel_types import cel_type_of_kind  # noqa: PLC0415
 
     spec = policy["spec"]
-    param_kind = _find_param_kind(spec.get("paramKind") or {}, catalogue)
+    param_kind = _resolve_policy_param_kind(spec.get("paramKind") or {}, catalogue)
     params_type = DYN if param_kind is None else cel_type_of_kind(param_kind)
     kinds = islice(dict.fromkeys(_kinds_matched_by_policy(spec, catalogue)), _KINDS_TO_CHECK_MAX)
     warnings: dict[str, list[str]] = {
@@ -84,8 +84,8 @@ async def _cel_type_check_warnings(
         for field in ("expression", "messageExpression")
     }
     for kind in sorted(kinds, key=lambda kind: (kind.group, kind.version, kind.kind)):
-        errors = await run_metered(
-            partial(find_type_errors, policy, cel_type_of_kind(kind), params_type)
+        errors = await run_with_step_limit(
+            partial(find_policy_type_check_errors, policy, cel_type_of_kind(kind), params_type)
         )
         for path, error in errors.items():
             warnings[path].append(f"{kind.group}/{kind.version}, Kind={kind.kind}: {error}\n")
@@ -108,6 +108,8 @@ def _kinds_matched_by_policy(
                         yield kind
 
 
-def _find_param_kind(param_kind: ParamKind, catalogue: KindCatalogue) -> ResourceKind | None:
+def _resolve_policy_param_kind(
+    param_kind: ParamKind, catalogue: KindCatalogue
+) -> ResourceKind | None:
     names = param_kind.get("apiVersion"), param_kind.get("kind")
     return next((kind for kind in catalogue if (kind.api_version, kind.kind) == names), None)

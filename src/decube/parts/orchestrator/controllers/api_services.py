@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
-    Plan,
+    ReconcilePlan,
     Step,
     plan_delete,
     plan_update,
@@ -57,9 +57,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.parts.orchestrator.aggregation.aggregator import Aggregator
-    from decube.parts.orchestrator.aggregation.client import ExtensionTarget
+    from decube.parts.orchestrator.aggregation.client import ApiServiceBackend
     from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.reconcile.queue import WorkQueue
 
 _CHECK_S: Final = 30.0
@@ -79,38 +79,48 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
     def __init__(self, aggregator: Aggregator) -> None:
         self._aggregator = aggregator
         self.watches = (
-            Watch(SERVICES, lambda service, _: self._api_services_of([service.key])),
+            Watch(
+                SERVICES, lambda service, _: self._api_services_backed_by_services([service.key])
+            ),
             Watch(
                 ENDPOINT_SLICES,
-                lambda *change: self._api_services_of(map_slice_to_service(*change)),
+                lambda *change: self._api_services_backed_by_services(
+                    map_slice_to_service(*change)
+                ),
             ),
         )
 
-    def _api_services_of(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
+    def _api_services_backed_by_services(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
         return [
             ("", name)
             for service in services
-            for name, server in self._aggregator.servers_by_api_service.items()
+            for name, server in self._aggregator.extension_servers_by_api_service.items()
             if service == (server.client.target.namespace, server.client.target.name)
         ]
 
     @override
     async def reconcile(
-        self, api_service: APIService, snapshot: Snapshot, context: ControllerContext
-    ) -> Plan:
+        self, api_service: APIService, snapshot: CacheSnapshot, context: ControllerContext
+    ) -> ReconcilePlan:
         condition, requeue_after_s = local_available_condition(snapshot.timestamp), None
-        if server := self._aggregator.servers_by_api_service.get(name_of(api_service)):
-            failure = _check_service(server.client.target, snapshot) or await _probe(server)
+        if server := self._aggregator.extension_servers_by_api_service.get(name_of(api_service)):
+            failure = _service_unavailable_reason(
+                server.client.target, snapshot
+            ) or await _probe_discovery_endpoint(server)
             reason, message = failure or ("Passed", "all checks passed")
             condition |= {"status": str(not failure), "reason": reason, "message": message}
             requeue_after_s = _RECHECK_S if reason == "FailedDiscoveryCheck" else _CHECK_S
         elif "service" in api_service["spec"] and is_built_in_api(api_service):
             message = "an extension server cannot replace a built-in API; remove spec.service"
             condition |= {"status": "False", "reason": "BuiltInAPI", "message": message}
-        return Plan(_plan_condition_update(api_service, condition), requeue_after_s)
+        return ReconcilePlan(
+            _plan_available_condition_update(api_service, condition), requeue_after_s
+        )
 
 
-def _check_service(target: ExtensionTarget, snapshot: Snapshot) -> tuple[str, str] | None:
+def _service_unavailable_reason(
+    target: ApiServiceBackend, snapshot: CacheSnapshot
+) -> tuple[str, str] | None:
     """Return the reason and message if an APIService's Service has no ready endpoint."""
     subject = f'service/{target.name} in "{target.namespace}"'
     service = snapshot.get(SERVICES, target.namespace, target.name)
@@ -134,7 +144,7 @@ def _check_service(target: ExtensionTarget, snapshot: Snapshot) -> tuple[str, st
     return None
 
 
-async def _probe(server: ExtensionServer) -> tuple[str, str] | None:
+async def _probe_discovery_endpoint(server: ExtensionServer) -> tuple[str, str] | None:
     """Return the reason and message if a discovery request to an extension API server fails."""
     cause = ""
     for _ in range(_ATTEMPTS):
@@ -147,7 +157,9 @@ async def _probe(server: ExtensionServer) -> tuple[str, str] | None:
     return "FailedDiscoveryCheck", f"failing or missing response from {server.url}: {cause}"
 
 
-def _plan_condition_update(api_service: APIService, condition: APIServiceCondition) -> list[Step]:
+def _plan_available_condition_update(
+    api_service: APIService, condition: APIServiceCondition
+) -> list[Step]:
     def mutate(current: APIService) -> APIService:
         conditions = with_condition(current.get("status", {}).get("conditions"), condition)
         is_checked = current["spec"] == api_service["spec"]
@@ -201,7 +213,7 @@ class APIServiceRegistrationController(CustomQueueController[str]):
             await context.watch_cache_of_kind(API_SERVICES).wait_until(Revision(revision))
 
 
-def _map_to_namespace_if_authentication(changed: CachedObject, _: Snapshot) -> list[ObjectKey]:
+def _map_auth_config_map_to_namespace(changed: CachedObject, _: CacheSnapshot) -> list[ObjectKey]:
     return [("", changed.namespace)] if changed.key == _AUTHENTICATION else []
 
 
@@ -215,7 +227,7 @@ class AuthenticationTrustController(ObjectController[Namespace]):
     name = "cluster-authentication-trust-controller"
     field_manager = "kube-apiserver"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _map_to_namespace_if_authentication),)
+    watches = (Watch(CONFIG_MAPS, _map_auth_config_map_to_namespace),)
 
     def __init__(self, ca_certificate: str, aggregator: Aggregator) -> None:
         self._ca_certificate = ca_certificate
@@ -223,10 +235,10 @@ class AuthenticationTrustController(ObjectController[Namespace]):
 
     @override
     async def reconcile(
-        self, namespace: Namespace, snapshot: Snapshot, context: ControllerContext
-    ) -> Plan:
+        self, namespace: Namespace, snapshot: CacheSnapshot, context: ControllerContext
+    ) -> ReconcilePlan:
         if name_of(namespace) != _AUTHENTICATION[0]:
-            return Plan()
+            return ReconcilePlan()
         settings = await self._aggregator.request_header_settings()
         data = {"client-ca-file": self._ca_certificate, **settings}
         config_map = snapshot.get(CONFIG_MAPS, *_AUTHENTICATION)
@@ -235,7 +247,7 @@ class AuthenticationTrustController(ObjectController[Namespace]):
                 "metadata": {"namespace": _AUTHENTICATION[0], "name": _AUTHENTICATION[1]},
                 "data": data,
             }
-            return Plan([CreateStep(CONFIG_MAPS, new)])
+            return ReconcilePlan([CreateStep(CONFIG_MAPS, new)])
         if config_map.get("data") == data:
-            return Plan()
-        return Plan([plan_update(config_map, lambda current: {**current, "data": data})])
+            return ReconcilePlan()
+        return ReconcilePlan([plan_update(config_map, lambda current: {**current, "data": data})])

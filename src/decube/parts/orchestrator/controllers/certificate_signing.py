@@ -8,7 +8,7 @@ from typing_extensions import override
 
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, plan_status_update
+from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, plan_status_update
 from decube.parts.orchestrator.model.api import (
     CertificateSigningRequest,
     CertificateSigningRequestCondition,
@@ -17,7 +17,7 @@ from decube.parts.orchestrator.model.kinds import CERTIFICATE_SIGNING_REQUESTS
 from decube.parts.orchestrator.validation.certificate_requests import CLIENT_SIGNER
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.identity.signers import UserCertificateSigner
 
 
@@ -31,14 +31,14 @@ class CertificateSigningController(Controller[CertificateSigningRequest]):
         self._signer = signer
 
     @override
-    def plan(self, request: CertificateSigningRequest, snapshot: Snapshot) -> Plan:
+    def plan(self, request: CertificateSigningRequest, snapshot: CacheSnapshot) -> ReconcilePlan:
         status = request.get("status", {})
         conditions = status.get("conditions") or []
         condition_types = {condition["type"] for condition in conditions}
         if request["spec"]["signerName"] != CLIENT_SIGNER or status.get("certificate"):
-            return Plan()
+            return ReconcilePlan()
         if "Approved" not in condition_types or condition_types & {"Denied", "Failed"}:
-            return Plan()
+            return ReconcilePlan()
         try:
             status = {**status, "certificate": self._signer.sign(request["spec"], snapshot.now)}
         except Invalid as error:
@@ -51,4 +51,4 @@ class CertificateSigningController(Controller[CertificateSigningRequest]):
                 "lastTransitionTime": snapshot.timestamp,
             }
             status = {**status, "conditions": [*conditions, failed]}
-        return Plan([plan_status_update(request, status)])
+        return ReconcilePlan([plan_status_update(request, status)])

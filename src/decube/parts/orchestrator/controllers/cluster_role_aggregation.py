@@ -11,7 +11,7 @@ import msgspec
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, plan_update
+from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, plan_update
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.api import ClusterRole
@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES
 from decube.parts.orchestrator.registry.aggregated_roles import aggregated_rules
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.metadata import ObjectKey
 
 
@@ -30,7 +30,7 @@ class _PartialClusterRole(msgspec.Struct, rename="camel"):
 _AGGREGATION_RULE: Final = new_partial_object_decoder(_PartialClusterRole, memoize=True)
 
 
-def _map_to_aggregated_cluster_roles(_: CachedObject, snapshot: Snapshot) -> list[ObjectKey]:
+def _map_to_aggregated_cluster_roles(_: CachedObject, snapshot: CacheSnapshot) -> list[ObjectKey]:
     return snapshot.object_keys_matching_predicate(
         CLUSTER_ROLES, _AGGREGATION_RULE, lambda role: role.aggregation_rule
     )
@@ -44,15 +44,15 @@ class ClusterRoleAggregationController(Controller[ClusterRole]):
     watches = (Watch(CLUSTER_ROLES, _map_to_aggregated_cluster_roles),)
 
     @override
-    def plan(self, role: ClusterRole, snapshot: Snapshot) -> Plan:
+    def plan(self, role: ClusterRole, snapshot: CacheSnapshot) -> ReconcilePlan:
         if "aggregationRule" not in role:
-            return Plan()
+            return ReconcilePlan()
         rules = aggregated_rules(role, list(snapshot.list_all_objects(CLUSTER_ROLES)))
         if rules == (role.get("rules") or []):
-            return Plan()
+            return ReconcilePlan()
 
         def mutate(current: ClusterRole) -> ClusterRole:
             is_unchanged = current.get("aggregationRule") == role["aggregationRule"]
             return {**current, "rules": rules} if is_unchanged else current
 
-        return Plan([plan_update(role, mutate)])
+        return ReconcilePlan([plan_update(role, mutate)])

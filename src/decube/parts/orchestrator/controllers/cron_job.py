@@ -23,7 +23,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     EventToRecord,
-    Plan,
+    ReconcilePlan,
     Step,
     plan_delete,
     plan_status_update,
@@ -48,7 +48,7 @@ from decube.parts.orchestrator.registry.strategies.batch.schedules import CronJo
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 SCHEDULED_TIMESTAMP: Final = "batch.kubernetes.io/cronjob-scheduled-timestamp"
 _CREATED: Final = EventToRecord("SuccessfulCreate", "Created job {name}")
@@ -65,22 +65,22 @@ class CronJobController(Controller[CronJob]):
     owns = (JOBS,)
 
     @override
-    def plan(self, cron_job: CronJob, snapshot: Snapshot) -> Plan:
+    def plan(self, cron_job: CronJob, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec, now = cron_job["spec"], snapshot.now
         jobs = snapshot.list_owned_objects(JOBS, cron_job)
         status = _new_cron_job_status(cron_job, jobs)
         if status != cron_job.get("status", {}):
             # The status must record the times of Jobs before those Jobs can be pruned.
-            events = list(_events_for_ended_jobs(cron_job, status, jobs))
-            return Plan([plan_status_update(cron_job, status)], 0.0, events)
+            events = list(_events_for_finished_or_missing_jobs(cron_job, status, jobs))
+            return ReconcilePlan([plan_status_update(cron_job, status)], 0.0, events)
         if is_terminating(cron_job):
-            return Plan()
+            return ReconcilePlan()
         steps = [
             *_plan_old_job_deletes(jobs, JOB_COMPLETE, spec.get("successfulJobsHistoryLimit")),
             *_plan_old_job_deletes(jobs, JOB_FAILED, spec.get("failedJobsHistoryLimit")),
         ]
         if spec.get("suspend"):
-            return Plan(steps)
+            return ReconcilePlan(steps)
         schedule = CronJobSchedule(spec["schedule"], spec.get("timeZone", ""))
         last_time = datetime.fromisoformat(
             status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"]
@@ -91,7 +91,9 @@ class CronJobController(Controller[CronJob]):
         if (scheduled_time := schedule.most_recent_schedule_time(window_start, now)) is not None:
             steps += _plan_scheduled_job(cron_job, jobs, scheduled_time, snapshot)
         next_time = schedule.next_schedule_time(last_time, now)
-        return Plan(steps, None if next_time is None else (next_time - now).total_seconds())
+        return ReconcilePlan(
+            steps, None if next_time is None else (next_time - now).total_seconds()
+        )
 
 
 def _jobs_created_by_schedule(jobs: list[Job]) -> list[Job]:
@@ -124,7 +126,7 @@ def _new_cron_job_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
     return omit_empty_fields(status)
 
 
-def _events_for_ended_jobs(
+def _events_for_finished_or_missing_jobs(
     cron_job: CronJob, status: CronJobStatus, jobs: list[Job]
 ) -> Iterator[EventToRecord]:
     """Yield an event for each Job in `status.active` that has finished or was deleted by others."""
@@ -157,7 +159,7 @@ def _plan_job_delete(job: Job) -> Step:
 
 
 def _plan_scheduled_job(
-    cron_job: CronJob, jobs: list[Job], scheduled_time: datetime, snapshot: Snapshot
+    cron_job: CronJob, jobs: list[Job], scheduled_time: datetime, snapshot: CacheSnapshot
 ) -> list[Step]:
     """Plan creating a CronJob's Job for a scheduled time, subject to `concurrencyPolicy`."""
     active, policy = _active_jobs(jobs), cron_job["spec"].get("concurrencyPolicy")

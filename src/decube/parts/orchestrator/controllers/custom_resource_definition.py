@@ -14,7 +14,7 @@ from typing_extensions import override
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan_cascading_delete
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    Plan,
+    ReconcilePlan,
     Step,
     plan_finalizer_removal,
     plan_status_update,
@@ -45,7 +45,7 @@ from decube.store.types import Revision
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
     from decube.parts.orchestrator.registry.service import Registry
 
@@ -57,20 +57,20 @@ _NAME_FIELD_GROUPS: Final = (("plural", "singular", "shortNames"), ("kind", "lis
 _NAME_FIELDS: Final = tuple(chain(*_NAME_FIELD_GROUPS))
 
 
-class _Status(TypedDict):
+class _PartialCrdStatus(TypedDict):
     acceptedNames: dict[str, object]
     conditions: NotRequired[list[Object] | None]
 
 
-class _OnlyStatus(TypedDict):
-    status: _Status
+class _PartialCrd(TypedDict):
+    status: _PartialCrdStatus
 
 
-_decode_status: Final = new_partial_object_decoder(_OnlyStatus)
+_decode_status: Final = new_partial_object_decoder(_PartialCrd)
 
 
-def _map_to_crd_and_conflicting_siblings(
-    changed: CachedObject, snapshot: Snapshot
+def _map_crd_to_self_and_name_conflicts(
+    changed: CachedObject, snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     """Yield the keys of a changed CRD and of the CRDs in its API group with name conflicts.
 
@@ -78,15 +78,17 @@ def _map_to_crd_and_conflicting_siblings(
     """
     yield changed.key
     accepted = changed.decode_selected_fields(_decode_status)["status"]["acceptedNames"]
-    names = _names_in_fields([accepted], _NAME_FIELDS)
-    for key, status in _statuses_of_siblings(changed.name, snapshot).items():
+    names = _collect_crd_names([accepted], _NAME_FIELDS)
+    for key, status in _other_crd_statuses_in_group(changed.name, snapshot).items():
         condition = find_condition(status.get("conditions"), "NamesAccepted")
         is_waiting = condition.get("status") == "False"
-        if is_waiting or names & _names_in_fields([status["acceptedNames"]], _NAME_FIELDS):
+        if is_waiting or names & _collect_crd_names([status["acceptedNames"]], _NAME_FIELDS):
             yield key
 
 
-def _statuses_of_siblings(name: str, snapshot: Snapshot) -> dict[ObjectKey, _Status]:
+def _other_crd_statuses_in_group(
+    name: str, snapshot: CacheSnapshot
+) -> dict[ObjectKey, _PartialCrdStatus]:
     """Return the statuses of the other CRDs in a CRD's API group.
 
     They are selected by name, because the schemas of all CRDs can have tens of megabytes.
@@ -104,7 +106,7 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
 
     name = "customresourcedefinition-controller"
     kind = CUSTOM_RESOURCE_DEFINITIONS
-    watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _map_to_crd_and_conflicting_siblings),)
+    watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _map_crd_to_self_and_name_conflicts),)
     runs_on_full_store = True
     field_manager = "kube-apiserver"
 
@@ -112,16 +114,16 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
         self._graph = graph
 
     @override
-    def plan(self, definition: CustomResourceDefinition, snapshot: Snapshot) -> Plan:
+    def plan(self, definition: CustomResourceDefinition, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(definition):
             status = _status_with_accepted_names(definition, snapshot)
             if approval := api_approval_of(definition):
                 state = (_APPROVAL_CONDITION, str(approval.state == "Approved"))
                 reason = f"{approval.state}Annotation"
-                _set_condition(status, state, reason, approval.message, snapshot)
-            return Plan(_plan_crd_status_update(definition, status))
+                _set_crd_condition(status, state, reason, approval.message, snapshot)
+            return ReconcilePlan(_plan_crd_status_update(definition, status))
         if not has_finalizer(definition, CLEANUP_FINALIZER):
-            return Plan()
+            return ReconcilePlan()
         spec = definition["spec"]
         list_instances = partial(
             self._graph.objects_of_resource, spec["group"], spec["names"]["plural"]
@@ -134,10 +136,10 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
         instances = list(list_instances())
         if not instances:
             release = plan_finalizer_removal(definition, CLEANUP_FINALIZER, has_no_custom_resources)
-            return Plan([release], _DELETION_POLL_S)
+            return ReconcilePlan([release], _DELETION_POLL_S)
         status = definition["status"].copy()
         message = "CustomResource deletion is in progress"
-        _set_condition(
+        _set_crd_condition(
             status, ("Terminating", "True"), "InstanceDeletionInProgress", message, snapshot
         )
         live = (entry for entry in instances if not entry.view.is_terminating)
@@ -145,7 +147,9 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
             plan_cascading_delete(entry, self._graph)
             for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
-        return Plan([*_plan_crd_status_update(definition, status), *deletions], _DELETION_POLL_S)
+        return ReconcilePlan(
+            [*_plan_crd_status_update(definition, status), *deletions], _DELETION_POLL_S
+        )
 
 
 def _plan_crd_status_update(
@@ -155,15 +159,15 @@ def _plan_crd_status_update(
 
 
 def _status_with_accepted_names(
-    definition: CustomResourceDefinition, snapshot: Snapshot
+    definition: CustomResourceDefinition, snapshot: CacheSnapshot
 ) -> CustomResourceDefinitionStatus:
     """Return a CRD's status with `acceptedNames` set to the names still free in its API group."""
     requested: Mapping[str, object] = definition["spec"]["names"]
     accepted = dict(definition["status"]["acceptedNames"])
-    siblings = _statuses_of_siblings(name_of(definition), snapshot).values()
+    siblings = _other_crd_statuses_in_group(name_of(definition), snapshot).values()
     reason = message = ""
     for fields in _NAME_FIELD_GROUPS:
-        taken = _names_in_fields((sibling["acceptedNames"] for sibling in siblings), fields)
+        taken = _collect_crd_names((sibling["acceptedNames"] for sibling in siblings), fields)
         for field in fields:
             if conflicts := [
                 name for name in _crd_names_in_field(requested, field) if name in taken
@@ -182,19 +186,21 @@ def _status_with_accepted_names(
     status = definition["status"].copy()
     status["acceptedNames"] = cast(CustomResourceDefinitionNames, accepted)
     if reason:
-        _set_condition(status, ("NamesAccepted", "False"), reason, message, snapshot)
+        _set_crd_condition(status, ("NamesAccepted", "False"), reason, message, snapshot)
         if not find_condition(status["conditions"], "Established"):
             message = "not all names are accepted"
-            _set_condition(status, ("Established", "False"), "NotAccepted", message, snapshot)
+            _set_crd_condition(status, ("Established", "False"), "NotAccepted", message, snapshot)
     else:
         message = "no conflicts found"
-        _set_condition(status, ("NamesAccepted", "True"), "NoConflicts", message, snapshot)
+        _set_crd_condition(status, ("NamesAccepted", "True"), "NoConflicts", message, snapshot)
         message = "the initial names have been accepted"
-        _set_condition(status, ("Established", "True"), "InitialNamesAccepted", message, snapshot)
+        _set_crd_condition(
+            status, ("Established", "True"), "InitialNamesAccepted", message, snapshot
+        )
     return status
 
 
-def _names_in_fields(
+def _collect_crd_names(
     names_of_crds: Iterable[Mapping[str, object]], fields: Sequence[str]
 ) -> set[object]:
     return {
@@ -210,12 +216,12 @@ def _crd_names_in_field(names: Mapping[str, object], field: str) -> list[object]
     return value if isinstance(value, list) else [value]
 
 
-def _set_condition(
+def _set_crd_condition(
     status: CustomResourceDefinitionStatus,
     type_and_status: tuple[str, str],
     reason: str,
     message: str,
-    snapshot: Snapshot,
+    snapshot: CacheSnapshot,
 ) -> None:
     condition: CustomResourceDefinitionCondition = {
         "type": type_and_status[0],

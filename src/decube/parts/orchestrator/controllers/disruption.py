@@ -13,7 +13,7 @@ from typing_extensions import override
 from decube.model.selector import read_selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    Plan,
+    ReconcilePlan,
     plan_status_update_if_unchanged,
     shortest_requeue_delay_s,
 )
@@ -58,7 +58,7 @@ from decube.parts.orchestrator.registry.scale import scale_of
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 _SCALABLE_KINDS: Final[
@@ -74,7 +74,7 @@ _DELETION_TIMEOUT: Final = timedelta(minutes=2)
 """An entry of `disruptedPods` expires after this time if its pod is still not terminating."""
 
 
-def _map_pod_to_budgets(pod: CachedObject[Pod], snapshot: Snapshot) -> Iterator[ObjectKey]:
+def _map_pod_to_budgets(pod: CachedObject[Pod], snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
     for budget in snapshot.list_undecoded_objects(POD_DISRUPTION_BUDGETS, pod.namespace):
         selector = snapshot.decode_full_object(budget)["spec"].get("selector")
         if selector is not None and read_selector(selector).matches(pod.labels):
@@ -104,7 +104,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         self._catalogue = catalogue
 
     @override
-    def plan(self, budget: PodDisruptionBudget, snapshot: Snapshot) -> Plan:
+    def plan(self, budget: PodDisruptionBudget, snapshot: CacheSnapshot) -> ReconcilePlan:
         pods = []
         if (selector := budget["spec"].get("selector")) is not None:
             selected = snapshot.list_by_selector(
@@ -134,7 +134,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         }
         if disrupted:
             status["disruptedPods"] = disrupted
-        plan = Plan(
+        plan = ReconcilePlan(
             [],
             shortest_requeue_delay_s([expiry_s, _CUSTOM_SCALE_POLL_S if custom_scales else None]),
         )
@@ -144,7 +144,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         return plan
 
     def _replicas_of_custom_resource_owners(
-        self, pods: list[Pod], snapshot: Snapshot
+        self, pods: list[Pod], snapshot: CacheSnapshot
     ) -> Iterator[int | None]:
         """Yield the desired replicas of each custom resource that owns pods; None if uncached."""
         owners = {
@@ -171,7 +171,7 @@ def _expected_and_desired_healthy_pod_counts(
     return pod_count, min_available or 0
 
 
-def _sum_workload_replicas(pods: list[Pod], snapshot: Snapshot) -> int:
+def _sum_workload_replicas(pods: list[Pod], snapshot: CacheSnapshot) -> int:
     """Return the sum of `spec.replicas` over the pods' workloads, like `getExpectedScale`."""
     replicas_by_uid: dict[str, int] = {}
     for pod in pods:
@@ -209,7 +209,7 @@ def _disrupted_pods_and_next_expiry_s(
 
 
 def _disruption_allowed_condition(
-    budget: PodDisruptionBudget, allowed: int, snapshot: Snapshot
+    budget: PodDisruptionBudget, allowed: int, snapshot: CacheSnapshot
 ) -> Condition:
     status = "True" if allowed else "False"
     old = find_condition(budget.get("status", {}).get("conditions"), "DisruptionAllowed")

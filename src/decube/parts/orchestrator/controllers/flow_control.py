@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     CustomQueueController,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    Plan,
+    ReconcilePlan,
     Step,
     plan_update,
     send_api_writes,
@@ -34,7 +34,7 @@ from decube.reconcile.informer import list_and_watch
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.reconcile.queue import WorkQueue
@@ -50,19 +50,21 @@ class FlowSchemaController(Controller[FlowSchema]):
     watches = (Watch(PRIORITY_LEVEL_CONFIGURATIONS, map_to_all_objects(FLOW_SCHEMAS)),)
 
     @override
-    def plan(self, schema: FlowSchema, snapshot: Snapshot) -> Plan:
+    def plan(self, schema: FlowSchema, snapshot: CacheSnapshot) -> ReconcilePlan:
         level = schema.get("spec", {}).get("priorityLevelConfiguration", {}).get("name", "")
         exists = bool(snapshot.resource_version_or_zero(PRIORITY_LEVEL_CONFIGURATIONS, "", level))
-        condition = _dangling_condition(level, snapshot.timestamp, exists=exists)
+        condition = _flow_schema_dangling_condition(level, snapshot.timestamp, exists=exists)
 
         def mutate(current: FlowSchema) -> FlowSchema:
             conditions = with_condition(current.get("status", {}).get("conditions"), condition)
             return {**current, "status": {"conditions": conditions}}
 
-        return Plan([] if mutate(schema) == schema else [plan_update(schema, mutate, "status")])
+        return ReconcilePlan(
+            [] if mutate(schema) == schema else [plan_update(schema, mutate, "status")]
+        )
 
 
-def _dangling_condition(level: str, now: str, *, exists: bool) -> FlowSchemaCondition:
+def _flow_schema_dangling_condition(level: str, now: str, *, exists: bool) -> FlowSchemaCondition:
     return {
         "type": "Dangling",
         "status": str(not exists),
@@ -89,11 +91,13 @@ class FlowControlDefaultsController(CustomQueueController[str]):
 
     @override
     async def reconcile(self, key: str, context: ControllerContext) -> None:
-        await _ensure_objects(PRIORITY_LEVEL_CONFIGURATIONS, default_priority_levels(), context)
-        await _ensure_objects(FLOW_SCHEMAS, default_flow_schemas(), context)
+        await _ensure_flow_control_defaults(
+            PRIORITY_LEVEL_CONFIGURATIONS, default_priority_levels(), context
+        )
+        await _ensure_flow_control_defaults(FLOW_SCHEMAS, default_flow_schemas(), context)
 
 
-async def _ensure_objects(
+async def _ensure_flow_control_defaults(
     kind: ResourceKind, specs: Mapping[str, Mapping[str, object]], context: ControllerContext
 ) -> None:
     cache = context.watch_cache_of_kind(kind)
@@ -104,26 +108,32 @@ async def _ensure_objects(
         if snapshot.is_object_unreadable(kind, "", name):
             continue
         if (stored := snapshot.get(kind, "", name)) is None:
-            missing.append(_new_default_object(kind, name, dict(spec), snapshot.timestamp))
-        elif stored.get("spec") != spec and _should_restore_spec(stored):
-            steps.append(_plan_spec_restoration(stored, dict(spec)))
+            missing.append(
+                _new_default_flow_control_object(kind, name, dict(spec), snapshot.timestamp)
+            )
+        elif stored.get("spec") != spec and _should_restore_default_spec(stored):
+            steps.append(_plan_reset_to_default_spec(stored, dict(spec)))
     if missing:
         await context.registry.create_many(kind, missing)
     result = await send_api_writes(context.registry, steps, "kube-apiserver")
     result.raise_for_failure()
 
 
-def _new_default_object(kind: ResourceKind, name: str, spec: Object, now: str) -> Object:
+def _new_default_flow_control_object(
+    kind: ResourceKind, name: str, spec: Object, now: str
+) -> Object:
     status = {}
     if reference := spec.get("priorityLevelConfiguration"):
         # With its condition, a new cluster needs no further write for each FlowSchema.
-        status["conditions"] = [_dangling_condition(reference["name"], now, exists=True)]
+        status["conditions"] = [
+            _flow_schema_dangling_condition(reference["name"], now, exists=True)
+        ]
     metadata = {"name": name, "generation": 1, "annotations": {AUTO_UPDATE: "true"}}
     names = {"kind": kind.kind, "apiVersion": kind.api_version}
     return {**names, "metadata": metadata, "spec": spec, "status": status}
 
 
-def _should_restore_spec(stored: Object) -> bool:
+def _should_restore_default_spec(stored: Object) -> bool:
     metadata = stored["metadata"]
     if metadata["name"] == EXEMPT and stored.get("spec", {}).get("type") == "Exempt":
         return False  # Its shares may be changed.
@@ -131,8 +141,10 @@ def _should_restore_spec(stored: Object) -> bool:
     return metadata["name"] in MANDATORY_NAMES or annotations.get(AUTO_UPDATE) == "true"
 
 
-def _plan_spec_restoration(stored: Object, spec: Object) -> Step:
+def _plan_reset_to_default_spec(stored: Object, spec: Object) -> Step:
     return plan_update(
         stored,
-        lambda current: {**current, "spec": spec} if _should_restore_spec(current) else current,
+        lambda current: (
+            {**current, "spec": spec} if _should_restore_default_spec(current) else current
+        ),
     )

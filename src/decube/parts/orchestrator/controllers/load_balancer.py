@@ -14,7 +14,11 @@ from typing_extensions import override
 from decube.kit.net.ip_families import IPV4, first_of_family
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
-from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, Plan, plan_update
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    FIELD_MANAGER,
+    ReconcilePlan,
+    plan_update,
+)
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
@@ -35,7 +39,7 @@ from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE, taints_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 _EXCLUDE_NODE_LABEL: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 
@@ -71,7 +75,7 @@ def _node_spec_labels_or_addresses_changed(
     )
 
 
-def _map_to_load_balancer_services(_: CachedObject, snapshot: Snapshot) -> list[ObjectKey]:
+def _map_to_load_balancer_services(_: CachedObject, snapshot: CacheSnapshot) -> list[ObjectKey]:
     return snapshot.object_keys_matching_predicate(
         SERVICES, _SERVICE_TYPE, lambda service: service.spec.type == "LoadBalancer"
     )
@@ -89,13 +93,13 @@ class LoadBalancerController(Controller[Service]):
     )
 
     @override
-    def plan(self, service: Service, snapshot: Snapshot) -> Plan:
+    def plan(self, service: Service, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not _is_managed_load_balancer(service) or service["spec"].get("loadBalancerClass"):
-            return Plan()
+            return ReconcilePlan()
         addresses = _ingress_addresses(service, snapshot)
         stored = service["status"]["loadBalancer"].get("ingress") or ()
         if [ingress.get("ip", "") for ingress in stored] == addresses:
-            return Plan()
+            return ReconcilePlan()
         load_balancer: LoadBalancerStatus = {"ingress": [{"ip": address} for address in addresses]}
 
         def mutate(current: Service) -> Service:
@@ -107,7 +111,7 @@ class LoadBalancerController(Controller[Service]):
             }
             return {**current, "status": status}
 
-        return Plan([plan_update(service, mutate, "status")])
+        return ReconcilePlan([plan_update(service, mutate, "status")])
 
 
 def _is_managed_load_balancer(service: Service) -> bool:
@@ -119,7 +123,7 @@ def _is_managed_load_balancer(service: Service) -> bool:
     )
 
 
-def _ingress_addresses(service: Service, snapshot: Snapshot) -> list[str]:
+def _ingress_addresses(service: Service, snapshot: CacheSnapshot) -> list[str]:
     """Return the sorted addresses of the nodes that accept a Service's external traffic."""
     nodes = list(filter(_can_node_take_traffic, snapshot.list_all_objects(NODES)))
     if service["spec"].get("externalTrafficPolicy") == "Local":
@@ -151,7 +155,7 @@ def _node_external_or_internal_ip(node: Node, family: str) -> str:
     return first_of_family(addresses, family)
 
 
-def _node_names_with_ready_endpoints(service: Service, snapshot: Snapshot) -> set[str]:
+def _node_names_with_ready_endpoints(service: Service, snapshot: CacheSnapshot) -> set[str]:
     selector = Selector.equal_to({SERVICE_NAME: name_of(service)})
     return {
         endpoint.get("nodeName", "")

@@ -10,9 +10,9 @@ from typing_extensions import override
 
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks, node_prefix_length
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, plan_update
+from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, plan_update
 from decube.parts.orchestrator.controllers.runtime.snapshot import (
-    Snapshot,
+    CacheSnapshot,
     new_partial_object_decoder,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
@@ -63,18 +63,18 @@ class NodeIpamController(Controller[Node]):
         self._last_scan: datetime | None = None
 
     @override
-    def plan(self, node: Node, snapshot: Snapshot) -> Plan:
+    def plan(self, node: Node, snapshot: CacheSnapshot) -> ReconcilePlan:
         name = name_of(node)
         if node["spec"].get("podCIDR"):
             self._taken_cidrs.update(node["spec"].get("podCIDRs", ()))
             self._reserved_cidrs.pop(name, None)
-            return Plan()
+            return ReconcilePlan()
         if snapshot.last_rejection:
             # Another node has registered with a reserved CIDR.
             self._reserved_cidrs.pop(name, None)
-        cidrs = self._reserved_cidrs.get(name) or self._next_free_cidrs(snapshot)
+        cidrs = self._reserved_cidrs.get(name) or self._next_free_pod_cidrs(snapshot)
         if not cidrs:
-            return Plan(requeue_after_s=_RESCAN_S)
+            return ReconcilePlan(requeue_after_s=_RESCAN_S)
         self._reserved_cidrs[name] = cidrs
 
         def mutate(current: Node) -> Node:
@@ -83,9 +83,9 @@ class NodeIpamController(Controller[Node]):
             spec: NodeSpec = {**current["spec"], "podCIDR": cidrs[0], "podCIDRs": list(cidrs)}
             return {**current, "spec": spec}
 
-        return Plan([plan_update(node, mutate)], _RETRY_S)
+        return ReconcilePlan([plan_update(node, mutate)], _RETRY_S)
 
-    def _next_free_cidrs(self, snapshot: Snapshot) -> tuple[str, ...]:
+    def _next_free_pod_cidrs(self, snapshot: CacheSnapshot) -> tuple[str, ...]:
         """Return an unallocated pod CIDR of each IP family, or () if a cluster CIDR is full."""
         if cidrs := next(self._free_cidrs, ()):
             return cidrs
@@ -101,9 +101,9 @@ class NodeIpamController(Controller[Node]):
             name: cidrs for name, cidrs in self._reserved_cidrs.items() if name in assigned
         }
         self._taken_cidrs = set().union(*assigned.values(), *self._reserved_cidrs.values())
-        self._free_cidrs = zip(*map(self._free_subnets, self._pod_networks), strict=False)
+        self._free_cidrs = zip(*map(self._unallocated_pod_cidrs, self._pod_networks), strict=False)
         return next(self._free_cidrs, ())
 
-    def _free_subnets(self, pod_network: str) -> Iterator[str]:
+    def _unallocated_pod_cidrs(self, pod_network: str) -> Iterator[str]:
         subnets = ip_network(pod_network).subnets(new_prefix=node_prefix_length(pod_network))
         return (cidr for cidr in map(str, subnets) if cidr not in self._taken_cidrs)

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Final
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, plan_delete
+from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, plan_delete
 from decube.parts.orchestrator.model.api import PodCertificateRequest
 from decube.parts.orchestrator.model.kinds import POD_CERTIFICATE_REQUESTS
 from decube.parts.orchestrator.model.metadata import is_terminating
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 _AGE_S_MAX: Final = 15 * 60
 
@@ -26,8 +26,8 @@ class PodCertificateRequestCleanerController(Controller[PodCertificateRequest]):
     kind = POD_CERTIFICATE_REQUESTS
 
     @override
-    def plan(self, request: PodCertificateRequest, snapshot: Snapshot) -> Plan:
+    def plan(self, request: PodCertificateRequest, snapshot: CacheSnapshot) -> ReconcilePlan:
         age = snapshot.now - datetime.fromisoformat(request["metadata"]["creationTimestamp"])
         if (remaining_s := _AGE_S_MAX - age.total_seconds()) > 0:
-            return Plan(requeue_after_s=remaining_s)
-        return Plan([] if is_terminating(request) else [plan_delete(request)])
+            return ReconcilePlan(requeue_after_s=remaining_s)
+        return ReconcilePlan([] if is_terminating(request) else [plan_delete(request)])

@@ -36,29 +36,29 @@ _BATCH_SIZE: Final = 500
 _DELETIONS_PER_PASS_MAX: Final = 1000
 
 
-class _Metadata(msgspec.Struct, frozen=True, rename="camel"):
+class _PartialPodMetadata(msgspec.Struct, frozen=True, rename="camel"):
     uid: str = ""
     creation_timestamp: str = ""
     deletion_timestamp: str = ""
 
 
-class _Container(msgspec.Struct, frozen=True):
+class _PartialContainer(msgspec.Struct, frozen=True):
     pass
 
 
-class _Spec(msgspec.Struct, frozen=True):
-    containers: tuple[_Container, ...] | None = ()
+class _PartialPodSpec(msgspec.Struct, frozen=True):
+    containers: tuple[_PartialContainer, ...] | None = ()
 
 
-class _Status(msgspec.Struct, frozen=True):
+class _PartialPodStatus(msgspec.Struct, frozen=True):
     phase: str = ""
     reason: str = ""
 
 
 class _PartialPod(msgspec.Struct, frozen=True):
-    metadata: _Metadata = _Metadata()
-    spec: _Spec = _Spec()
-    status: _Status = _Status()
+    metadata: _PartialPodMetadata = _PartialPodMetadata()
+    spec: _PartialPodSpec = _PartialPodSpec()
+    status: _PartialPodStatus = _PartialPodStatus()
 
 
 _DECODE: Final = new_partial_object_decoder(_PartialPod)
@@ -100,12 +100,12 @@ class PodGarbageCollectorController(CustomQueueController[str]):
                 elif pod.metadata.deletion_timestamp and not cached.node_name:
                     # No kubelet will end it, and a Job keeps its finalizer on it until it ends.
                     steps.append(plan_marking_pod_failed(snapshot.decode_full_object(cached)))
-        deletions = self._plan_deleting_oldest(terminal) if may_exceed else []
+        deletions = self._plan_oldest_terminal_pod_deletes(terminal) if may_exceed else []
         (await send_api_writes(context.registry, [*steps, *deletions])).raise_for_failure()
         self._scanned_changes = changes
         return 0.0 if len(deletions) == _DELETIONS_PER_PASS_MAX else _PERIOD_S
 
-    def _plan_deleting_oldest(
+    def _plan_oldest_terminal_pod_deletes(
         self, terminal: list[tuple[CachedObject[Pod], _PartialPod]]
     ) -> list[Step]:
         """Plan deleting excess terminal pods, evicted then oldest first, like `gcTerminated`."""

@@ -10,7 +10,7 @@ from typing_extensions import override
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    Plan,
+    ReconcilePlan,
     Step,
     plan_status_update,
     shortest_requeue_delay_s,
@@ -42,7 +42,7 @@ from decube.parts.orchestrator.model.metadata import is_terminating, labels_of, 
 from decube.parts.orchestrator.model.pods import is_active, is_ready, is_terminal
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 REPLICA_FAILURE: Final = "ReplicaFailure"
 _CACHED_REPLICA_SETS_MAX: Final = 16
@@ -60,7 +60,7 @@ class ReplicaSetController(Controller[ReplicaSet]):
         self._summaries = _PartialPodCache()
 
     @override
-    def plan(self, replica_set: ReplicaSet, snapshot: Snapshot) -> Plan:
+    def plan(self, replica_set: ReplicaSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         return _plan_replica_set_sync(replica_set, self._summaries, snapshot)
 
 
@@ -96,15 +96,15 @@ class ReplicationControllerController(Controller[ReplicationController]):
         self._summaries = _PartialPodCache()
 
     @override
-    def plan(self, controller: ReplicationController, snapshot: Snapshot) -> Plan:
+    def plan(self, controller: ReplicationController, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec = {**controller["spec"], "selector": {"matchLabels": controller["spec"]["selector"]}}
         replica_set = cast(ReplicaSet, {**controller, "spec": spec})
         return _plan_replica_set_sync(replica_set, self._summaries, snapshot)
 
 
 def _plan_replica_set_sync(
-    replica_set: ReplicaSet, summaries: _PartialPodCache, snapshot: Snapshot
-) -> Plan:
+    replica_set: ReplicaSet, summaries: _PartialPodCache, snapshot: CacheSnapshot
+) -> ReconcilePlan:
     """Plan scaling a ReplicaSet's pods and updating its status, like `syncReplicaSet`."""
     spec = replica_set["spec"]
     owned = summaries.owned_pods(replica_set, snapshot)
@@ -138,7 +138,7 @@ def _plan_replica_set_sync(
         )
     if status != replica_set.get("status"):
         steps.append(plan_status_update(replica_set, status))
-    return Plan(steps, shortest_requeue_delay_s(filter(None, delays_s)))
+    return ReconcilePlan(steps, shortest_requeue_delay_s(filter(None, delays_s)))
 
 
 def _plan_pod_creates_or_deletes(
@@ -155,7 +155,7 @@ def _plan_pod_creates_or_deletes(
 
 
 def _replica_set_conditions(
-    replica_set: ReplicaSet, missing: int, snapshot: Snapshot
+    replica_set: ReplicaSet, missing: int, snapshot: CacheSnapshot
 ) -> list[ReplicaSetCondition]:
     """Return a ReplicaSet's conditions, with `ReplicaFailure` if pod writes are being rejected."""
     conditions = replica_set.get("status", {}).get("conditions", [])
@@ -225,7 +225,7 @@ class _PartialPodCache:
     def __init__(self) -> None:
         self._pods_by_owner: dict[str, dict[bytes, tuple[int, Pod]]] = {}
 
-    def owned_pods(self, replica_set: ReplicaSet, snapshot: Snapshot) -> list[Pod]:
+    def owned_pods(self, replica_set: ReplicaSet, snapshot: CacheSnapshot) -> list[Pod]:
         """Return the partially decoded pods that a ReplicaSet controls, sorted by name."""
         uid = uid_of(replica_set)
         previous = self._pods_by_owner.pop(uid, {})

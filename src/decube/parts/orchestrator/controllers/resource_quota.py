@@ -13,7 +13,10 @@ from typing import TYPE_CHECKING, Final
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, plan_status_update_if_unchanged
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    ReconcilePlan,
+    plan_status_update_if_unchanged,
+)
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
     map_to_all_objects_in_namespace,
@@ -42,7 +45,7 @@ from decube.parts.orchestrator.registry.quotas.evaluator import (
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
 
@@ -70,27 +73,30 @@ class ResourceQuotaController(Controller[ResourceQuota]):
         self._caches = caches
 
     @override
-    def plan(self, quota: ResourceQuota, snapshot: Snapshot) -> Plan:
+    def plan(self, quota: ResourceQuota, snapshot: CacheSnapshot) -> ReconcilePlan:
         status = self._calculate_status(quota, snapshot)
         if status == quota.get("status"):
             watched_counts = {
                 name for kind in _EVALUATED_KINDS for name in object_count_usage(kind)
             }
             needs_polling = not status["hard"].keys() <= watched_counts
-            return Plan(requeue_after_s=_RECOUNT_S if needs_polling else None)
+            return ReconcilePlan(requeue_after_s=_RECOUNT_S if needs_polling else None)
 
-        async def includes_all_charges(_: Registry) -> bool:
+        async def is_quota_usage_still_current(_: Registry) -> bool:
             revision = Revision(int(quota["metadata"]["resourceVersion"]))
             for kind in _EVALUATED_KINDS:
                 await self._caches.for_kind(kind).cache.wait_until(revision)
             await self._caches.owner_graph.wait_for_revision(revision)
             return self._calculate_status(quota, snapshot) == status
 
-        return Plan(
-            [plan_status_update_if_unchanged(quota, status, includes_all_charges)], _RECOUNT_S
+        return ReconcilePlan(
+            [plan_status_update_if_unchanged(quota, status, is_quota_usage_still_current)],
+            _RECOUNT_S,
         )
 
-    def _calculate_status(self, quota: ResourceQuota, snapshot: Snapshot) -> ResourceQuotaStatus:
+    def _calculate_status(
+        self, quota: ResourceQuota, snapshot: CacheSnapshot
+    ) -> ResourceQuotaStatus:
         spec, namespace = quota["spec"], namespace_of(quota)
         hard = spec.get("hard", {})
         used: ResourceList = {name: Quantity(0) for name in hard}

@@ -12,7 +12,7 @@ from typing_extensions import override
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
-    Plan,
+    ReconcilePlan,
     plan_delete,
     plan_update,
 )
@@ -47,7 +47,7 @@ from decube.parts.orchestrator.model.service_accounts import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.identity.token_key import TokenSigningKey
 
 _DEFAULT_SERVICE_ACCOUNT: Final = "default"
@@ -76,7 +76,7 @@ class ServiceAccountController(Controller[Namespace]):
     )
 
     @override
-    def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
+    def plan(self, namespace: Namespace, snapshot: CacheSnapshot) -> ReconcilePlan:
         account: ServiceAccount = {
             "metadata": {"namespace": name_of(namespace), "name": _DEFAULT_SERVICE_ACCOUNT}
         }
@@ -84,8 +84,8 @@ class ServiceAccountController(Controller[Namespace]):
             is_terminating(namespace)
             or snapshot.get(SERVICE_ACCOUNTS, *key_of(account)) is not None
         ):
-            return Plan()
-        return Plan([CreateStep(SERVICE_ACCOUNTS, account)])
+            return ReconcilePlan()
+        return ReconcilePlan([CreateStep(SERVICE_ACCOUNTS, account)])
 
 
 class RootCaPublisherController(Controller[Namespace]):
@@ -99,9 +99,9 @@ class RootCaPublisherController(Controller[Namespace]):
         self._data = {"ca.crt": ca_bundle}
 
     @override
-    def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
+    def plan(self, namespace: Namespace, snapshot: CacheSnapshot) -> ReconcilePlan:
         if is_terminating(namespace):
-            return Plan()
+            return ReconcilePlan()
         config_map = snapshot.get(CONFIG_MAPS, name_of(namespace), ROOT_CA_CONFIG_MAP)
         if config_map is None:
             metadata: ObjectMeta = {
@@ -110,10 +110,10 @@ class RootCaPublisherController(Controller[Namespace]):
                 "annotations": _ROOT_CA_ANNOTATIONS,
             }
             config_map = {"metadata": metadata, "data": self._data}
-            return Plan([CreateStep(CONFIG_MAPS, config_map)])
+            return ReconcilePlan([CreateStep(CONFIG_MAPS, config_map)])
         if config_map.get("data") == self._data:
-            return Plan()
-        return Plan([plan_update(config_map, self._with_ca_bundle)])
+            return ReconcilePlan()
+        return ReconcilePlan([plan_update(config_map, self._with_ca_bundle)])
 
     def _with_ca_bundle(self, config_map: ConfigMap) -> ConfigMap:
         return {**config_map, "data": self._data}
@@ -126,13 +126,15 @@ class _PartialSecret(msgspec.Struct):
 _SECRET_TYPE: Final = new_partial_object_decoder(_PartialSecret)
 
 
-def _secret_key_if_token_type(secret: CachedObject[Secret], _: Snapshot) -> Iterator[ObjectKey]:
+def _secret_key_if_token_type(
+    secret: CachedObject[Secret], _: CacheSnapshot
+) -> Iterator[ObjectKey]:
     if secret.decode_selected_fields(_SECRET_TYPE).type == TOKEN_SECRET_TYPE:
         yield secret.key
 
 
 def _map_to_token_secrets_in_namespace(
-    account: CachedObject, snapshot: Snapshot
+    account: CachedObject, snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     for secret in snapshot.list_undecoded_objects(SECRETS, account.namespace):
         yield from _secret_key_if_token_type(secret, snapshot)
@@ -156,9 +158,9 @@ class ServiceAccountTokenController(Controller[Secret]):
         self._ca_certificate = ca_certificate
 
     @override
-    def plan(self, secret: Secret, snapshot: Snapshot) -> Plan:
+    def plan(self, secret: Secret, snapshot: CacheSnapshot) -> ReconcilePlan:
         if secret.get("type") != TOKEN_SECRET_TYPE or is_terminating(secret):
-            return Plan()
+            return ReconcilePlan()
         annotations, namespace = annotations_of(secret), namespace_of(secret)
         account_name = annotations.get(ACCOUNT_NAME_ANNOTATION, "")
         account_uid = annotations.get(ACCOUNT_UID_ANNOTATION)
@@ -166,8 +168,8 @@ class ServiceAccountTokenController(Controller[Secret]):
         if account is None or account_uid not in (None, uid_of(account)):
             age = snapshot.now - datetime.fromisoformat(secret["metadata"]["creationTimestamp"])
             if age < _ACCOUNT_CACHE_GRACE:
-                return Plan(requeue_after_s=_ACCOUNT_POLL_S)
-            return Plan([plan_delete(secret)])
+                return ReconcilePlan(requeue_after_s=_ACCOUNT_POLL_S)
+            return ReconcilePlan([plan_delete(secret)])
         stored, values = (
             secret.get("data", {}),
             {"ca.crt": self._ca_certificate, "namespace": namespace},
@@ -176,10 +178,10 @@ class ServiceAccountTokenController(Controller[Secret]):
             values["token"] = issue_legacy_token(self._token_key, account, name_of(secret))
         data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
         if data.items() <= stored.items() and account_uid is not None:
-            return Plan()
+            return ReconcilePlan()
 
         def mutate(current: Secret) -> Secret:
             current = with_annotations(current, {ACCOUNT_UID_ANNOTATION: uid_of(account)})
             return {**current, "data": {**current.get("data", {}), **data}}
 
-        return Plan([plan_update(secret, mutate)])
+        return ReconcilePlan([plan_update(secret, mutate)])

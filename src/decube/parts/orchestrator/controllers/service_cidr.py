@@ -17,7 +17,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     ObjectController,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    Plan,
+    ReconcilePlan,
     Step,
     plan_finalizer_removal,
     plan_status_update,
@@ -31,7 +31,7 @@ from decube.parts.orchestrator.model.metadata import has_finalizer, is_terminati
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 _FINALIZER: Final = "networking.k8s.io/service-cidr-finalizer"
 _IN_USE_POLL_S: Final = 2.0
@@ -61,21 +61,27 @@ class ServiceCIDRController(ObjectController[ServiceCIDR]):
 
     @override
     async def reconcile(
-        self, service_cidr: ServiceCIDR, snapshot: Snapshot, context: ControllerContext
-    ) -> Plan:
+        self, service_cidr: ServiceCIDR, snapshot: CacheSnapshot, context: ControllerContext
+    ) -> ReconcilePlan:
         if not is_terminating(service_cidr):
             if not has_finalizer(service_cidr, _FINALIZER):
-                return Plan([plan_update(service_cidr, _with_finalizer_unless_terminating)])
+                return ReconcilePlan(
+                    [plan_update(service_cidr, _with_finalizer_unless_terminating)]
+                )
             message = "Kubernetes Service CIDR is ready"
-            return Plan(_plan_ready_condition(service_cidr, ("True", "", message), snapshot))
+            return ReconcilePlan(
+                _plan_ready_condition_update(service_cidr, ("True", "", message), snapshot)
+            )
         if not has_finalizer(service_cidr, _FINALIZER):
-            return Plan()
+            return ReconcilePlan()
         revision = Revision(int(service_cidr["metadata"]["resourceVersion"]))
         await context.watch_cache_of_kind(SERVICES).wait_until(revision)
-        if not _is_needed_by_a_service(service_cidr, snapshot):
-            return Plan([plan_finalizer_removal(service_cidr, _FINALIZER)])
-        steps = _plan_ready_condition(service_cidr, ("False", "Terminating", _IN_USE), snapshot)
-        return Plan(steps, _IN_USE_POLL_S)
+        if not _is_service_cidr_still_needed(service_cidr, snapshot):
+            return ReconcilePlan([plan_finalizer_removal(service_cidr, _FINALIZER)])
+        steps = _plan_ready_condition_update(
+            service_cidr, ("False", "Terminating", _IN_USE), snapshot
+        )
+        return ReconcilePlan(steps, _IN_USE_POLL_S)
 
 
 def _with_finalizer_unless_terminating(service_cidr: ServiceCIDR) -> ServiceCIDR:
@@ -84,7 +90,7 @@ def _with_finalizer_unless_terminating(service_cidr: ServiceCIDR) -> ServiceCIDR
     )
 
 
-def _is_needed_by_a_service(service_cidr: ServiceCIDR, snapshot: Snapshot) -> bool:
+def _is_service_cidr_still_needed(service_cidr: ServiceCIDR, snapshot: CacheSnapshot) -> bool:
     """Return whether this ServiceCIDR has a cluster IP that no non-terminating one covers."""
     own = [ip_network(cidr, strict=False) for cidr in service_cidr["spec"]["cidrs"]]
     staying = [
@@ -106,8 +112,8 @@ def _is_needed_by_a_service(service_cidr: ServiceCIDR, snapshot: Snapshot) -> bo
     )
 
 
-def _plan_ready_condition(
-    service_cidr: ServiceCIDR, state: tuple[str, str, str], snapshot: Snapshot
+def _plan_ready_condition_update(
+    service_cidr: ServiceCIDR, state: tuple[str, str, str], snapshot: CacheSnapshot
 ) -> list[Step]:
     status, reason, message = state
     condition: Condition = {

@@ -83,11 +83,11 @@ class Forwarder:
 
     def cached_response(self, query: DnsQuery) -> DnsResponse | None:
         """Return the cached response to a query, unless it has expired."""
-        return self._cache.get(_cache_key(query))
+        return self._cache.get(_query_cache_key(query))
 
     async def forward(self, query: DnsQuery) -> DnsResponse:
         """Return the cached or upstream response to a query, or SERVFAIL."""
-        key = _cache_key(query)
+        key = _query_cache_key(query)
         if cached := self._cache.get(key):
             return cached
         if key in self._in_flight:
@@ -243,7 +243,7 @@ class _ResponseCache:
             self._size_bytes -= entry.size_bytes
 
 
-def _cache_key(query: DnsQuery) -> _CacheKey:
+def _query_cache_key(query: DnsQuery) -> _CacheKey:
     return query.lower_name, query.qtype, query.is_dnssec_ok, query.is_checking_disabled
 
 

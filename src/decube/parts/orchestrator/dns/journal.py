@@ -43,7 +43,7 @@ class ZoneJournal:
         """Load the saved DNS records from the file, if it exists, up to the first corrupt line."""
         with suppress(OSError, ValueError, TypeError), self._file.open("rb") as lines:
             for line in lines:
-                self._zone.replace_service_records(*_decode_line(line))
+                self._zone.replace_service_records(*_decode_service_records(line))
                 self._zone.has_synced = True
 
     async def save(self, changed: Collection[ObjectKey]) -> None:
@@ -53,17 +53,21 @@ class ZoneJournal:
         records = self._zone.records_by_service
         if remaining > 0 and self._file.exists():
             with self._file.open("ab") as file:
-                file.writelines(_encode_line(key, records.get(key, {})) for key in changed)
+                file.writelines(
+                    _encode_service_records(key, records.get(key, {})) for key in changed
+                )
         else:
-            await asyncio.to_thread(self._rewrite, dict(records))
+            await asyncio.to_thread(self._rewrite_journal_file, dict(records))
             remaining = max(_APPENDED_LINES_MIN, len(records))
         self._lines_until_rewrite = remaining
 
-    def _rewrite(self, records: Mapping[ObjectKey, RecordsByName]) -> None:
-        replace_file(self._file, b"".join(_encode_line(*entry) for entry in records.items()))
+    def _rewrite_journal_file(self, records: Mapping[ObjectKey, RecordsByName]) -> None:
+        replace_file(
+            self._file, b"".join(_encode_service_records(*entry) for entry in records.items())
+        )
 
 
-def _encode_line(service: ObjectKey, records_by_name: RecordsByName) -> bytes:
+def _encode_service_records(service: ObjectKey, records_by_name: RecordsByName) -> bytes:
     names = [
         (
             name.hex(),
@@ -74,7 +78,7 @@ def _encode_line(service: ObjectKey, records_by_name: RecordsByName) -> bytes:
     return json.dumps([*service, names]).encode() + b"\n"
 
 
-def _decode_line(line: bytes) -> tuple[ObjectKey, RecordsByName]:
+def _decode_service_records(line: bytes) -> tuple[ObjectKey, RecordsByName]:
     namespace, service, names = json.loads(line)
     return (namespace, service), {
         bytes.fromhex(name): tuple(

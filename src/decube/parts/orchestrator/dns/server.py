@@ -188,13 +188,13 @@ class _ZoneUpdater:
             changed: list[ObjectKey] = []
             async for batch in cooperative_batches(dirty, _BATCH_SIZE):
                 changed += filter(self._update_service_records, batch)
-            self._problems.report_or_clear_for_objects(_INVALID_SERVICE, self._errors)
+            self._problems.report_or_clear_object_errors(_INVALID_SERVICE, self._errors)
             if changed or not (is_saved and self.has_synced.is_set()):
                 self._zone.has_synced = True
-                is_saved = await self._save_zone(changed)
+                is_saved = await self._save_zone_to_file(changed)
             self.has_synced.set()
 
-    async def _save_zone(self, changed: list[ObjectKey]) -> bool:
+    async def _save_zone_to_file(self, changed: list[ObjectKey]) -> bool:
         try:
             if self._journal is not None:
                 await self._journal.save(changed)

@@ -76,7 +76,7 @@ class ClusterDnsZone:
             encode_subdomain_name("dns-version", self.domain): (
                 DnsRecord(b"", TXT, TTL_S, version),
             ),
-            server: (_address_record(server_ip),),
+            server: (_a_or_aaaa_record(server_ip),),
         }
         self.replace_service_records(_STATIC_RECORDS_KEY, static_records)
         del self.records_by_service[_STATIC_RECORDS_KEY]  # They are never replaced.
@@ -150,25 +150,25 @@ def _build_service_records(
     metadata, spec = service["metadata"], service["spec"]
     name = encode_subdomain_name(f"{metadata['name']}.{metadata['namespace']}.svc", domain)
     if spec.get("type") == "ExternalName":
-        return _named_cname_records(name, spec.get("externalName", ""))
+        return _external_name_cname_records(name, spec.get("externalName", ""))
     include_unready = spec.get("publishNotReadyAddresses", False)
     endpoints = list(_endpoints_of_slices(name, slices, include_unready=include_unready))
     if spec.get("clusterIP") == "None":
-        records = [(name, _address_record(endpoint.ip)) for endpoint in endpoints]
+        records = [(name, _a_or_aaaa_record(endpoint.ip)) for endpoint in endpoints]
         for endpoint in endpoints:
-            records += _named_srv_records(name, endpoint.name, endpoint.ports)
+            records += _srv_records_for_ports(name, endpoint.name, endpoint.ports)
     else:
-        records = _named_srv_records(name, name, spec.get("ports") or ())
+        records = _srv_records_for_ports(name, name, spec.get("ports") or ())
         ips = spec.get("clusterIPs") or [spec.get("clusterIP", "")]
         # Earlier releases accepted several IPv4 addresses. Only the first is proxied.
         for ip in filter(None, (first_of_family(ips, family) for family in IP_FAMILIES)):
-            records += [(name, _address_record(ip)), _named_ptr_record(ip, name)]
+            records += [(name, _a_or_aaaa_record(ip)), _ptr_record_for_ip(ip, name)]
         # Behind a cluster IP, only endpoints with a `hostname` get their own name.
         endpoints = [endpoint for endpoint in endpoints if endpoint.has_hostname]
     for endpoint in endpoints:
-        records.append((endpoint.name, _address_record(endpoint.ip)))
+        records.append((endpoint.name, _a_or_aaaa_record(endpoint.ip)))
         if endpoint.has_hostname:
-            records.append(_named_ptr_record(endpoint.ip, endpoint.name))
+            records.append(_ptr_record_for_ip(endpoint.ip, endpoint.name))
     return records
 
 
@@ -190,17 +190,17 @@ def _endpoints_of_slices(
                 )
 
 
-def _address_record(ip: str) -> DnsRecord:
+def _a_or_aaaa_record(ip: str) -> DnsRecord:
     """Return the A or AAAA record for an IP."""
     packed = ip_address(ip).packed
     return DnsRecord(b"", A if len(packed) == 4 else AAAA, TTL_S, packed)  # noqa: PLR2004 - IPv4
 
 
-def _named_ptr_record(ip: str, target: bytes) -> _NamedRecord:
+def _ptr_record_for_ip(ip: str, target: bytes) -> _NamedRecord:
     return encode_domain_name(ip_address(ip).reverse_pointer), DnsRecord(b"", PTR, TTL_S, target)
 
 
-def _named_cname_records(name: bytes, external_name: str) -> list[_NamedRecord]:
+def _external_name_cname_records(name: bytes, external_name: str) -> list[_NamedRecord]:
     try:
         ip_address(external_name)
     except ValueError:
@@ -211,7 +211,7 @@ def _named_cname_records(name: bytes, external_name: str) -> list[_NamedRecord]:
     return []  # Kubernetes has no records for an `externalName` that is an IP.
 
 
-def _named_srv_records(
+def _srv_records_for_ports(
     name: bytes, target: bytes, ports: Iterable[ServicePort | DiscoveryV1EndpointPort]
 ) -> list[_NamedRecord]:
     """Return an SRV record for each named port."""
@@ -237,6 +237,6 @@ def _records_for_dashed_pod_ip_name(labels: bytes) -> tuple[DnsRecord, ...] | No
         return None
     is_ipv4 = dashed_ip.count("-") == 3 and "--" not in dashed_ip  # noqa: PLR2004 - four octets
     try:
-        return (_address_record(dashed_ip.replace("-", "." if is_ipv4 else ":")),)
+        return (_a_or_aaaa_record(dashed_ip.replace("-", "." if is_ipv4 else ":")),)
     except ValueError:
         return None

@@ -68,7 +68,12 @@ class JoinTokenManager:
         await self._delete_expired_tokens()
         token_id, secret = secrets.token_hex(5), secrets.token_urlsafe(24)
         expires = rfc3339(self._clock.now() + timedelta(seconds=ttl_s))
-        fields = {"hash": _hash_secret(secret), "expires": expires, "node": node, "role": role}
+        fields = {
+            "hash": _hash_token_secret(secret),
+            "expires": expires,
+            "node": node,
+            "role": role,
+        }
         stored = {
             "metadata": {"name": f"{_NAME_PREFIX}{token_id}", "namespace": _NAMESPACE},
             "type": _SECRET_TYPE,
@@ -92,7 +97,7 @@ class JoinTokenManager:
         Rejects the name of an existing Node, unless the machine has proved to be that node
         (`is_rejoining`), or the token has the role `server` and the Node is not ready.
         """
-        role = await self.verify_and_get_role(token, name, "node")
+        role = await self.verify_token_and_get_role(token, name, "node")
         node = (
             None if is_rejoining else await self._listers.get_from_cache_or_store(NODES, "", name)
         )
@@ -100,7 +105,7 @@ class JoinTokenManager:
             message = f'node "{name}" exists: delete it first, or give this machine another name'
             raise StatusError("AlreadyExists", message)
 
-    async def verify_and_get_role(self, token: str, name: str, role: Role) -> Role:
+    async def verify_token_and_get_role(self, token: str, name: str, role: Role) -> Role:
         """Verify that a join token allows a machine's name and role, and return the token's role.
 
         Raises `StatusError`.
@@ -112,7 +117,7 @@ class JoinTokenManager:
         )
         stored = None if token_secret is None else _decode_join_token_secret(token_secret)
         if stored is None or not hmac.compare_digest(
-            stored.hash.encode(), _hash_secret(secret).encode()
+            stored.hash.encode(), _hash_token_secret(secret).encode()
         ):
             raise StatusError("Unauthorized", "the token is not valid")
         if stored.expires <= self._clock.now():
@@ -150,7 +155,7 @@ def user_of_join_token(token: str) -> User:
     return User(name=name, groups=groups, method="token", credential=token_id)
 
 
-def _hash_secret(secret: str) -> str:
+def _hash_token_secret(secret: str) -> str:
     return hashlib.sha256(secret.encode()).hexdigest()
 
 

@@ -72,7 +72,7 @@ class NodeCertificateSigner:
         )
         return _sign_node_csr(self._certificate_authority, leaf, request, now)
 
-    def sign_serving(
+    def sign_kubelet_serving_csr(
         self,
         node: str,
         request: str,

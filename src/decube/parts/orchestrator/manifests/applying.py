@@ -46,7 +46,7 @@ async def apply_manifest_unless_outdated(
 
     Raises `StatusError` and storage errors.
     """
-    kind, metadata = _require_served_kind(kinds, manifest.item), manifest.item["metadata"]
+    kind, metadata = _resolve_manifest_kind(kinds, manifest.item), manifest.item["metadata"]
     namespace, annotations = metadata.get("namespace") or "default", metadata.get("annotations")
     if not isinstance(namespace, str) or not isinstance(annotations or {}, dict):
         raise bad_request("metadata.namespace must be a string, and metadata.annotations a map")
@@ -56,7 +56,7 @@ async def apply_manifest_unless_outdated(
     if origin is None:
         return stored.source
 
-    def require_same_origin(live: Object) -> None:
+    def require_unchanged_manifest_origin(live: Object) -> None:
         # If another server was faster, the next attempt compares again.
         if ManifestOrigin.from_annotations(live) != stored:
             raise conflict(kind, key[1])
@@ -71,7 +71,7 @@ async def apply_manifest_unless_outdated(
     )
     try:
         await server_side_apply(
-            registry, kind, key, config, options, precondition=require_same_origin
+            registry, kind, key, config, options, precondition=require_unchanged_manifest_origin
         )
     except StatusError as error:
         if kind.group_resource == "secrets" and error.reason in _REASONS_THAT_QUOTE_VALUES:
@@ -80,7 +80,7 @@ async def apply_manifest_unless_outdated(
     return ""
 
 
-def _require_served_kind(kinds: Iterable[ResourceKind], item: Object) -> ResourceKind:
+def _resolve_manifest_kind(kinds: Iterable[ResourceKind], item: Object) -> ResourceKind:
     for kind in kinds:
         if (kind.api_version, kind.kind) == (item["apiVersion"], item["kind"]):
             return kind

@@ -124,7 +124,7 @@ class ManifestDirectoryApplier:
                 await self._load_pending_manifests(file, pending)
         work = [(file, manifest) for file in sorted(due) for manifest in due[file].manifests or ()]
         for file, manifest in sorted(work, key=lambda entry: entry[1].apply_order):
-            await self._apply_object(file, due[file], manifest)
+            await self._apply_manifest_object(file, due[file], manifest)
         for file, pending in due.items():
             self._report_apply_result_and_schedule_retry(file, pending)
 
@@ -137,7 +137,7 @@ class ManifestDirectoryApplier:
         except Invalid as error:
             pending.errors.append(error.message)
 
-    async def _apply_object(
+    async def _apply_manifest_object(
         self, file: Path, pending: _PendingManifestFile, manifest: Manifest
     ) -> None:
         subject = f"{self._directory.name_of(file)}: {manifest.kind_and_name}"

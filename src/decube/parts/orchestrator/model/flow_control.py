@@ -35,19 +35,27 @@ def default_priority_levels() -> dict[str, PriorityLevelConfigurationSpec]:
                 "lendablePercent": 0,
             },
         },
-        "system": _queuing_level(shares=30, lendable=33, queues=64),
-        "node-high": _queuing_level(shares=40, lendable=25, queues=64),
-        "leader-election": _queuing_level(shares=10, lendable=0, queues=16, hand_size=4),
-        "workload-high": _queuing_level(shares=40, lendable=50),
-        "workload-low": _queuing_level(shares=100, lendable=90),
-        "global-default": _queuing_level(shares=20, lendable=50),
+        "system": _queuing_priority_level_spec(shares=30, lendable=33, queues=64),
+        "node-high": _queuing_priority_level_spec(shares=40, lendable=25, queues=64),
+        "leader-election": _queuing_priority_level_spec(
+            shares=10, lendable=0, queues=16, hand_size=4
+        ),
+        "workload-high": _queuing_priority_level_spec(shares=40, lendable=50),
+        "workload-low": _queuing_priority_level_spec(shares=100, lendable=90),
+        "global-default": _queuing_priority_level_spec(shares=20, lendable=50),
     }
 
 
 def default_flow_schemas() -> dict[str, FlowSchemaSpec]:
     """Return the specs of the mandatory and suggested FlowSchemas, by name."""
-    everybody, nodes = _groups("system:unauthenticated", "system:authenticated"), "system:nodes"
-    manager, scheduler = _user("system:kube-controller-manager"), _user("system:kube-scheduler")
+    everybody, nodes = (
+        _group_subjects("system:unauthenticated", "system:authenticated"),
+        "system:nodes",
+    )
+    manager, scheduler = (
+        _user_subject("system:kube-controller-manager"),
+        _user_subject("system:kube-scheduler"),
+    )
     system_accounts: FlowcontrolV1Subject = {
         "kind": "ServiceAccount",
         "serviceAccount": {"namespace": "kube-system", "name": "*"},
@@ -60,33 +68,48 @@ def default_flow_schemas() -> dict[str, FlowSchemaSpec]:
     }
     elections: PolicyRulesWithSubjects = {
         "subjects": [manager, scheduler, system_accounts],
-        "resourceRules": [_lease_rule("get", "create", "update")],
+        "resourceRules": [_lease_policy_rule("get", "create", "update")],
     }
     heartbeats: PolicyRulesWithSubjects = {
-        "subjects": _groups(nodes),
-        "resourceRules": [_resource_rule("", "nodes", "nodes/status"), _lease_rule("*")],
+        "subjects": _group_subjects(nodes),
+        "resourceRules": [
+            _resource_policy_rule("", "nodes", "nodes/status"),
+            _lease_policy_rule("*"),
+        ],
     }
-    accounts = _groups("system:serviceaccounts")
+    accounts = _group_subjects("system:serviceaccounts")
     return {
-        EXEMPT: _schema(EXEMPT, 1, "", _all_requests(_groups("system:masters"))),
-        "probes": _schema(EXEMPT, 2, "", probes),
-        "system-leader-election": _schema("leader-election", 100, "ByUser", elections),
-        "system-node-high": _schema("node-high", 400, "ByUser", heartbeats),
-        "system-nodes": _schema("system", 500, "ByUser", _all_requests(_groups(nodes))),
-        "kube-controller-manager": _schema(
-            "workload-high", 800, "ByNamespace", _all_requests([manager])
+        EXEMPT: _flow_schema_spec(
+            EXEMPT, 1, "", _rule_matching_all_requests(_group_subjects("system:masters"))
         ),
-        "kube-scheduler": _schema("workload-high", 800, "ByNamespace", _all_requests([scheduler])),
-        "kube-system-service-accounts": _schema(
-            "workload-high", 900, "ByNamespace", _all_requests([system_accounts])
+        "probes": _flow_schema_spec(EXEMPT, 2, "", probes),
+        "system-leader-election": _flow_schema_spec("leader-election", 100, "ByUser", elections),
+        "system-node-high": _flow_schema_spec("node-high", 400, "ByUser", heartbeats),
+        "system-nodes": _flow_schema_spec(
+            "system", 500, "ByUser", _rule_matching_all_requests(_group_subjects(nodes))
         ),
-        "service-accounts": _schema("workload-low", 9000, "ByUser", _all_requests(accounts)),
-        "global-default": _schema("global-default", 9900, "ByUser", _all_requests(everybody)),
-        CATCH_ALL: _schema(CATCH_ALL, 10000, "ByUser", _all_requests(everybody)),
+        "kube-controller-manager": _flow_schema_spec(
+            "workload-high", 800, "ByNamespace", _rule_matching_all_requests([manager])
+        ),
+        "kube-scheduler": _flow_schema_spec(
+            "workload-high", 800, "ByNamespace", _rule_matching_all_requests([scheduler])
+        ),
+        "kube-system-service-accounts": _flow_schema_spec(
+            "workload-high", 900, "ByNamespace", _rule_matching_all_requests([system_accounts])
+        ),
+        "service-accounts": _flow_schema_spec(
+            "workload-low", 9000, "ByUser", _rule_matching_all_requests(accounts)
+        ),
+        "global-default": _flow_schema_spec(
+            "global-default", 9900, "ByUser", _rule_matching_all_requests(everybody)
+        ),
+        CATCH_ALL: _flow_schema_spec(
+            CATCH_ALL, 10000, "ByUser", _rule_matching_all_requests(everybody)
+        ),
     }
 
 
-def _queuing_level(
+def _queuing_priority_level_spec(
     *, shares: int, lendable: int, queues: int = 128, hand_size: int = 6
 ) -> PriorityLevelConfigurationSpec:
     return {
@@ -102,7 +125,7 @@ def _queuing_level(
     }
 
 
-def _schema(
+def _flow_schema_spec(
     level: str, precedence: int, distinguisher: str, rule: PolicyRulesWithSubjects
 ) -> FlowSchemaSpec:
     spec: FlowSchemaSpec = {
@@ -114,15 +137,15 @@ def _schema(
     return {**spec, "rules": [rule]}
 
 
-def _all_requests(subjects: list[FlowcontrolV1Subject]) -> PolicyRulesWithSubjects:
+def _rule_matching_all_requests(subjects: list[FlowcontrolV1Subject]) -> PolicyRulesWithSubjects:
     return {
         "subjects": subjects,
-        "resourceRules": [_resource_rule("*", "*")],
+        "resourceRules": [_resource_policy_rule("*", "*")],
         "nonResourceRules": [{"verbs": ["*"], "nonResourceURLs": ["*"]}],
     }
 
 
-def _resource_rule(group: str, *resources: str) -> ResourcePolicyRule:
+def _resource_policy_rule(group: str, *resources: str) -> ResourcePolicyRule:
     return {
         "verbs": ["*"],
         "apiGroups": [group],
@@ -132,7 +155,7 @@ def _resource_rule(group: str, *resources: str) -> ResourcePolicyRule:
     }
 
 
-def _lease_rule(*verbs: str) -> ResourcePolicyRule:
+def _lease_policy_rule(*verbs: str) -> ResourcePolicyRule:
     return {
         "verbs": list(verbs),
         "apiGroups": ["coordination.k8s.io"],
@@ -141,9 +164,9 @@ def _lease_rule(*verbs: str) -> ResourcePolicyRule:
     }
 
 
-def _groups(*names: str) -> list[FlowcontrolV1Subject]:
+def _group_subjects(*names: str) -> list[FlowcontrolV1Subject]:
     return [{"kind": "Group", "group": {"name": name}} for name in names]
 
 
-def _user(name: str) -> FlowcontrolV1Subject:
+def _user_subject(name: str) -> FlowcontrolV1Subject:
     return {"kind": "User", "user": {"name": name}}

@@ -100,7 +100,7 @@ def disk_backed_empty_dir_names(pod: Pod) -> list[str]:
     ]
 
 
-def claim_name_of(pod: Pod, volume: Volume) -> str | None:
+def pvc_name_of_pod_volume(pod: Pod, volume: Volume) -> str | None:
     """Return the name of the PersistentVolumeClaim behind a pod's volume, None if it has none."""
     if "persistentVolumeClaim" in volume:
         return volume["persistentVolumeClaim"]["claimName"]
@@ -122,7 +122,7 @@ def objects_referenced_by_pod(pod: Pod) -> set[tuple[str, str, str]]:
         references.add(("serviceaccounts", account))
     for volume in spec.get("volumes", ()):
         references.update(_objects_referenced_by_volume(volume))
-        if (claim := claim_name_of(pod, volume)) is not None:
+        if (claim := pvc_name_of_pod_volume(pod, volume)) is not None:
             references.add(("persistentvolumeclaims", claim))
     for container in all_containers(spec):
         references.update(_objects_referenced_by_env_vars(container))

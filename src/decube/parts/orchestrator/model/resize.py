@@ -31,7 +31,7 @@ RESIZE_SUBRESOURCE: Final = "resize"
 RESIZABLE_RESOURCES: Final = (CPU, MEMORY)
 
 
-def resources_of(pod: Pod) -> PodResources:
+def resources_by_container(pod: Pod) -> PodResources:
     """Return a pod's requests and limits by container name, and the pod-level ones."""
     spec = pod["spec"]
     containers = init_and_regular_containers(spec)
@@ -39,9 +39,9 @@ def resources_of(pod: Pod) -> PodResources:
     return {POD_LEVEL: spec.get("resources", {}), **of_containers}
 
 
-def with_resources(pod: Pod, resources: PodResources) -> Pod:
+def pod_with_resources(pod: Pod, resources: PodResources) -> Pod:
     """Return a pod with some of its resources replaced, like `UpdatePodFromAllocation`."""
-    if resources.items() <= resources_of(pod).items():
+    if resources.items() <= resources_by_container(pod).items():
         return pod
 
     def resize(container: Container) -> Container:
@@ -57,7 +57,7 @@ def with_resources(pod: Pod, resources: PodResources) -> Pod:
     return {**pod, "spec": spec}
 
 
-def may_have_been_resized(generation: int) -> bool:
+def may_pod_have_been_resized(generation: int) -> bool:
     """Return whether the spec of a pod with this `metadata.generation` has ever changed."""
     return generation > 1
 
@@ -68,7 +68,7 @@ def reserved_requests_and_limits(pod: Pod) -> tuple[ResourceList, ResourceList]:
     A pod that shrinks frees nothing until its node has resized it. Like `UseStatusResources`.
     """
     requests, limits = pod_requests(pod["spec"]), pod_limits(pod["spec"])
-    if not may_have_been_resized(pod["metadata"].get("generation", 0)):
+    if not may_pod_have_been_resized(pod["metadata"].get("generation", 0)):
         return requests, limits
     status = pod.get("status", {})
     actuated = status.get("resources", {})

@@ -41,7 +41,7 @@ def resource_quantities_as_integers(resources: ResourceList) -> dict[str, int]:
     }
 
 
-def huge_page_quantities(resources: ResourceList) -> dict[int, int]:
+def huge_page_bytes_by_page_size(resources: ResourceList) -> dict[int, int]:
     """Return the bytes of each huge page resource, such as `hugepages-2Mi`, by page size."""
     return {
         parse_quantity(name.removeprefix(HUGE_PAGES_PREFIX)).value: quantity.value

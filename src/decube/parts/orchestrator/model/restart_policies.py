@@ -24,13 +24,13 @@ def may_restart_all_containers(pod: Pod) -> bool:
 
 def should_restart_container(container: Container, pod_policy: str, exit_code: int) -> bool:
     """Return whether an exited container starts again, like `podutil.ContainerShouldRestart`."""
-    if matching_restart_action(container, exit_code):
+    if restart_action_for_exit_code(container, exit_code):
         return True
     policy = container.get("restartPolicy", pod_policy)
     return policy == "Always" or (policy == "OnFailure" and exit_code != 0)
 
 
-def matching_restart_action(container: Container, exit_code: int) -> str:
+def restart_action_for_exit_code(container: Container, exit_code: int) -> str:
     """Return the action of the first `restartPolicyRules` entry matching an exit code, or ""."""
     for rule in container.get("restartPolicyRules", ()):
         codes = rule.get("exitCodes", {})

@@ -60,7 +60,7 @@ def needs_default_storage_class(claim: PersistentVolumeClaim) -> bool:
     return not is_annotated and claim["spec"].get("storageClassName") is None
 
 
-def default_class_name(classes: Iterable[TypedObject], annotations: tuple[str, ...]) -> str:
+def newest_default_class_name(classes: Iterable[TypedObject], annotations: tuple[str, ...]) -> str:
     """Return the name of the newest class annotated as default, such as a StorageClass, or "".
 
     If creation timestamps are equal, the alphabetically first name wins.
@@ -142,7 +142,7 @@ def should_delete_volume(volume: PersistentVolume, provisioner: str) -> bool:
     )
 
 
-def requires_attachment(driver: CSIDriver | None) -> bool:
+def csi_driver_requires_attach(driver: CSIDriver | None) -> bool:
     """Return a CSI driver's `attachRequired`, which is true without a CSIDriver object."""
     return driver is None or driver["spec"].get("attachRequired") is not False
 

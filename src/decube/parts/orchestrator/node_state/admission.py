@@ -88,10 +88,10 @@ def admit_pod(
     `node` is None for pods that the scheduler has bound, and for static pods.
     """
     return (
-        _check_sysctls(pod, allowed_unsafe_sysctls)
-        or _check_operating_system(pod)
-        or (None if node is None else _check_node(pod, active_pods, node))
-        or _check_host_ports(pod, active_pods)
+        _reject_forbidden_sysctls(pod, allowed_unsafe_sysctls)
+        or _reject_os_mismatch(pod)
+        or (None if node is None else _check_pod_fits_node(pod, active_pods, node))
+        or _reject_host_port_conflicts(pod, active_pods)
     )
 
 
@@ -99,7 +99,10 @@ def find_resource_shortages(
     pod: Pod, active_pods: Iterable[Pod], allocatable: Mapping[str, str]
 ) -> list[ResourceShortage]:
     """Return a pod's requests that do not fit. Resources unknown to the node are ignored."""
-    requests, in_use = admission_requests(pod), list(map(admission_requests, active_pods))
+    requests, in_use = (
+        pod_requests_with_pod_count(pod),
+        list(map(pod_requests_with_pod_count, active_pods)),
+    )
     capacities = resource_quantities_as_integers(parse_resources(allocatable))
     candidates = (
         ResourceShortage(
@@ -110,12 +113,14 @@ def find_resource_shortages(
     return [shortage for shortage in candidates if shortage.requested and shortage.missing > 0]
 
 
-def admission_requests(pod: Pod) -> dict[str, int]:
+def pod_requests_with_pod_count(pod: Pod) -> dict[str, int]:
     """Return a pod's resource requests as integers, plus 1 of the node's `pods` resource."""
     return {**resource_quantities_as_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
 
 
-def _check_sysctls(pod: Pod, allowed_unsafe_sysctls: Iterable[str]) -> PodRejection | None:
+def _reject_forbidden_sysctls(
+    pod: Pod, allowed_unsafe_sysctls: Iterable[str]
+) -> PodRejection | None:
     patterns = list(map(_normalize_sysctl, allowed_unsafe_sysctls))
     for sysctl in pod["spec"].get("securityContext", {}).get("sysctls", ()):
         name = _normalize_sysctl(sysctl["name"])
@@ -133,7 +138,7 @@ def _normalize_sysctl(name: str) -> str:
     return name.translate(_SWAP_SEPARATORS) if re.match(r"[^./]*/", name) else name
 
 
-def _check_operating_system(pod: Pod) -> PodRejection | None:
+def _reject_os_mismatch(pod: Pod) -> PodRejection | None:
     if labels_of(pod).get(LABEL_OS, _OPERATING_SYSTEM) != _OPERATING_SYSTEM:
         message = f"Failed to admit pod as the `{LABEL_OS}` label doesn't match node label"
         return PodRejection("PodOSSelectorNodeLabelDoesNotMatch", message)
@@ -143,7 +148,7 @@ def _check_operating_system(pod: Pod) -> PodRejection | None:
     return None
 
 
-def _check_node(pod: Pod, active_pods: Iterable[Pod], node: Node) -> PodRejection | None:
+def _check_pod_fits_node(pod: Pod, active_pods: Iterable[Pod], node: Node) -> PodRejection | None:
     """Check a pod against the Node's pressure, resources, labels and `NoExecute` taints."""
     spec = pod["spec"]
     if not has_critical_priority(pod):  # A critical pod preempts others instead.
@@ -154,10 +159,14 @@ def _check_node(pod: Pod, active_pods: Iterable[Pod], node: Node) -> PodRejectio
             first = shortages[0]
             return PodRejection(f"OutOf{first.resource}", first.message)
     if not RequiredNodeAffinityMatcher(spec).matches(name_of(node), labels_of(node)):
-        return _failed_predicate("NodeAffinity", "didn't match Pod's node affinity/selector")
+        return _predicate_failure_rejection(
+            "NodeAffinity", "didn't match Pod's node affinity/selector"
+        )
     taints = untolerated_blocking_taints(taints_of(node), spec.get("tolerations", ()))
     if any(taint["effect"] == "NoExecute" for taint in taints):
-        return _failed_predicate("TaintToleration", "had taints that the pod didn't tolerate")
+        return _predicate_failure_rejection(
+            "TaintToleration", "had taints that the pod didn't tolerate"
+        )
     return None
 
 
@@ -174,14 +183,16 @@ def _check_node_pressure(pod: Pod, node: Node) -> PodRejection | None:
     return PodRejection("Evicted", message) if pressures else None
 
 
-def _check_host_ports(pod: Pod, active_pods: Collection[Pod]) -> PodRejection | None:
+def _reject_host_port_conflicts(pod: Pod, active_pods: Collection[Pod]) -> PodRejection | None:
     if any(
         _do_host_ports_conflict(requested, used)
         for requested in host_ports_of(pod["spec"])
         for other in active_pods
         for used in host_ports_of(other["spec"])
     ):
-        return _failed_predicate("NodePorts", "didn't have free ports for the requested pod ports")
+        return _predicate_failure_rejection(
+            "NodePorts", "didn't have free ports for the requested pod ports"
+        )
     return None
 
 
@@ -193,5 +204,5 @@ def _do_host_ports_conflict(left: ContainerPort, right: ContainerPort) -> bool:
     )
 
 
-def _failed_predicate(name: str, detail: str) -> PodRejection:
+def _predicate_failure_rejection(name: str, detail: str) -> PodRejection:
     return PodRejection(name, f"Predicate {name} failed: node(s) {detail}")

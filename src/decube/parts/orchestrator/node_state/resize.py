@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.conditions import (
 )
 from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES
-from decube.parts.orchestrator.model.resize import RESIZABLE_RESOURCES, resources_of
+from decube.parts.orchestrator.model.resize import RESIZABLE_RESOURCES, resources_by_container
 from decube.parts.orchestrator.model.resource_lists import (
     enforced_pod_limits,
     format_resources,
@@ -20,7 +20,10 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
     resource_quantities_as_integers,
 )
-from decube.parts.orchestrator.node_state.admission import ResourceShortage, admission_requests
+from decube.parts.orchestrator.node_state.admission import (
+    ResourceShortage,
+    pod_requests_with_pod_count,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -32,14 +35,14 @@ _PENDING: Final = "PodResizePending"
 _IN_PROGRESS: Final = "PodResizeInProgress"
 
 
-class PodAllocation(NamedTuple):
+class PodResourceAllocation(NamedTuple):
     """A pod with its desired resources, and the requests that its node has allocated to it."""
 
     pod: Pod
     requests: Mapping[str, int]
 
 
-class ResizeState(NamedTuple):
+class PodResizeState(NamedTuple):
     """The progress of an in-place pod resize on a node.
 
     `allocated` and `actuated` are the pod with those resources. `deferral` is why its desired ones
@@ -52,8 +55,8 @@ class ResizeState(NamedTuple):
     progress: tuple[int, str] | None = None
 
 
-def find_resize_deferral(
-    pod: Pod, allocations: Collection[PodAllocation], allocatable: Mapping[str, str]
+def resize_deferral_reason(
+    pod: Pod, allocations: Collection[PodResourceAllocation], allocatable: Mapping[str, str]
 ) -> str:
     """Return why a pod's desired requests do not fit now, or "". Like `retryPendingResizes`.
 
@@ -64,8 +67,8 @@ def find_resize_deferral(
     used: Counter[str] = Counter()
     for allocation in allocations:
         used.update(allocation.requests)
-    for candidate, allocated in sorted(allocations, key=_resize_order):
-        desired = admission_requests(candidate)
+    for candidate, allocated in sorted(allocations, key=_pending_resize_sort_key):
+        desired = pod_requests_with_pod_count(candidate)
         growth = Counter({name: desired.get(name, 0) for name in RESIZABLE_RESOURCES})
         growth -= Counter(allocated)
         shortages = (
@@ -83,7 +86,7 @@ def find_resize_deferral(
     return ""
 
 
-def _resize_order(allocation: PodAllocation) -> tuple[int, bool, bool, str, str]:
+def _pending_resize_sort_key(allocation: PodResourceAllocation) -> tuple[int, bool, bool, str, str]:
     pod = allocation.pod
     status = pod.get("status", {})
     since = find_condition(status.get("conditions"), _PENDING).get("lastTransitionTime") or ""
@@ -91,13 +94,19 @@ def _resize_order(allocation: PodAllocation) -> tuple[int, bool, bool, str, str]
     return -pod["spec"].get("priority", 0), not is_guaranteed, not since, since, uid_of(pod)
 
 
-def with_resize_status(status: PodStatus, resize: ResizeState, now: str) -> PodStatus:
+def pod_status_with_resize_state(status: PodStatus, resize: PodResizeState, now: str) -> PodStatus:
     """Return a pod's status with its allocated and actuated resources, and resize conditions."""
     status, spec = status.copy(), resize.actuated["spec"]
-    allocated, actuated = resources_of(resize.allocated), resources_of(resize.actuated)
+    allocated, actuated = (
+        resources_by_container(resize.allocated),
+        resources_by_container(resize.actuated),
+    )
     for field in ("initContainerStatuses", "containerStatuses"):
         if field in status:
-            status[field] = [_with_resources(item, allocated, actuated) for item in status[field]]
+            status[field] = [
+                _container_status_with_resources(item, allocated, actuated)
+                for item in status[field]
+            ]
     if requests := pod_requests(resize.allocated["spec"]):
         status["allocatedResources"] = format_resources(requests)
     status["resources"] = {}
@@ -115,7 +124,7 @@ def with_resize_status(status: PodStatus, resize: ResizeState, now: str) -> PodS
     return status
 
 
-def _with_resources(
+def _container_status_with_resources(
     status: ContainerStatus, allocated: PodResources, actuated: PodResources
 ) -> ContainerStatus:
     if "waiting" in status["state"] and not status.get("lastState"):
@@ -127,7 +136,7 @@ def _with_resources(
     return status
 
 
-def _resize_conditions(status: PodStatus, resize: ResizeState) -> dict[str, PodCondition]:
+def _resize_conditions(status: PodStatus, resize: PodResizeState) -> dict[str, PodCondition]:
     """Return the fields of each true pod resize condition, by condition type."""
     conditions: dict[str, PodCondition] = {}
     if resize.deferral:

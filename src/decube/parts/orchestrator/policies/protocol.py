@@ -48,7 +48,7 @@ class PeerIpUpdate(msgspec.Struct, rename="camel", omit_defaults=True):
     removed_ipv6: dict[str, list[str]] = {}
     added_ipv6: dict[str, list[str]] = {}
 
-    def removed_and_added(
+    def removed_and_added_ips(
         self, family: IpFamily
     ) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
         """Return the removed and the added IPs of a family, each by the name of their set."""

@@ -39,47 +39,49 @@ _RULES_SKIPPED: Final = (
 _compilers: WeakKeyDictionary[CustomResourceVersion, RuleCompiler] = WeakKeyDictionary()
 
 
-async def finish_validation(attributes: AdmissionAttributes, errors: FieldErrorList) -> None:
+async def run_cel_and_raise_if_invalid(
+    attributes: AdmissionAttributes, errors: FieldErrorList
+) -> None:
     """Run CEL validation, and raise `StatusError` if it or the earlier validation found errors."""
     kind, new, old = attributes.kind, attributes.new or {}, attributes.old
     if kind.custom is not None:
-        await _evaluate_rules(kind.custom, attributes, errors)
+        await _evaluate_crd_validation_rules(kind.custom, attributes, errors)
     elif kind is CUSTOM_RESOURCE_DEFINITIONS and not errors:
         if old is None or old["spec"]["versions"] != new["spec"]["versions"]:
-            errors += await _find_new_errors(_find_errors_of_crd, attributes)
+            errors += await _errors_introduced_by_write(_find_crd_cel_rule_errors, attributes)
     elif kind.group == _ADMISSION_GROUP and attributes.options.subresource != "status":
-        errors += await _find_new_errors(_find_errors_of_admission_config, attributes)
+        errors += await _errors_introduced_by_write(_find_admission_cel_errors, attributes)
     if errors:
         raise invalid(kind, new["metadata"].get("name", ""), errors)
 
 
-async def _evaluate_rules(
+async def _evaluate_crd_validation_rules(
     custom: CustomResourceVersion, attributes: AdmissionAttributes, errors: FieldErrorList
 ) -> None:
     new, old = attributes.new or {}, attributes.old
     schema = get_compiled_schema(custom).structural_schema
-    if not schema.has_cel_rules or _is_finalization(new, old):
+    if not schema.has_cel_rules or _is_metadata_update_while_deleting(new, old):
         return
     if any(error.reason in _BLOCKING_REASONS for error in errors):
         errors.invalid("<nil>", None, _RULES_SKIPPED)
         return
-    from decube.parts.orchestrator.cel.execution import run_metered
+    from decube.parts.orchestrator.cel.execution import run_with_step_limit
     from decube.parts.orchestrator.registry.custom.rules.compiler import RuleCompiler
-    from decube.parts.orchestrator.registry.custom.rules.validator import RuleValidator
+    from decube.parts.orchestrator.registry.custom.rules.validator import CelRuleValidator
 
     compiler = _compilers.get(custom) or _compilers.setdefault(custom, RuleCompiler(schema))
 
-    def validate() -> RuleValidator:
-        validator = RuleValidator(compiler)
+    def validate() -> CelRuleValidator:
+        validator = CelRuleValidator(compiler)
         validator.validate_object(new, old)
         return validator
 
-    validator = await run_metered(validate)
+    validator = await run_with_step_limit(validate)
     errors += validator.errors
     attributes.options.add_warnings(validator.warnings)
 
 
-def _is_finalization(new: Object, old: Object | None) -> bool:
+def _is_metadata_update_while_deleting(new: Object, old: Object | None) -> bool:
     """Return whether an update changes only the metadata of an object that is being deleted.
 
     CEL rules are skipped then, so that a failing rule cannot block the removal of finalizers.
@@ -89,7 +91,7 @@ def _is_finalization(new: Object, old: Object | None) -> bool:
     return {**new, "metadata": None} == {**old, "metadata": None}
 
 
-async def _find_new_errors(
+async def _errors_introduced_by_write(
     find_errors: Callable[[Object], Awaitable[FieldErrorList]], attributes: AdmissionAttributes
 ) -> FieldErrorList:
     """Return the new object's errors that the old one did not have; warn about the others."""
@@ -105,22 +107,24 @@ async def _find_new_errors(
     return FieldErrorList(error for error in errors if error not in stored)
 
 
-async def _find_errors_of_crd(crd: Object) -> FieldErrorList:
-    schemas = await offload(LARGE, _schemas_with_rules, crd)
+async def _find_crd_cel_rule_errors(crd: Object) -> FieldErrorList:
+    schemas = await offload(LARGE, _crd_schemas_with_cel_rules, crd)
     if not schemas:
         return FieldErrorList()
-    from decube.parts.orchestrator.cel.execution import run_metered
-    from decube.parts.orchestrator.registry.custom.rules.definitions import find_rule_errors
+    from decube.parts.orchestrator.cel.execution import run_with_step_limit
+    from decube.parts.orchestrator.registry.custom.rules.definitions import find_cel_rule_errors
 
     def find_errors() -> FieldErrorList:
         return FieldErrorList(
-            error for path, schema in schemas.items() for error in find_rule_errors(schema, path)
+            error
+            for path, schema in schemas.items()
+            for error in find_cel_rule_errors(schema, path)
         )
 
-    return await run_metered(find_errors, is_large=True)
+    return await run_with_step_limit(find_errors, is_large=True)
 
 
-def _schemas_with_rules(crd: Object) -> dict[str, StructuralSchema]:
+def _crd_schemas_with_cel_rules(crd: Object) -> dict[str, StructuralSchema]:
     """Return a CRD's schemas that have CEL rules, by field path; a shared schema only once."""
     sources = [version["schema"]["openAPIV3Schema"] for version in crd["spec"]["versions"]]
     by_path = {
@@ -136,13 +140,13 @@ def _schemas_with_rules(crd: Object) -> dict[str, StructuralSchema]:
     }
 
 
-async def _find_errors_of_admission_config(item: Object) -> FieldErrorList:
+async def _find_admission_cel_errors(item: Object) -> FieldErrorList:
     has_conditions = any(webhook.get("matchConditions") for webhook in item.get("webhooks") or ())
     if not has_conditions and not item["kind"].endswith("Policy"):
         return FieldErrorList()
-    from decube.parts.orchestrator.cel.execution import run_metered
+    from decube.parts.orchestrator.cel.execution import run_with_step_limit
     from decube.parts.orchestrator.registry.admission.expressions.definitions import (
-        find_expression_errors,
+        find_cel_compile_errors,
     )
 
-    return await run_metered(partial(find_expression_errors, item))
+    return await run_with_step_limit(partial(find_cel_compile_errors, item))

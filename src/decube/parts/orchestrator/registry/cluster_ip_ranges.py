@@ -20,17 +20,17 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 
-class _Metadata(msgspec.Struct, rename="camel"):
+class _ServiceCidrMetadata(msgspec.Struct, rename="camel"):
     deletion_timestamp: str = ""
 
 
-class _Spec(msgspec.Struct):
+class _ServiceCidrSpec(msgspec.Struct):
     cidrs: list[str]
 
 
 class _PartialServiceCidr(msgspec.Struct):
-    metadata: _Metadata
-    spec: _Spec
+    metadata: _ServiceCidrMetadata
+    spec: _ServiceCidrSpec
 
 
 class ClusterIpRanges:
@@ -50,18 +50,20 @@ class ClusterIpRanges:
                         unchanged = has_revision(row.key, row.mod_revision)
                         self._conditions.setdefault(cidr, unchanged)
 
-    def of_family(self, family: str) -> list[AllocationRange]:
+    def ranges_of_ip_family(self, family: str) -> list[AllocationRange]:
         """Return the cluster IP ranges of one IP family (IPv4 or IPv6)."""
         return [cluster_ip_range(cidr) for cidr in self._conditions if ip_family_of(cidr) == family]
 
-    def has_all(self, addresses: Iterable[str]) -> bool:
+    def contains_all_addresses(self, addresses: Iterable[str]) -> bool:
         """Return whether every IP address lies in one of the cluster IP ranges."""
-        return all(map(self._cidr_of, addresses))
+        return all(map(self._find_cidr_containing_ip, addresses))
 
-    def conditions_for(self, addresses: Iterable[str]) -> tuple[Compare, ...]:
+    def txn_conditions_cidrs_unchanged(self, addresses: Iterable[str]) -> tuple[Compare, ...]:
         """Return transaction conditions that the ServiceCIDRs of these IPs are unchanged."""
-        return tuple(filter(None, (self._conditions[self._cidr_of(ip)] for ip in addresses)))
+        return tuple(
+            filter(None, (self._conditions[self._find_cidr_containing_ip(ip)] for ip in addresses))
+        )
 
-    def _cidr_of(self, address: str) -> str:
+    def _find_cidr_containing_ip(self, address: str) -> str:
         matches = (cidr for cidr in self._conditions if cluster_ip_range(cidr).contains(address))
         return next(matches, "")

@@ -107,7 +107,9 @@ class ObjectDeleter:
             is_gone = isinstance(write, Delete)
             if write is None or options.dry_run:
                 return item, is_gone
-            marked = await self._end_grace_period(store, kind, row, item) if is_gone else None
+            marked = (
+                await self._store_zero_grace_period(store, kind, row, item) if is_gone else None
+            )
             row = marked or row
             try:
                 outcome = await compare_and_swap(store, row, write, extra, frees_space=True)
@@ -132,7 +134,7 @@ class ObjectDeleter:
             row = outcome
         raise conflict(kind, key[1])
 
-    async def _end_grace_period(
+    async def _store_zero_grace_period(
         self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
     ) -> KeyValue | None:
         """Store a grace period of zero in a terminating pod, so that watches see it as MODIFIED.

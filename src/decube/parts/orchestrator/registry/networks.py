@@ -68,7 +68,7 @@ async def load_or_initialize_cluster_networks(
             read_cluster_networks_on_standby(store) if is_standby else read_cluster_networks(store)
         )
     except _CorruptClusterNetworks as damage:
-        recorded = await _rebuild_damaged_record(store, configured, damage)
+        recorded = await _infer_networks_from_ips_in_use(store, configured, damage)
         if not is_standby:
             with suppress(Exhausted):
                 await store.txn(Txn(success=(_operation_to_store_cluster_networks(recorded),)))
@@ -76,7 +76,7 @@ async def load_or_initialize_cluster_networks(
         _log.error(message)
         report_repair(f"{message}: check these values, then restart the server")
     if recorded is None:
-        recorded = chosen = _complete_settings(configured, local_networks)
+        recorded = chosen = _default_unset_network_settings(configured, local_networks)
         if not is_standby:
             with suppress(Exhausted):  # A full store must start. The leader records them later.
                 recorded = await store_cluster_networks_if_absent(store, chosen)
@@ -125,7 +125,7 @@ async def store_cluster_networks_if_absent(
     return await read_cluster_networks(store) or networks
 
 
-def _complete_settings(
+def _default_unset_network_settings(
     configured: Mapping[str, str], local_networks: Collection[str] = ()
 ) -> ClusterNetworks:
     """Default the unset pod network, service network and domain. Raises `Invalid` on a conflict."""
@@ -135,7 +135,7 @@ def _complete_settings(
     return networks
 
 
-async def _rebuild_damaged_record(
+async def _infer_networks_from_ips_in_use(
     store: Store, configured: Mapping[str, str], damage: _CorruptClusterNetworks
 ) -> ClusterNetworks:
     """Infer the cluster's networks from the IPs in use, after the stored record was corrupted.
@@ -144,7 +144,7 @@ async def _rebuild_damaged_record(
     """
     candidates = {**CANDIDATES, **{name: (value,) for name, value in configured.items()}}
     for name, keys, field, families in _ADDRESSES_IN_USE:
-        async for address in _read_addresses(store, keys, field):
+        async for address in _read_ip_addresses_in_use(store, keys, field):
             candidates[name] = tuple(
                 value
                 for value in candidates[name]
@@ -156,10 +156,10 @@ async def _rebuild_damaged_record(
                     hint="set orchestrator.pod_network, service_network and cluster_domain to the "
                     "cluster's values",
                 ) from damage
-    return _complete_settings({name: values[0] for name, values in candidates.items()})
+    return _default_unset_network_settings({name: values[0] for name, values in candidates.items()})
 
 
-async def _read_addresses(
+async def _read_ip_addresses_in_use(
     store: Store, keys: KeyRange, field: str
 ) -> AsyncIterator[IPv4Interface | IPv6Interface]:
     """Yield each object's first IPv4 and IPv6 address; older releases stored arbitrary others."""

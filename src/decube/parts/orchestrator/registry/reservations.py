@@ -71,7 +71,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     held = _service_ip_and_port_reservations(cast("Service", old_item)) if old_item else set()
     taken = await _read_reserved_ips_and_ports(store) if read_all else set()
     ranges = ClusterIpRanges(networks)
-    if read_all or not ranges.has_all(_requested_cluster_ips(service, held)):
+    if read_all or not ranges.contains_all_addresses(_requested_cluster_ips(service, held)):
         await ranges.read_service_cidrs(store)
     allocator = _ServiceIpAndPortAllocator(service, ranges, held, taken)
     allocator.allocate(is_new=old_item is None)
@@ -89,7 +89,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
         *_operations_to_delete_reservations(removed),
     )
     compares = tuple(is_absent(key) for key in keys)
-    compares += ranges.conditions_for(addresses)
+    compares += ranges.txn_conditions_cidrs_unchanged(addresses)
     return cast("Object", allocator.service), ExtraTxnOperations(compares, writes)
 
 
@@ -242,7 +242,7 @@ class _ServiceIpAndPortAllocator:
         """Reserve a cluster IP for each of `ipFamilies`: the specified one, or a free one."""
         addresses = list(spec.get("clusterIPs", ()))
         for index, family in enumerate(spec["ipFamilies"]):
-            pools = self._ranges.of_family(family)
+            pools = self._ranges.ranges_of_ip_family(family)
             if index == len(addresses):
                 name = name_of(self.service)
                 message = f'failed to allocate a serviceIP for Service "{name}": range is full'

@@ -34,7 +34,7 @@ from decube.parts.orchestrator.registry.admission.plugins.node_restriction impor
 )
 from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.binding import bind_pod_to_node
-from decube.parts.orchestrator.registry.cel_validation import finish_validation
+from decube.parts.orchestrator.registry.cel_validation import run_cel_and_raise_if_invalid
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.creation import ObjectCreator
 from decube.parts.orchestrator.registry.decoding import decode_request_object
@@ -219,7 +219,7 @@ class Registry:
         store = store_with_version_conversion(self._store, kind, self._converter)
         row = await read_key_value_or_raise(store, kind, *key)
         for attempt in range(_ATTEMPTS_MAX):
-            old, new, weight = await _compute_old_new_and_cpu_cost(kind, row, change, options)
+            old, new, weight = await _decode_and_change_stored_object(kind, row, change, options)
             expected_version = new["metadata"].pop("resourceVersion", "")
             if expected_version not in ("", "0", str(row.mod_revision)):
                 raise conflict(kind, key[1])
@@ -413,11 +413,11 @@ class Registry:
             self.networks,
             is_mutated=new is not unmutated,
         )
-        await finish_validation(attributes, errors)
+        await run_cel_and_raise_if_invalid(attributes, errors)
         return new
 
 
-async def _compute_old_new_and_cpu_cost(
+async def _decode_and_change_stored_object(
     kind: ResourceKind, row: KeyValue, change: Callable[[Object], Object], options: WriteOptions
 ) -> tuple[Object, Object, int]:
     """Decode and update a stored object. Return the old object, the new one and the CPU cost."""

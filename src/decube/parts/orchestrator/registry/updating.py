@@ -57,7 +57,7 @@ def prepare_and_validate_update(
     elif is_mutated:
         strategy.prepare_for_status_update(new, old)
     if errors := _validate_update(attributes, new, old):
-        errors = _without_errors_of_stored_object(attributes, errors)
+        errors = _drop_preexisting_errors(attributes, errors)
     if not errors and not subresource:
         attributes.options.add_warnings(strategy.warnings_on_update(new, old))
     return errors
@@ -78,7 +78,7 @@ def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) 
     return strategy.prepend_metadata_errors(attributes.kind, new, errors)
 
 
-def _without_errors_of_stored_object(
+def _drop_preexisting_errors(
     attributes: AdmissionAttributes, errors: FieldErrorList
 ) -> FieldErrorList:
     """Drop the errors that the stored object has too, so that stricter rules leave it writable.
@@ -96,17 +96,19 @@ def _without_errors_of_stored_object(
     of_update = (
         _validate_update(attributes, attributes.new or {}, stored) if lacked_defaults else errors
     )
-    tolerated = Counter(map(_without_indexes, _validate_update(attributes, stored, stored)))
+    tolerated = Counter(
+        map(_error_key_without_list_indexes, _validate_update(attributes, stored, stored))
+    )
     fields = {error.field for error in errors}
     remaining = FieldErrorList()
     for error in of_update:
-        tolerated[key := _without_indexes(error)] -= 1
+        tolerated[key := _error_key_without_list_indexes(error)] -= 1
         if tolerated[key] < 0 and error.field in fields:
             remaining.append(error)
     return errors if of_update.is_truncated else remaining
 
 
-def _without_indexes(error: FieldError) -> tuple[str, str]:
+def _error_key_without_list_indexes(error: FieldError) -> tuple[str, str]:
     """Return an error's field path without list indexes and its message, to compare errors."""
     return re.sub(r"\[\d+\]", "", error.field), error.message
 

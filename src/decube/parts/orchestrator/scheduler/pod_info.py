@@ -21,7 +21,7 @@ import msgspec
 from decube.model.selector import Operator, Requirement, Selector
 from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME, LABEL_ZONE
 from decube.parts.orchestrator.model.pods import is_sidecar
-from decube.parts.orchestrator.model.resize import may_have_been_resized
+from decube.parts.orchestrator.model.resize import may_pod_have_been_resized
 from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     MEMORY,
@@ -157,7 +157,7 @@ class PodInfoCache:
                 metadata.labels,
                 bool(metadata.deletion_timestamp),
                 _is_replica_set_pod(pod),
-                _claim_names(pod),
+                _pod_claim_names(pod),
                 _ephemeral_claim_names_and_owner_uids(pod),
                 spec,
             )
@@ -165,17 +165,19 @@ class PodInfoCache:
         info = self._infos.get(signature)
         if info is None:
             info = self._infos[signature] = _new_pod_info(pod, spec)
-        if not may_have_been_resized(metadata.generation):
+        if not may_pod_have_been_resized(metadata.generation):
             return info
         # A pod that shrinks frees nothing until its node has resized it.
-        requests = _requests_including_status(info.requests, pod.status)
+        requests = _max_of_spec_and_status_requests(info.requests, pod.status)
         if requests == info.requests:
             return info
         signature += self._encoder.encode(requests)
         return self._infos.setdefault(signature, replace(info, requests=requests))
 
 
-def _requests_including_status(desired: Mapping[str, int], status: PodStatus) -> dict[str, int]:
+def _max_of_spec_and_status_requests(
+    desired: Mapping[str, int], status: PodStatus
+) -> dict[str, int]:
     """Return the maximum of a pod's desired, allocated and actuated requests."""
     requests = dict(desired)
     for reported in (status.allocated_resources, status.resources.requests):
@@ -197,7 +199,7 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
         requests={**resource_quantities_as_integers(pod_requests(api_spec)), POD_COUNT: 1},
         non_zero_requests=(non_zero[CPU].milli_value, non_zero[MEMORY].value),
         host_ports=_pod_host_ports(spec),
-        claims=_claim_names(pod),
+        claims=_pod_claim_names(pod),
         ephemeral_claims=_ephemeral_claim_names_and_owner_uids(pod),
         required_affinity=tuple(_parse_affinity_term(term, pod) for term in affinity.required),
         required_anti_affinity=tuple(
@@ -224,7 +226,7 @@ def _pod_host_ports(spec: PodSpec) -> tuple[ContainerPort, ...]:
     return tuple(port for container in containers for port in container.ports if port.host_port)
 
 
-def _claim_names(pod: Pod) -> tuple[str, ...]:
+def _pod_claim_names(pod: Pod) -> tuple[str, ...]:
     return tuple(
         ephemeral_claim_name(pod.metadata.name, volume.name)
         if volume.persistent_volume_claim is None

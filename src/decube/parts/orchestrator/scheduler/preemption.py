@@ -71,7 +71,7 @@ def find_preemption_node_and_victims(
     candidates: list[_PreemptionCandidate] = []
     for row in resolvable[:attempts_max]:
         node = cache.nodes.names[row]
-        potential, protected = _potential_victims_and_pdb_protected_keys(cache, node, pod.priority)
+        potential, protected = _potential_preemption_victims(cache, node, pod.priority)
         if not potential:
             reasons[_NO_VICTIMS] += 1
             continue
@@ -91,7 +91,7 @@ def find_preemption_node_and_victims(
 
 def _has_only_resource_constraints(cache: SchedulerCache, pod: PodInfo) -> bool:
     """Return whether a pod can conflict with other pods only over resources such as CPU."""
-    terms = cache.pod_counts.term_counts_selecting_pod(pod)
+    terms = cache.pod_counts.affinity_term_counts_matching_pod(pod)
     return not (
         any(existing.is_required_anti_affinity for existing, _ in terms)
         or pod.host_ports
@@ -101,7 +101,7 @@ def _has_only_resource_constraints(cache: SchedulerCache, pod: PodInfo) -> bool:
     )
 
 
-def _potential_victims_and_pdb_protected_keys(
+def _potential_preemption_victims(
     cache: SchedulerCache, node: str, priority: int
 ) -> tuple[Victims, set[ObjectKey]]:
     """Return the pods on a node that could be preempted, and the subset that a PDB protects.

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.service_proxy.table import (
     EXTERNAL_OFFSET,
     load_balancing_chain_name,
     nft_load_balancing_chain_script,
-    table_of,
+    service_table_name,
 )
 
 if TYPE_CHECKING:
@@ -56,12 +56,12 @@ class NftablesChangeSet:
         """Record the nftables changes for an added, changed or removed Service address."""
         self._update_verdict_map("services", address, _nft_verdict(old), _nft_verdict(new))
         old, new = old or _NO_FRONTEND, new or _NO_FRONTEND
-        self._update_endpoints(address, 0, old, new)
+        self._update_endpoint_maps(address, 0, old, new)
         if old.external_endpoints is not None or new.external_endpoints is not None:
-            views = _as_seen_by_external_clients(old), _as_seen_by_external_clients(new)
+            views = _frontend_for_external_traffic(old), _frontend_for_external_traffic(new)
             verdicts = (_nft_verdict(view, is_external=True) for view in views)
             self._update_verdict_map("services_for_others", address, *verdicts)
-            self._update_endpoints(
+            self._update_endpoint_maps(
                 address, EXTERNAL_OFFSET, *(view or _NO_FRONTEND for view in views)
             )
         if old.source_ranges or new.source_ranges:
@@ -78,7 +78,7 @@ class NftablesChangeSet:
 
     def to_nft_script(self) -> str:
         """Return these changes as `nft` commands, or "" if there are none."""
-        lines, table = [self.new_chains_script], table_of(self.family)
+        lines, table = [self.new_chains_script], service_table_name(self.family)
         removed = [f"{address} . {index}" for address, index, _ in self.removed_slots]
         added = [f"{address} . {index} : {target}" for address, index, target in self.added_slots]
         for action, sets in (
@@ -114,19 +114,19 @@ class NftablesChangeSet:
                 self.new_chains_script += nft_load_balancing_chain_script(self.family, chain)
             self.added.setdefault(map_name, []).append(f"{address} : {new}")
 
-    def _update_endpoints(
+    def _update_endpoint_maps(
         self, address: str, first_index: int, old: ServiceFrontend, new: ServiceFrontend
     ) -> None:
         if not (old.affinity_timeout_s or new.affinity_timeout_s):
-            self._update_slots(address, first_index, old.endpoints, new.endpoints)
+            self._diff_endpoints_by_index(address, first_index, old.endpoints, new.endpoints)
             return
-        old_slots, old_ids = _slots_and_id_elements(address, first_index, old)
-        new_slots, new_ids = _slots_and_id_elements(address, first_index, new)
+        old_slots, old_ids = _endpoint_map_elements(address, first_index, old)
+        new_slots, new_ids = _endpoint_map_elements(address, first_index, new)
         self.removed_slots += sorted(old_slots - new_slots)
         self.added_slots += sorted(new_slots - old_slots)
         self.update_set("endpoint_ids", old_ids, new_ids)
 
-    def _update_slots(
+    def _diff_endpoints_by_index(
         self, address: str, first_index: int, old: tuple[str, ...], new: tuple[str, ...]
     ) -> None:
         if old == new:
@@ -143,7 +143,7 @@ class NftablesChangeSet:
                     self.added_slots.append((address, index, new_endpoint))
 
 
-def _slots_and_id_elements(
+def _endpoint_map_elements(
     address: str, first_index: int, frontend: ServiceFrontend
 ) -> tuple[set[Slot], list[str]]:
     """Return a Service address's elements of the nftables maps `endpoints` and `endpoint_ids`.
@@ -166,7 +166,7 @@ def _slots_and_id_elements(
     )
 
 
-def _as_seen_by_external_clients(frontend: ServiceFrontend) -> ServiceFrontend | None:
+def _frontend_for_external_traffic(frontend: ServiceFrontend) -> ServiceFrontend | None:
     if frontend.external_endpoints is None:
         return None
     return frontend._replace(endpoints=frontend.external_endpoints)

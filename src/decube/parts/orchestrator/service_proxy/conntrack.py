@@ -30,7 +30,7 @@ class ConntrackEntry(NamedTuple):
     endpoint: str
 
 
-def raise_close_wait_timeout() -> None:
+def increase_tcp_close_wait_timeout() -> None:
     """Keep the NAT of half-closed TCP connections for an hour, as kube-proxy does.
 
     Leaves the sysctl unchanged if an administrator has set it, or if it is not writable.
@@ -40,7 +40,9 @@ def raise_close_wait_timeout() -> None:
             _CLOSE_WAIT_TIMEOUT.write_text(_CLOSE_WAIT_S)
 
 
-async def clean_stale_entries(family: IpFamily, endpoints: Mapping[str, Collection[str]]) -> None:
+async def clean_stale_conntrack_entries(
+    family: IpFamily, endpoints: Mapping[str, Collection[str]]
+) -> None:
     """Delete the UDP conntrack entries of Service addresses that point to removed endpoints.
 
     Like kube-proxy's `conntrack.CleanStaleEntries`. Raises `Unavailable`.

@@ -46,7 +46,9 @@ def select_endpoints(
                     hints[target] = endpoint["hints"] or {}
             elif conditions.get("terminating") and conditions.get("serving") is not False:
                 terminating[target] = endpoint.get("nodeName") == node
-    preferred = _follow_hints(hints, node, zone) if hints and len(hints) == len(ready) else ()
+    preferred = (
+        _filter_by_topology_hints(hints, node, zone) if hints and len(hints) == len(ready) else ()
+    )
     return SelectedEndpoints(
         preferred or tuple(ready or terminating),
         _local_endpoints(ready) or _local_endpoints(terminating),
@@ -62,7 +64,9 @@ def canonical_ip(ip: str) -> str:
         raise ValueError(f"{ip} is not an IPv6 address") from None
 
 
-def _follow_hints(hints: Mapping[str, EndpointHints], node: str, zone: str) -> tuple[str, ...]:
+def _filter_by_topology_hints(
+    hints: Mapping[str, EndpointHints], node: str, zone: str
+) -> tuple[str, ...]:
     """Return the endpoints whose topology hints name a node, or else its zone, or else none.
 
     Like kube-proxy's `topologyModeFromHints`: a kind of hint counts only if all endpoints have it.

@@ -74,20 +74,20 @@ class NetlinkBatch(NamedTuple):
 
 def service_table_exists(family: IpFamily) -> bool:
     """Return whether the nftables table of Services exists. Blocks. Raises `Unavailable`."""
-    with _errors_as_unavailable(), NetlinkClient(NETLINK_NETFILTER) as kernel:
+    with _convert_os_errors_to_unavailable(), NetlinkClient(NETLINK_NETFILTER) as kernel:
         try:
-            return bool(kernel.request(_NFT_MSG_GETTABLE, _encode_table(family)))
+            return bool(kernel.request(_NFT_MSG_GETTABLE, _encode_table_message_header(family)))
         except FileNotFoundError:
             return False
 
 
-def list_remembered_clients(family: IpFamily) -> dict[str, list[str]]:
+def list_session_affinity_entries(family: IpFamily) -> dict[str, list[str]]:
     """Return the entries of each session affinity map in nft syntax, with remaining timeouts.
 
     Blocks. Raises `Unavailable`.
     """
-    table, clients = _encode_table(family), {}
-    with _errors_as_unavailable(), NetlinkClient(NETLINK_NETFILTER) as kernel:
+    table, clients = _encode_table_message_header(family), {}
+    with _convert_os_errors_to_unavailable(), NetlinkClient(NETLINK_NETFILTER) as kernel:
         sets = [
             decode_attributes(set_, _FIELD_BYTES) for set_ in kernel.dump(_NFT_MSG_GETSET, table)
         ]
@@ -95,7 +95,9 @@ def list_remembered_clients(family: IpFamily) -> dict[str, list[str]]:
             if "clients_" in name:
                 request = table + encode_string_attribute(_NFTA_SET_NAME, name)
                 # A dump repeats elements if the map is resized meanwhile.
-                by_key = dict(_decode_clients(kernel.dump(_NFT_MSG_GETSETELEM, request)))
+                by_key = dict(
+                    _decode_session_affinity_entries(kernel.dump(_NFT_MSG_GETSETELEM, request))
+                )
                 clients[name] = [f"{key} {rest}" for key, rest in by_key.items()]
     return clients
 
@@ -105,7 +107,7 @@ def can_send_elements_by_netlink(delta: NftablesChangeSet) -> bool:
     return _INTERVAL_SETS.isdisjoint((*delta.removed, *delta.added))
 
 
-def encode_batch(deltas: Iterable[NftablesChangeSet]) -> NetlinkBatch:
+def encode_nftables_batch(deltas: Iterable[NftablesChangeSet]) -> NetlinkBatch:
     """Encode changes of set elements as one nftables transaction."""
     messages = [encode_message(_NFNL_MSG_BATCH_BEGIN, NLM_F_REQUEST, 0, _BATCH_HEADER)]
     for delta in deltas:
@@ -129,14 +131,14 @@ def encode_batch(deltas: Iterable[NftablesChangeSet]) -> NetlinkBatch:
     return NetlinkBatch(b"".join(messages), last)
 
 
-def send_batch(batch: NetlinkBatch) -> None:
+def send_netlink_batch(batch: NetlinkBatch) -> None:
     """Commit a transaction, and wait for the kernel's ACK. Blocks. Raises `Unavailable`."""
     if batch.last_sequence and (error := _send_and_read_errno(batch)):
         raise Unavailable(f"the kernel does not change the services: {os.strerror(-error)}")
 
 
 @contextmanager
-def _errors_as_unavailable() -> Iterator[None]:
+def _convert_os_errors_to_unavailable() -> Iterator[None]:
     try:
         yield
     except OSError as error:
@@ -148,7 +150,7 @@ def _send_and_read_errno(batch: NetlinkBatch) -> int:
     """Send netlink messages to the kernel. Return the first error as a negative errno, or 0."""
     error, sequence = 0, -1
     with (
-        _errors_as_unavailable(),
+        _convert_os_errors_to_unavailable(),
         socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, NETLINK_NETFILTER) as kernel,
     ):
         kernel.settimeout(_TIMEOUT_S)
@@ -156,13 +158,13 @@ def _send_and_read_errno(batch: NetlinkBatch) -> int:
         kernel.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, 2 * len(batch.messages))
         kernel.send(batch.messages)
         while not error and sequence != batch.last_sequence:
-            for sequence, error in _parse_acks(kernel.recv(1 << 16)):  # noqa: B007
+            for sequence, error in _parse_netlink_acks(kernel.recv(1 << 16)):  # noqa: B007
                 if error:
                     break
     return error
 
 
-def _parse_acks(data: bytes) -> Iterator[tuple[int, int]]:
+def _parse_netlink_acks(data: bytes) -> Iterator[tuple[int, int]]:
     """Yield the sequence number and error code of each `NLMSG_ERROR` message. 0 is an ACK."""
     offset = 0
     while offset < len(data):
@@ -172,7 +174,7 @@ def _parse_acks(data: bytes) -> Iterator[tuple[int, int]]:
         offset += max(MESSAGE_HEADER.size, length + 3 & ~3)
 
 
-def _decode_clients(payloads: Iterable[bytes]) -> Iterator[tuple[int, str]]:
+def _decode_session_affinity_entries(payloads: Iterable[bytes]) -> Iterator[tuple[int, str]]:
     """Yield the client key, timeout and value of each entry in a session affinity map dump."""
     for payload in payloads:
         elements = decode_attributes(payload, _FIELD_BYTES).get(_NFTA_SET_ELEM_LIST_ELEMENTS, b"")
@@ -189,7 +191,7 @@ def _decode_clients(payloads: Iterable[bytes]) -> Iterator[tuple[int, str]]:
             yield client, f"timeout {left_ms // 1000 + 1}s : {endpoint_id}"
 
 
-def _encode_table(family: IpFamily) -> bytes:
+def _encode_table_message_header(family: IpFamily) -> bytes:
     """Encode the netlink header and attribute that identify the nftables table of Services."""
     nfgenmsg = struct.pack("=B3x", _SOCKET_FAMILIES[family])
     return nfgenmsg + encode_string_attribute(_NFTA_TABLE_NAME, TABLE_NAME)
@@ -199,7 +201,9 @@ def _split_set_elements_into_payloads(
     family: IpFamily, set_name: str, elements: Sequence[bytes]
 ) -> Iterator[bytes]:
     """Split the encoded elements of a set into message payloads."""
-    prefix = _encode_table(family) + encode_string_attribute(_NFTA_SET_NAME, set_name)
+    prefix = _encode_table_message_header(family) + encode_string_attribute(
+        _NFTA_SET_NAME, set_name
+    )
     for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
         chunk = elements[start : start + _ELEMENTS_PER_MESSAGE]
         yield prefix + encode_nested_attribute(_NFTA_SET_ELEM_LIST_ELEMENTS, *chunk)

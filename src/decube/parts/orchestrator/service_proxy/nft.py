@@ -15,7 +15,7 @@ from decube.kit.errors import Internal, Unavailable
 from decube.kit.net.ip_families import IPV4, IPV6
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.model.nftables_syntax import nft_delete_table_script
-from decube.parts.orchestrator.service_proxy.nftables_monitor import own_transaction
+from decube.parts.orchestrator.service_proxy.nftables_monitor import track_own_nftables_transaction
 from decube.parts.orchestrator.service_proxy.table import (
     TABLE_NAME,
     OptionalServiceFeature,
@@ -49,7 +49,7 @@ async def commit_transaction(script: Iterable[str], *, is_dry_run: bool = False)
     if is_dry_run:
         await _run_nft(script, "--check")
     else:
-        with own_transaction():
+        with track_own_nftables_transaction():
             await _run_nft(script)
 
 

@@ -17,14 +17,14 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.service_proxy.change_set import NftablesChangeSet
 from decube.parts.orchestrator.service_proxy.conntrack import (
-    clean_stale_entries,
-    raise_close_wait_timeout,
+    clean_stale_conntrack_entries,
+    increase_tcp_close_wait_timeout,
 )
 from decube.parts.orchestrator.service_proxy.netlink import (
     can_send_elements_by_netlink,
-    encode_batch,
-    list_remembered_clients,
-    send_batch,
+    encode_nftables_batch,
+    list_session_affinity_entries,
+    send_netlink_batch,
     service_table_exists,
 )
 from decube.parts.orchestrator.service_proxy.nft import (
@@ -32,16 +32,16 @@ from decube.parts.orchestrator.service_proxy.nft import (
     commit_transaction,
     find_unsupported_nftables_features,
 )
-from decube.parts.orchestrator.service_proxy.nftables_monitor import own_transaction
+from decube.parts.orchestrator.service_proxy.nftables_monitor import track_own_nftables_transaction
 from decube.parts.orchestrator.service_proxy.table import (
     INITIAL_CHAINS,
     REMEMBERED_CLIENTS_MAX,
     OptionalServiceFeature,
-    client_map_of_chain,
     nft_script_for_empty_table,
     required_service_features,
+    service_table_name,
+    session_affinity_map_name,
     strip_unsupported_features,
-    table_of,
 )
 
 if TYPE_CHECKING:
@@ -108,7 +108,7 @@ class NftablesProxier:
         frontends, sets = dict(self._frontends), dict(self._sets)
         empty_table = nft_script_for_empty_table(family, self._missing_features)
 
-        def commands() -> Iterator[str]:
+        def generate_nft_commands() -> Iterator[str]:
             delta = NftablesChangeSet(family, set(INITIAL_CHAINS))
             for name, elements in sets.items():
                 delta.update_set(name, (), elements)
@@ -116,7 +116,7 @@ class NftablesProxier:
                 delta.update_service_frontend(address, None, frontend)
             yield from (empty_table, delta.to_nft_script())
 
-        return commands()
+        return generate_nft_commands()
 
     def close(self) -> None:
         """Do nothing: the rules stay, so Services keep working while the agent restarts."""
@@ -124,13 +124,13 @@ class NftablesProxier:
     async def _sync_rules_once(self, desired: DesiredProxyState) -> None:
         """Try once to sync the nftables rules. Raises `Unavailable`, which requires a full sync."""
         is_full_sync, self.is_synced = not self.is_synced, False
-        deltas = self._diff_and_cache_table(desired, is_full_sync=is_full_sync)
+        deltas = self._pending_nftables_changes(desired, is_full_sync=is_full_sync)
         family = desired.family
         if not is_full_sync:
             await _commit_table_changes([*deltas])
         # In a thread, because the kernel can be busy with a large transaction.
         elif await asyncio.to_thread(service_table_exists, family):
-            clients = await asyncio.to_thread(_list_remembered_clients_or_none, family)
+            clients = await asyncio.to_thread(_list_affinity_entries_or_empty, family)
             # One transaction, so that the old rules apply until all new ones are loaded.
             await commit_transaction(self._nft_scripts_replacing_table(family, deltas, clients))
         else:
@@ -139,7 +139,8 @@ class NftablesProxier:
             creation = commit_transaction((empty_table, next(deltas).to_nft_script()))
             await _commit_transactions_pipelined(deltas, asyncio.ensure_future(creation))
         if is_full_sync:
-            raise_close_wait_timeout()  # Only now has the kernel loaded conntrack for certain.
+            # Only now has the kernel loaded conntrack for certain.
+            increase_tcp_close_wait_timeout()
         self.is_synced = True
 
     def _nft_scripts_replacing_table(
@@ -152,11 +153,11 @@ class NftablesProxier:
         yield nft_script_for_empty_table(family, self._missing_features)
         yield from (delta.to_nft_script() for delta in deltas if not delta.is_empty)
         if OptionalServiceFeature.AFFINITY not in self._missing_features:
-            for name in clients.keys() & map(client_map_of_chain, self._chains):
+            for name in clients.keys() & map(session_affinity_map_name, self._chains):
                 if elements := ", ".join(clients[name][:REMEMBERED_CLIENTS_MAX]):
-                    yield f"add element {table_of(family)} {name} {{ {elements} }}\n"
+                    yield f"add element {service_table_name(family)} {name} {{ {elements} }}\n"
 
-    def _diff_and_cache_table(
+    def _pending_nftables_changes(
         self, desired: DesiredProxyState, *, is_full_sync: bool
     ) -> Iterator[NftablesChangeSet]:
         """Yield the pending changes to the nftables table, one batch of Services at a time."""
@@ -215,13 +216,13 @@ class NftablesProxier:
             if address in desired.frontends
         }
 
-        def script_of(group: Sequence[str]) -> str:
+        def nft_script_for_addresses(group: Sequence[str]) -> str:
             delta = NftablesChangeSet(desired.family, set(INITIAL_CHAINS))
             for address in group:
                 delta.update_service_frontend(address, None, frontends[address])
             return nft_script_for_empty_table(desired.family, missing) + delta.to_nft_script()
 
-        rejected = await bisect_failing_transaction(list(frontends), script_of)
+        rejected = await bisect_failing_transaction(list(frontends), nft_script_for_addresses)
         if (
             missing.keys() != self._missing_features.keys()
             or rejected.keys() != self._rejected.keys()
@@ -235,7 +236,7 @@ class NftablesProxier:
             address: _serving_endpoints(self._frontends.get(address)) for address in self._stale_udp
         }
         try:
-            await clean_stale_entries(family, endpoints)
+            await clean_stale_conntrack_entries(family, endpoints)
         except Unavailable as error:
             self._conntrack_error = error.message
             self._stale_udp &= self._frontends.keys()
@@ -270,15 +271,15 @@ async def _commit_table_changes(deltas: list[NftablesChangeSet]) -> None:
         return
     if new_chains := "".join(delta.new_chains_script for delta in deltas):
         await commit_transaction([new_chains])
-    batch = encode_batch(deltas)
+    batch = encode_nftables_batch(deltas)
     # In a thread, because the kernel can wait for other CPUs.
-    with own_transaction():
-        await asyncio.to_thread(send_batch, batch)
+    with track_own_nftables_transaction():
+        await asyncio.to_thread(send_netlink_batch, batch)
 
 
-def _list_remembered_clients_or_none(family: IpFamily) -> dict[str, list[str]]:
+def _list_affinity_entries_or_empty(family: IpFamily) -> dict[str, list[str]]:
     try:
-        return list_remembered_clients(family)
+        return list_session_affinity_entries(family)
     except Unavailable:  # Another program has just deleted the table or a map.
         return {}
 

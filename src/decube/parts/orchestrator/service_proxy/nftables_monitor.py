@@ -37,7 +37,7 @@ _monitors: dict[asyncio.AbstractEventLoop, _NftablesMonitor] = {}
 
 
 @contextmanager
-def watch_tables(names: Collection[str], on_change: Callable[[], None]) -> Iterator[None]:
+def watch_nftables_tables(names: Collection[str], on_change: Callable[[], None]) -> Iterator[None]:
     """Call `on_change` whenever another program may have changed the named nftables tables.
 
     `names` have no family. Enter the block before loading the tables. Raises `Unavailable`.
@@ -59,7 +59,7 @@ def watch_tables(names: Collection[str], on_change: Callable[[], None]) -> Itera
 
 
 @contextmanager
-def own_transaction() -> Iterator[None]:
+def track_own_nftables_transaction() -> Iterator[None]:
     """Attribute the block's one nftables transaction to this process, unless the block raises."""
     monitor = _monitors.get(asyncio.get_running_loop())
     if monitor is None:
@@ -80,7 +80,7 @@ class _NftablesMonitor:
     def __init__(self) -> None:
         self.watches: list[tuple[Collection[str], Callable[[], None]]] = []
         self._loop = asyncio.get_running_loop()
-        self._generation = read_generation()
+        self._generation = read_nftables_generation_id()
         """The generation that the notifications and this process's transactions explain."""
         self._open_transactions = 0
         self._paused_at_s = 0.0
@@ -88,7 +88,10 @@ class _NftablesMonitor:
         self._suspicion: asyncio.TimerHandle | None = None
         self._is_closed = False
         self._subscription = NetlinkSubscription(
-            NETLINK_NETFILTER, [_NFNLGRP_NFTABLES], self._on_notification, self._notify_all
+            NETLINK_NETFILTER,
+            [_NFNLGRP_NFTABLES],
+            self._on_nftables_notification,
+            self._notify_all_watchers,
         )
 
     def close(self) -> None:
@@ -110,14 +113,14 @@ class _NftablesMonitor:
         if self._open_transactions or self._is_closed:
             return
         self._subscription.resume()
-        explained, self._generation = self._generation, read_generation()
+        explained, self._generation = self._generation, read_nftables_generation_id()
         if self._generation > explained and self._suspicion is None:
             now_s = self._loop.time()
             due_s = max(now_s, self._next_suspicion_s)
             self._next_suspicion_s = due_s + _SUSPICION_PAUSE_FACTOR * (now_s - self._paused_at_s)
-            self._suspicion = self._loop.call_at(due_s, self._on_suspicion)
+            self._suspicion = self._loop.call_at(due_s, self._on_possible_external_change)
 
-    def _on_notification(self, notification: NetlinkMessage) -> None:
+    def _on_nftables_notification(self, notification: NetlinkMessage) -> None:
         attributes = decode_attributes(notification.payload, _NFGENMSG_BYTES)
         subject = attributes.get(_SUBJECT_ATTRIBUTE, b"")
         if notification.type == _NFT_MSG_NEWGEN:
@@ -128,16 +131,16 @@ class _NftablesMonitor:
             if table in names:
                 on_change()
 
-    def _on_suspicion(self) -> None:
+    def _on_possible_external_change(self) -> None:
         self._suspicion = None
-        self._notify_all()
+        self._notify_all_watchers()
 
-    def _notify_all(self) -> None:
+    def _notify_all_watchers(self) -> None:
         for _, on_change in self.watches:
             on_change()
 
 
-def read_generation() -> int:
+def read_nftables_generation_id() -> int:
     """Return the nftables generation id, which each transaction increments. Raises `OSError`."""
     with NetlinkClient(NETLINK_NETFILTER) as kernel:
         (payload,) = kernel.request(_NFT_MSG_GETGEN, bytes(_NFGENMSG_BYTES))

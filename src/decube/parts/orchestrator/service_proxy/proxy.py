@@ -27,9 +27,9 @@ from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxySt
 from decube.parts.orchestrator.service_proxy.health_checks import HealthCheckServer
 from decube.parts.orchestrator.service_proxy.nft import is_nft_installed
 from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
-from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
+from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
 from decube.parts.orchestrator.service_proxy.proxy_health import ProxyHealthServer
-from decube.parts.orchestrator.service_proxy.saved_rules import SavedRules
+from decube.parts.orchestrator.service_proxy.saved_rules import NftablesRulesFile
 from decube.parts.orchestrator.service_proxy.table import TABLE_NAME
 from decube.parts.orchestrator.service_proxy.userspace import UserspaceProxier
 
@@ -78,7 +78,7 @@ class ServiceProxy:
         self._health = ProxyHealthServer(node, families, mode, clock)
         self._unsynced: set[object] = {nodes, informers.services, informers.slices}
         self._has_synced = asyncio.Event()
-        self._saved = SavedRules(data_directory, TABLE_NAME, problems, clock)
+        self._saved = NftablesRulesFile(data_directory, TABLE_NAME, problems, clock)
 
     async def run(self) -> None:
         """Sync the proxy rules with the Services until cancelled.
@@ -88,47 +88,51 @@ class ServiceProxy:
         informers = self._informers
         with ExitStack() as stack:
             if is_nft_installed():
-                stack.enter_context(watch_tables({TABLE_NAME}, self._request_full_sync))
+                stack.enter_context(watch_nftables_tables({TABLE_NAME}, self._request_full_sync))
             else:
                 _log.warning("services are slow until nftables is installed")
             for proxy in self._proxies:
                 stack.callback(proxy.close)
             stack.callback(self._health.close)
-            await self._open_health_ports()
+            await self._open_health_check_ports()
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._watch_node_eligibility(), name="proxy-watch")
+                tasks.create_task(self._watch_node_for_health_check(), name="proxy-watch")
                 for watch in (
-                    self._watch(self._nodes, DesiredProxyState.update_node),
-                    self._watch(informers.services, DesiredProxyState.update_services),
-                    self._watch(informers.slices, DesiredProxyState.update_endpoint_slices),
+                    self._apply_informer_changes(self._nodes, DesiredProxyState.update_node),
+                    self._apply_informer_changes(
+                        informers.services, DesiredProxyState.update_services
+                    ),
+                    self._apply_informer_changes(
+                        informers.slices, DesiredProxyState.update_endpoint_slices
+                    ),
                 ):
                     tasks.create_task(watch, name="proxy-watch")
                 tasks.create_task(self._resync_loop(), name="proxy-resync")
-                tasks.create_task(self._saved.keep_saved(), name="proxy-save")
-                await self._saved.restore_until(self._has_synced.wait())
+                tasks.create_task(self._saved.run_save_loop(), name="proxy-save")
+                await self._saved.restore_rules_until_synced(self._has_synced.wait())
                 for proxy in self._proxies:
                     tasks.create_task(self._sync_loop(proxy), name="proxy-sync")
 
-    async def _watch(
+    async def _apply_informer_changes(
         self,
         informer: SharedInformer[ObjectT],
         update: Callable[[DesiredProxyState, Iterable[Change[ObjectT]]], None],
     ) -> None:
         async for changes in informer.changes():
             for proxy in self._proxies:
-                update(proxy.desired, map(_as_deletion_if_for_other_proxy, changes))
+                update(proxy.desired, map(_hide_objects_of_other_proxies, changes))
             self._unsynced.discard(informer)
             self._request_sync()
 
-    async def _open_health_ports(self) -> None:
+    async def _open_health_check_ports(self) -> None:
         await self._health.listen()
-        self._problems.report_or_clear_for_objects(
+        self._problems.report_or_clear_object_errors(
             _HEALTH_PORT_BUSY,
             self._health.errors_by_port,
             "Services work, but load balancers cannot check this proxy until the port is free",
         )
 
-    async def _watch_node_eligibility(self) -> None:
+    async def _watch_node_for_health_check(self) -> None:
         async for changes in self._nodes.changes():
             self._health.update_node(changes)
 
@@ -151,16 +155,18 @@ class ServiceProxy:
             await proxy.needs_sync.wait()
             proxy.needs_sync.clear()
             await proxy.sync()
-            self._health.record_sync(proxy.desired.family, has_succeeded=not proxy.sync_error)
-            self._report_problems()
+            self._health.record_sync_result(
+                proxy.desired.family, has_succeeded=not proxy.sync_error
+            )
+            self._report_sync_errors()
             if proxy.sync_error:
                 proxy.needs_sync.set()
                 await backoff.pause()
             else:
                 backoff.reset()
-                self._saved.save_soon(self._snapshot_tables)
+                self._saved.schedule_save(self._snapshot_nftables_tables)
 
-    def _snapshot_tables(self) -> Iterable[str]:
+    def _snapshot_nftables_tables(self) -> Iterable[str]:
         return chain.from_iterable([proxy.snapshot_table() for proxy in self._proxies])
 
     async def _resync_loop(self) -> None:
@@ -168,7 +174,7 @@ class ServiceProxy:
         last_full_sync_s = self._clock.monotonic_s()
         while True:
             await self._clock.sleep(_RETRY_PERIOD_S)
-            await self._open_health_ports()
+            await self._open_health_check_ports()
             if self._clock.monotonic_s() - last_full_sync_s >= _FULL_SYNC_PERIOD_S:
                 last_full_sync_s = self._clock.monotonic_s()
                 self._request_full_sync()
@@ -177,7 +183,7 @@ class ServiceProxy:
                     proxy.needs_retry = True
                     proxy.needs_sync.set()
 
-    def _report_problems(self) -> None:
+    def _report_sync_errors(self) -> None:
         if error := next((proxy.sync_error for proxy in self._proxies if proxy.sync_error), ""):
             self._problems.report(_RULES_FAILED, f"Services cannot be updated: {error}")
         else:
@@ -187,7 +193,7 @@ class ServiceProxy:
             for proxy in self._proxies
             for (namespace, name), message in proxy.errors_by_service.items()
         }
-        self._problems.report_or_clear_for_objects(_NOT_SERVED, errors)
+        self._problems.report_or_clear_object_errors(_NOT_SERVED, errors)
 
 
 class _SingleStackProxy:
@@ -242,7 +248,7 @@ class _SingleStackProxy:
         return errors | desired.invalid
 
 
-def _as_deletion_if_for_other_proxy(change: Change[ObjectT]) -> Change[ObjectT]:
+def _hide_objects_of_other_proxies(change: Change[ObjectT]) -> Change[ObjectT]:
     """Treat an object with the `service-proxy-name` label as deleted."""
     if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
         return Change(change.key, None)

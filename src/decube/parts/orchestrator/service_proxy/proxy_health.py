@@ -53,7 +53,7 @@ class ProxyHealthServer:
         self._is_synced_by_family = dict.fromkeys(families, False)
         self._last_updated = _NEVER
         self._is_node_eligible = False
-        self._http = HttpServer(self._respond, HEALTH_CHECK_LIMITS)
+        self._http = HttpServer(self._handle_health_request, HEALTH_CHECK_LIMITS)
         self._listeners: dict[tuple[str, int], asyncio.Server] = {}
         self.errors_by_port: dict[str, str] = {}
         """Why a port is not open."""
@@ -77,7 +77,7 @@ class ProxyHealthServer:
         while self._listeners:
             self._listeners.popitem()[1].close()
 
-    def record_sync(self, family: IpFamily, *, has_succeeded: bool) -> None:
+    def record_sync_result(self, family: IpFamily, *, has_succeeded: bool) -> None:
         """Record the result of an attempt to update the rules of an IP family."""
         self._is_synced_by_family[family] = has_succeeded
         if has_succeeded:
@@ -87,9 +87,9 @@ class ProxyHealthServer:
         """Record whether this node is being removed."""
         for (_, name), node in changes:
             if name == self._node:
-                self._is_node_eligible = node is not None and not _is_being_removed(node)
+                self._is_node_eligible = node is not None and not _is_node_being_removed(node)
 
-    async def _respond(self, request: Request) -> Response:
+    async def _handle_health_request(self, request: Request) -> Response:
         if request.path == "/proxyMode":
             return Response(body=self._mode.encode(), media_type=_TEXT)
         if request.path not in ("/healthz", "/livez"):
@@ -107,6 +107,6 @@ class ProxyHealthServer:
         return json_response(health, status)
 
 
-def _is_being_removed(node: Node) -> bool:
+def _is_node_being_removed(node: Node) -> bool:
     taints = (taint["key"] for taint in taints_of(node))
     return is_terminating(node) or _TO_BE_DELETED_TAINT in taints

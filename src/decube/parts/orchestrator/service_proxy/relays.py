@@ -46,15 +46,17 @@ class TcpRelay:
     ) -> None:
         """Start relaying a client's connection to the endpoint connection from `connect`."""
         client_ip = (writer.get_extra_info("peername") or ("",))[0]
-        if reason := self._reason_to_reject(client_ip):
+        if reason := self._connection_limit_error(client_ip):
             self._on_rejection(reason)
         if reason or not client_ip:  # Without an address, the client has left already.
             writer.transport.abort()
             return
-        task = asyncio.create_task(_relay(connect, client_ip, reader, writer), name="relay")
+        task = asyncio.create_task(
+            _relay_tcp_connection(connect, client_ip, reader, writer), name="relay"
+        )
         self._connections[task] = client_ip
         self._count_by_client[client_ip] += 1
-        task.add_done_callback(self._forget)
+        task.add_done_callback(self._untrack_connection)
 
     async def drain(self, timeout_s: float) -> None:
         """Give the connections some time to end, and close the rest."""
@@ -65,14 +67,14 @@ class TcpRelay:
         for task in self._connections:
             task.cancel()
 
-    def _reason_to_reject(self, client_ip: str) -> str:
+    def _connection_limit_error(self, client_ip: str) -> str:
         if (count := self._count_by_client[client_ip]) >= self.connections_max // 2:
             return f"{client_ip} has {count} connections, the limit for one client"
         if (count := len(self._connections)) >= self.connections_max:
             return f"the node relays {count} connections, which is its limit"
         return ""
 
-    def _forget(self, task: asyncio.Task[None]) -> None:
+    def _untrack_connection(self, task: asyncio.Task[None]) -> None:
         client_ip = self._connections.pop(task)
         self._count_by_client[client_ip] -= 1
         if not self._count_by_client[client_ip]:
@@ -148,7 +150,7 @@ async def connect_to_endpoint(select: SelectEndpoint, client_ip: str) -> Streams
         return await asyncio.open_connection(*_split_host_and_port(endpoint))
 
 
-async def _relay(
+async def _relay_tcp_connection(
     connect: Connect, client_ip: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     """Relay a TCP connection until both sides have closed it."""

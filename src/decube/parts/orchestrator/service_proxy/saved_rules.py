@@ -21,7 +21,7 @@ from decube.kit.process.subprocesses import run_program
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
-from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
+from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
@@ -40,7 +40,7 @@ _RETRIES: Final = BackoffPolicy(initial_s=1.0, max_s=60.0)
 _log = structlog.get_logger("decube.agent")
 
 
-class SavedRules:
+class NftablesRulesFile:
     """Saves the IPv4 and IPv6 nftables tables of one name to a file, and restores them."""
 
     def __init__(
@@ -57,20 +57,20 @@ class SavedRules:
         self._unsaved: Callable[[], Iterable[str]] | None = None
         self._needs_save = asyncio.Event()
 
-    async def restore_until(self, has_desired_state: Awaitable[object]) -> None:
+    async def restore_rules_until_synced(self, has_desired_state: Awaitable[object]) -> None:
         """Restore missing or modified nftables rules until the desired state is known."""
-        restoring = asyncio.create_task(self._keep_restored(), name="restore-rules")
+        restoring = asyncio.create_task(self._restore_rules_when_modified(), name="restore-rules")
         try:
             await has_desired_state
         finally:
             await cancel_and_wait(restoring)
 
-    def save_soon(self, snapshot: Callable[[], Iterable[str]]) -> None:
+    def schedule_save(self, snapshot: Callable[[], Iterable[str]]) -> None:
         """Schedule saving the rules. `snapshot` runs on the event loop; a thread iterates it."""
         self._unsaved = snapshot
         self._needs_save.set()
 
-    async def keep_saved(self) -> None:
+    async def run_save_loop(self) -> None:
         """Save the nftables rules when scheduled, until cancelled; flush a pending save."""
         try:
             while True:
@@ -78,18 +78,18 @@ class SavedRules:
                 await self._clock.sleep(_PAUSE_S)
                 self._needs_save.clear()
                 started_s = self._clock.monotonic_s()
-                await self._save()
+                await self._save_rules()
                 duration_s = self._clock.monotonic_s() - started_s
                 await self._clock.sleep(duration_s * _SAVE_PAUSE_FACTOR)
         finally:
             if self._needs_save.is_set():
-                await self._save()
+                await self._save_rules()
 
-    async def _save(self) -> None:
+    async def _save_rules(self) -> None:
         if self._unsaved is None:
             return
         try:
-            await asyncio.to_thread(self._write, self._unsaved())
+            await asyncio.to_thread(self._write_rules_file, self._unsaved())
         except OSError as error:
             with suppress(OSError):  # Outdated rules could lead to the wrong pods.
                 self._file.unlink()
@@ -100,25 +100,25 @@ class SavedRules:
         else:
             self._problems.clear(self._not_saved)
 
-    def _write(self, script: Iterable[str]) -> None:
+    def _write_rules_file(self, script: Iterable[str]) -> None:
         self._file.parent.mkdir(mode=0o700, exist_ok=True)
-        replace_file(self._file, "".join((_first_line(), *script)).encode())
+        replace_file(self._file, "".join((_boot_id_header_line(), *script)).encode())
 
-    def _read(self) -> str:
+    def _read_rules_file(self) -> str:
         """Return the saved `nft` script, or "" if none was saved since the machine booted."""
         with suppress(OSError, ValueError), self._file.open(encoding="utf-8") as file:
-            if file.readline() == _first_line():
+            if file.readline() == _boot_id_header_line():
                 return file.read()
         return ""
 
-    async def _keep_restored(self) -> None:
+    async def _restore_rules_when_modified(self) -> None:
         await self._clock.sleep(_PAUSE_S)
-        if not (script := await asyncio.to_thread(self._read)):
+        if not (script := await asyncio.to_thread(self._read_rules_file)):
             return
         backoff, is_modified = Backoff(_RETRIES, clock=self._clock), asyncio.Event()
         while True:
             try:
-                with watch_tables({self._table}, is_modified.set):
+                with watch_nftables_tables({self._table}, is_modified.set):
                     if self._table not in (await run_program("nft", "list", "tables")).split():
                         is_modified.set()
                     while True:
@@ -132,5 +132,5 @@ class SavedRules:
                 await backoff.pause()
 
 
-def _first_line() -> str:
+def _boot_id_header_line() -> str:
     return f"# boot {read_boot_id()}\n"

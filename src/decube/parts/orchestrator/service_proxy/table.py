@@ -60,7 +60,7 @@ class OptionalServiceFeature(StrEnum):
     REJECTION = "rejecting connections without endpoints"
 
 
-def table_of(family: IpFamily) -> str:
+def service_table_name(family: IpFamily) -> str:
     """Return the table of Services as `nft` commands name it, such as `ip6 decube_services`."""
     return f"{NFTABLES_SYNTAX[family].ip} {TABLE_NAME}"
 
@@ -91,7 +91,7 @@ def load_balancing_chain_name(slots: int, affinity_timeout_s: int, *, is_externa
     return _EXTERNAL_PREFIX + name if is_external else name
 
 
-def client_map_of_chain(chain: str) -> str:
+def session_affinity_map_name(chain: str) -> str:
     """Return the name of an nftables chain's session affinity map, or "" if it has none."""
     prefix, is_sticky, slots_and_timeout = chain.partition("same_")
     return f"{prefix}clients_{slots_and_timeout.partition('_')[2]}" if is_sticky else ""
@@ -99,14 +99,14 @@ def client_map_of_chain(chain: str) -> str:
 
 def nft_load_balancing_chain_script(family: IpFamily, chain: str) -> str:
     """Return the `nft` commands that create a chain that selects a Service's endpoint."""
-    syntax, table = NFTABLES_SYNTAX[family], table_of(family)
+    syntax, table = NFTABLES_SYNTAX[family], service_table_name(family)
     _, slots, *timeout_s = chain.removeprefix(_EXTERNAL_PREFIX).split("_")
     offset = f" offset {EXTERNAL_OFFSET}" if chain.startswith(_EXTERNAL_PREFIX) else ""
     mark = "meta mark set meta mark | 0x4000"
     pick_slot = f"meta priority set numgen random mod {slots}{offset}"
     dnat = f"dnat {syntax.ip} to {syntax.destination} . meta priority map @endpoints"
     commands, rules = [f"add chain {table} {chain}\n"], [f"{mark} {pick_slot} {dnat}"]
-    if clients := client_map_of_chain(chain):
+    if clients := session_affinity_map_name(chain):
         commands.append(
             f"add map {table} {clients} {{ type classid : classid;"
             f" flags dynamic, timeout; timeout {timeout_s[0]}s; }}\n"
@@ -156,7 +156,7 @@ def strip_unsupported_features(
 def _nft_base_table_script(family: IpFamily) -> str:
     syntax = NFTABLES_SYNTAX[family]
     ip, address, frontend = syntax.ip, syntax.address_type, syntax.destination_type
-    return f"""table {table_of(family)} {{
+    return f"""table {service_table_name(family)} {{
   map services {{ type {frontend} : verdict; }}
   map services_for_others {{ type {frontend} : verdict; }}
   map endpoints {{ type {frontend} . classid : {address} . inet_service; }}
@@ -186,7 +186,7 @@ def _nft_base_table_script(family: IpFamily) -> str:
 
 def _nft_scripts_by_feature(family: IpFamily) -> dict[OptionalServiceFeature, str]:
     """Return each optional Service feature's `nft` commands. Later inserted rules match first."""
-    syntax, table = NFTABLES_SYNTAX[family], table_of(family)
+    syntax, table = NFTABLES_SYNTAX[family], service_table_name(family)
     ip, frontend = syntax.ip, syntax.destination_type
     frontend_and_client = f"{ip} daddr . {syntax.header_protocol} . th dport . {ip} saddr"
     return {

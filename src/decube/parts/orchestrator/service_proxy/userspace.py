@@ -133,11 +133,11 @@ def _endpoints_for_client(
     """Return the endpoints that the traffic policy and the source ranges allow for a client."""
     client = ip_address(client_ip)
 
-    def is_client_in(cidrs: Iterable[str]) -> bool:
+    def is_client_in_cidrs(cidrs: Iterable[str]) -> bool:
         return any(client in ip_network(cidr, strict=False) for cidr in cidrs)
 
-    if frontend.source_ranges and not is_client_in(frontend.source_ranges):
+    if frontend.source_ranges and not is_client_in_cidrs(frontend.source_ranges):
         return ()
-    if frontend.external_endpoints is not None and not is_client_in(pod_cidrs):
+    if frontend.external_endpoints is not None and not is_client_in_cidrs(pod_cidrs):
         return frontend.external_endpoints
     return frontend.endpoints

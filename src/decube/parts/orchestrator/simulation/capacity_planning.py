@@ -138,19 +138,19 @@ async def _wait_until_pods_stop_changing(pods: Informer[Pod]) -> float:
     """Wait until no pod is starting or changing, and return the time of the last change."""
     changed_s = time.monotonic()
 
-    async def watch() -> None:
+    async def track_last_pod_change() -> None:
         nonlocal changed_s
         async for changes in pods.changes():
             if changes:
                 changed_s = time.monotonic()
 
-    def is_settled() -> bool:
+    def have_pods_settled() -> bool:
         is_quiet = time.monotonic() - changed_s >= _QUIET_S
         return is_quiet and not any(map(_is_pod_starting, pods.objects.values()))
 
-    task = asyncio.create_task(watch(), name="trial-pods")
+    task = asyncio.create_task(track_last_pod_change(), name="trial-pods")
     try:
-        while not is_settled():  # noqa: ASYNC110
+        while not have_pods_settled():  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)
     finally:
         await cancel_and_wait(task)

@@ -51,7 +51,7 @@ def run_simulated_nodes(
 ) -> int:
     """Run simulated nodes until a signal. Raises `DecubeError` if they cannot be registered."""
 
-    async def register_and_run() -> None:
+    async def register_and_run_nodes() -> None:
         api = KubernetesClient(config)
         nodes = SimulatedNodePool(api, SystemClock(), shape, count)
         try:
@@ -60,7 +60,7 @@ def run_simulated_nodes(
         finally:
             api.close()
 
-    run_until_signal(register_and_run())
+    run_until_signal(register_and_run_nodes())
     return 0
 
 
@@ -89,12 +89,12 @@ class SimulatedNodePool:
         self._indexes = assign_node_address_indexes(self._names, existing)
         names = iter(self._names)
 
-        async def register_remaining() -> None:
+        async def register_remaining_nodes() -> None:
             for name in names:
                 await self._register_node(name)
                 progress(len(self._leases))
 
-        await asyncio.gather(*(register_remaining() for _ in range(_CONCURRENCY)))
+        await asyncio.gather(*(register_remaining_nodes() for _ in range(_CONCURRENCY)))
 
     async def run(self) -> None:
         """Keep the nodes ready and run their pods, until cancelled. Raises `Unauthenticated`."""

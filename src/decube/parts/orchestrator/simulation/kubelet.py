@@ -29,13 +29,13 @@ from decube.parts.orchestrator.node_state.pod_status import (
     force_delete_terminated_pod,
     patch_pod_status,
 )
-from decube.parts.orchestrator.node_state.resize import find_resize_deferral
+from decube.parts.orchestrator.node_state.resize import resize_deferral_reason
 from decube.parts.orchestrator.simulation.nodes import host_ip
 from decube.parts.orchestrator.simulation.pod_lifecycle import next_pod_transition
 from decube.parts.orchestrator.simulation.pod_network import PodIPAllocator
 from decube.parts.orchestrator.simulation.pod_resize import (
-    has_growing_requests,
-    reported_allocation,
+    allocation_from_pod_status,
+    does_resize_increase_requests,
 )
 from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
@@ -115,7 +115,7 @@ class SimulatedKubelet:
             for pod_ip in pod.get("status", {}).get("podIPs", ()):
                 self._pod_ips.reserve_existing_ip(node, key, pod_ip["ip"])
         self._node_of_pod[key] = node
-        if not is_terminal(pod) and (_has_started(pod) or self._is_admitted(node, pod)):
+        if not is_terminal(pod) and (_has_pod_started(pod) or self._is_pod_admitted(node, pod)):
             self._admitted[node][key] = pod
         else:
             self._admitted[node].pop(key, None)
@@ -153,7 +153,7 @@ class SimulatedKubelet:
                 status = pod.get("status", {}) | rejection.status()
                 await self._patch_status_or_delete_pod(pod, {**pod, "status": status})
             else:
-                await self._advance_pod(node, pod)
+                await self._advance_pod_lifecycle(node, pod)
         except (Conflict, NotFound):
             return  # The watch will deliver the newer version.
         except Unavailable:
@@ -164,24 +164,24 @@ class SimulatedKubelet:
 
     async def _admit_pod_if_new(self, node: int, pod: Pod) -> PodRejection | None:
         """Admit a new pod as an agent would, or return its rejection. Raises `DecubeError`."""
-        if not is_active(pod) or has_no_containers(pod) or self._is_admitted(node, pod):
+        if not is_active(pod) or has_no_containers(pod) or self._is_pod_admitted(node, pod):
             return None
         name, key = pod["spec"]["nodeName"], key_of(pod)
         api_node = None if is_scheduled(pod) else await self._api.get(NODES, "", name)
-        if self._informer.objects.get(key) is not pod or self._is_admitted(node, pod):
+        if self._informer.objects.get(key) is not pod or self._is_pod_admitted(node, pod):
             return None  # It has changed meanwhile, and is synced again.
         rejection = admit_pod(pod, self._admitted[node].values(), api_node)
         if rejection is None:
             self._admitted[node][key] = pod
         return rejection
 
-    def _is_admitted(self, node: int, pod: Pod) -> bool:
+    def _is_pod_admitted(self, node: int, pod: Pod) -> bool:
         admitted = self._admitted[node].get(key_of(pod))
         return admitted is not None and uid_of(admitted) == uid_of(pod)
 
-    async def _advance_pod(self, node: int, pod: Pod) -> None:
+    async def _advance_pod_lifecycle(self, node: int, pod: Pod) -> None:
         """Write the next state of a pod, and set its timer. Raises `DecubeError`."""
-        key, deferral = key_of(pod), await self._find_resize_deferral(node, pod)
+        key, deferral = key_of(pod), await self._resize_deferral_reason(node, pod)
         if self._informer.objects.get(key) is not pod:
             return  # It has changed meanwhile, and is synced again.
         addresses = PodAddresses(host_ip(node), self._pod_ips.allocate(node, key), self._families)
@@ -193,13 +193,13 @@ class SimulatedKubelet:
         if transition.pod is not None:
             await self._patch_status_or_delete_pod(pod, transition.pod)
 
-    async def _find_resize_deferral(self, node: int, pod: Pod) -> str:
+    async def _resize_deferral_reason(self, node: int, pod: Pod) -> str:
         """Return why a pod's resize does not fit on its node, or "". Raises `DecubeError`."""
-        if not has_growing_requests(pod) or not is_active(pod):
+        if not does_resize_increase_requests(pod) or not is_active(pod):
             return ""
         status = (await self._api.get(NODES, "", pod["spec"]["nodeName"])).get("status", {})
-        allocations = list(map(reported_allocation, self._admitted[node].values()))
-        return find_resize_deferral(pod, allocations, status.get("allocatable", {}))
+        allocations = list(map(allocation_from_pod_status, self._admitted[node].values()))
+        return resize_deferral_reason(pod, allocations, status.get("allocatable", {}))
 
     async def _patch_status_or_delete_pod(self, old: Pod, new: Pod) -> None:
         """Patch a pod's status, or delete the pod once it has terminated."""
@@ -209,5 +209,5 @@ class SimulatedKubelet:
             await patch_pod_status(self._api, old, new["status"], ("uid", "resourceVersion"))
 
 
-def _has_started(pod: Pod) -> bool:
+def _has_pod_started(pod: Pod) -> bool:
     return bool(pod.get("status", {}).get("containerStatuses"))

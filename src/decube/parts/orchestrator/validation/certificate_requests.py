@@ -42,7 +42,7 @@ def validate_csr_spec(spec: CertificateSigningRequestSpec, errors: FieldErrorLis
             parse_and_validate_client_csr(request)
         except Invalid as error:
             errors.forbidden("spec.request", error.message)
-    elif problem := _request_error(base64.b64decode(request)):
+    elif problem := _csr_parse_error(base64.b64decode(request)):
         errors.invalid("spec.request", request or None, problem)
     if signer == _LEGACY_SIGNER:
         detail = "the legacy signerName is not allowed via this API version"
@@ -60,7 +60,7 @@ def validate_csr_spec(spec: CertificateSigningRequestSpec, errors: FieldErrorLis
         errors.invalid("spec.expirationSeconds", lifetime_s, detail)
 
 
-def _request_error(pem: bytes) -> str:
+def _csr_parse_error(pem: bytes) -> str:
     """Return why a PEM CSR cannot be parsed, or "". Key types are left to the signer to check."""
     try:
         load_pem_x509_csr(pem)

@@ -123,14 +123,14 @@ def validate_object_meta(
         errors.invalid("metadata.finalizers", finalizers, detail)
 
 
-def is_plain_finalizer(name: str) -> bool:
+def is_unqualified_custom_finalizer(name: str) -> bool:
     """Return whether a finalizer name is neither a standard one nor domain-qualified."""
     return "/" not in name and name not in (NAMESPACE_FINALIZER, ORPHAN, FOREGROUND)
 
 
 def validate_finalizer_has_domain(name: str, path: str, errors: FieldErrorList) -> None:
     """Validate that a finalizer is standard or qualified, like `validateKubeFinalizerName`."""
-    if is_plain_finalizer(name):
+    if is_unqualified_custom_finalizer(name):
         detail = "name is neither a standard finalizer name nor is it fully qualified"
         errors.invalid(path, name, detail)
 

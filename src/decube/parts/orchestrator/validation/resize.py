@@ -34,10 +34,10 @@ def validate_pod_resize(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
     if not _does_node_support_resize(old_pod):
         errors.forbidden("spec", "Pod running on node without support for resize")
     resources, old_resources = new.get("resources", {}), old.get("resources", {})
-    _validate_nothing_removed(resources, old_resources, "spec.resources", "pod-level ", errors)
-    if _immutable_resources(resources) != _immutable_resources(old_resources):
+    _validate_no_resources_removed(resources, old_resources, "spec.resources", "pod-level ", errors)
+    if _non_resizable_resources(resources) != _non_resizable_resources(old_resources):
         errors.forbidden("spec", "only cpu and memory resources are mutable at pod-level")
-    if _validate_same_containers(new, old, errors):
+    if _validate_container_names_unchanged(new, old, errors):
         for field in CONTAINER_LISTS:
             for index, pair in enumerate(zip(new.get(field, ()), old.get(field, ()), strict=True)):
                 _validate_container_resize(*pair, field, f"spec.{field}[{index}]", errors)
@@ -50,7 +50,7 @@ def _does_node_support_resize(pod: Pod) -> bool:
     return next(("resources" in status for status in running), True)
 
 
-def _validate_same_containers(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> bool:
+def _validate_container_names_unchanged(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> bool:
     """Validate the names and the order of the containers, and return whether they are the same."""
     error_count = len(errors)
     for field in CONTAINER_LISTS:
@@ -70,9 +70,9 @@ def _validate_container_resize(
 ) -> None:
     resources, old_resources = new.get("resources", {}), old.get("resources", {})
     policies = new.get("resizePolicy", [])
-    _validate_nothing_removed(resources, old_resources, f"{path}.resources", "", errors)
+    _validate_no_resources_removed(resources, old_resources, f"{path}.resources", "", errors)
     if policies != old.get("resizePolicy", []) or (
-        _immutable_resources(resources) != _immutable_resources(old_resources)
+        _non_resizable_resources(resources) != _non_resizable_resources(old_resources)
     ):
         if field == "containers":
             errors.forbidden("spec", "only cpu and memory resources are mutable")
@@ -87,7 +87,7 @@ def _validate_container_resize(
         errors.forbidden(path, detail)
 
 
-def _validate_nothing_removed(
+def _validate_no_resources_removed(
     new: ResourceRequirements,
     old: ResourceRequirements,
     path: str,
@@ -99,7 +99,7 @@ def _validate_nothing_removed(
             errors.forbidden(f"{path}.{section}", f"{prefix}resource {section} cannot be removed")
 
 
-def _immutable_resources(resources: ResourceRequirements) -> object:
+def _non_resizable_resources(resources: ResourceRequirements) -> object:
     """Return the requests, limits and claims that a resize may not change, in a comparable form."""
     quantities = {
         (section, name): quantity.nano

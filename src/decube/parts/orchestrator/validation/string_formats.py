@@ -98,15 +98,15 @@ FORMAT_CHECKS: Final[dict[str, FormatCheck]] = {
     "uuid4": _uuid_matcher("4", "[89ab]"),
     "uuid5": _uuid_matcher("5", "[89ab]"),
 }
-"""The check for each `format`, by its `normalized_format` name."""
+"""The check for each `format`, by its `normalize_format_name` name."""
 
 
-def normalized_format(name: str) -> str:
+def normalize_format_name(name: str) -> str:
     """Return the name of a `format` without dashes: `date-time` is `datetime`."""
     return name.replace("-", "")
 
 
-def compile_search_function(pattern: str) -> Callable[[str], object]:
+def compile_regex_search(pattern: str) -> Callable[[str], object]:
     """Compile a schema's `pattern` and return its search function. Raises `ValueError`."""
     search: Callable[[str], object] = compile_pattern(pattern).search
     return search

@@ -136,7 +136,7 @@ def ip_address_error(address: str) -> str:
         socket.inet_pton(socket.AF_INET, address)
         return ""
     try:
-        parsed = ipaddress.ip_address(_without_zone_syntax(address))
+        parsed = ipaddress.ip_address(_invalidate_ipv6_zone_suffix(address))
     except ValueError:
         if re.fullmatch(r"\d{1,9}(\.\d{1,9}){3}", address, re.ASCII) and all(
             int(octet) <= 255  # noqa: PLR2004 - a byte
@@ -153,7 +153,9 @@ def validate_cidr(cidr: str, path: str, errors: FieldErrorList) -> None:
     """Validate an IP range in CIDR notation."""
     address, _, length = cidr.partition("/")
     try:
-        network = ipaddress.ip_network((_without_zone_syntax(address), int(length)), strict=False)
+        network = ipaddress.ip_network(
+            (_invalidate_ipv6_zone_suffix(address), int(length)), strict=False
+        )
     except ValueError:
         example = "(e.g. 10.9.8.0/24 or 2001:db8::/64)"
         errors.invalid(path, cidr, f"must be a valid CIDR value, {example}")
@@ -170,7 +172,7 @@ def validate_one_per_ip_family(
         errors.invalid(path, addresses, f"may specify no more than one {noun} for each IP family")
 
 
-def _without_zone_syntax(address: str) -> str:
+def _invalidate_ipv6_zone_suffix(address: str) -> str:
     """Make an address like `fe80::1%eth0` unparsable: Python accepts it, Kubernetes does not."""
     return "" if "%" in address else address
 

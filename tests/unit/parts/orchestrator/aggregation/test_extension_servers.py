@@ -17,7 +17,7 @@ from tests.support.orchestrator.extension_server import (
 )
 
 from decube.access.users import OWNER, User
-from decube.parts.orchestrator.aggregation.client import ExtensionRequest, front_proxy_headers
+from decube.parts.orchestrator.aggregation.client import ExtensionServerRequest, front_proxy_headers
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, PODS
 from decube.parts.orchestrator.registry.options import DeleteOptions
@@ -56,7 +56,9 @@ async def test_requests_are_authorized_and_name_only_their_real_user(tmp_path: P
 
         forged = [("X-Remote-User", "a"), ("x_remote_group", "b"), ("x-remote-extra-c", "d")]
         client = plane.api.aggregator.servers[f"{GROUP}/v1"].client
-        client.release(await client.send(ExtensionRequest(OWNER, "GET", "/forged", forged), 30))
+        client.release(
+            await client.send(ExtensionServerRequest(OWNER, "GET", "/forged", forged), 30)
+        )
         (request,) = (each for each in server.received if each.target == "/forged")
         assert [field for field in request.headers if "remote" in field[0]] == [
             ("x-remote-user", OWNER.name),

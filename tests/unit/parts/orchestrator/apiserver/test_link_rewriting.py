@@ -10,7 +10,7 @@ import pytest
 from decube.parts.orchestrator.apiserver.streaming.link_rewriting import (
     HTML_BYTES_MAX,
     LinkRewriter,
-    RewritingSender,
+    LinkRewritingAsgiSender,
 )
 
 REWRITER = LinkRewriter(b"/proxy", frozenset({b"web:80"}))
@@ -48,7 +48,7 @@ async def relay(headers: list[tuple[bytes, bytes]], *chunks: bytes) -> tuple[Any
     async def record(message: dict[str, Any]) -> None:
         sent.append(message)
 
-    send = RewritingSender(record, REWRITER).send
+    send = LinkRewritingAsgiSender(record, REWRITER).send
     await send({"type": "http.response.start", "status": 200, "headers": headers})
     for chunk in (*chunks, b""):
         await send({"type": "http.response.body", "body": chunk, "more_body": bool(chunk)})

@@ -6,10 +6,14 @@ import threading
 
 import pytest
 
-from decube.parts.orchestrator.cel.execution import run_metered
+from decube.parts.orchestrator.cel.execution import run_with_step_limit
 from decube.parts.orchestrator.cel.kubernetes.environment import BASE_ENVIRONMENT, CALL_COST_MAX
 from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
-from decube.parts.orchestrator.cel.language.program import Outcome, Program, check_expression
+from decube.parts.orchestrator.cel.language.program import (
+    EvaluationResult,
+    Program,
+    parse_and_type_check,
+)
 from decube.parts.orchestrator.cel.language.syntax import CompileError
 from decube.parts.orchestrator.cel.language.types import DYN
 
@@ -17,8 +21,10 @@ ENVIRONMENT = BASE_ENVIRONMENT.with_variables({"self": DYN})
 DATA = {"items": [2, 1, 2], "text": "a1b22", "size": "1500m"}
 
 
-def evaluate(source: str, value: object = DATA) -> Outcome:
-    return Program(check_expression(source, ENVIRONMENT)).evaluate({"self": value}, CALL_COST_MAX)
+def evaluate(source: str, value: object = DATA) -> EvaluationResult:
+    return Program(parse_and_type_check(source, ENVIRONMENT)).evaluate(
+        {"self": value}, CALL_COST_MAX
+    )
 
 
 @pytest.mark.parametrize(
@@ -86,7 +92,7 @@ def test_an_evaluation_fails(source: str, message: str) -> None:
 )
 def test_an_expression_does_not_compile(source: str, message: str) -> None:
     with pytest.raises(CompileError) as raised:
-        check_expression(source, ENVIRONMENT)
+        parse_and_type_check(source, ENVIRONMENT)
     assert message in str(raised.value)
 
 
@@ -107,19 +113,19 @@ def doubled(first: str, double: str, last: str) -> str:
     ],
 )
 def test_work_that_costs_little_is_limited_too(source: str) -> None:
-    outcome = Program(check_expression(source, ENVIRONMENT)).evaluate({}, 30_000)
+    outcome = Program(parse_and_type_check(source, ENVIRONMENT)).evaluate({}, 30_000)
     assert isinstance(outcome.error, CostLimitExceeded)
 
 
 async def test_only_long_evaluations_leave_the_event_loop() -> None:
-    program = Program(check_expression("self.all(a, self.exists_one(b, a == b))", ENVIRONMENT))
+    program = Program(parse_and_type_check("self.all(a, self.exists_one(b, a == b))", ENVIRONMENT))
 
     async def thread_of_evaluation(count: int) -> threading.Thread:
         def work() -> threading.Thread:
             assert program.evaluate({"self": list(range(count))}, CALL_COST_MAX).value is True
             return threading.current_thread()
 
-        return await run_metered(work)
+        return await run_with_step_limit(work)
 
     assert await thread_of_evaluation(10) is threading.current_thread()
     assert await thread_of_evaluation(150) is not threading.current_thread()

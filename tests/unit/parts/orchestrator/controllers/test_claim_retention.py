@@ -8,7 +8,9 @@ import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.runtime.plan import CreateStep
-from decube.parts.orchestrator.controllers.stateful_set.claim_retention import with_retention_owner
+from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
+    with_retention_policy_owner_refs,
+)
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import new_controller_reference
@@ -57,7 +59,7 @@ PLAIN_OWNER = {**BY_OTHER_SET, "controller": False}
 )
 def test_a_claim_gets_the_owner_of_the_policy(item: Json, owners: Json, expected: Json) -> None:
     """References to other StatefulSets were removed, and claims of other controllers were taken."""
-    updated = with_retention_owner(claim(ownerReferences=owners), item, POD)
+    updated = with_retention_policy_owner_refs(claim(ownerReferences=owners), item, POD)
     assert updated["metadata"]["ownerReferences"] == expected
 
 

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.controllers.cron_job import SCHEDULED_TIMESTAMP, 
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     DeleteStep,
-    Plan,
+    ReconcilePlan,
     UpdateStep,
 )
 from decube.parts.orchestrator.model.metadata import new_controller_reference
@@ -52,7 +52,7 @@ def job(owner: Json, minute: int, end: str = "") -> Json:
     }
 
 
-def plan(item: Json, *jobs: Json) -> Plan:
+def plan(item: Json, *jobs: Json) -> ReconcilePlan:
     """Return the plan after the status is up to date."""
     snapshot = snapshot_of(NOW, item, *jobs)
     found = CronJobController().plan(item, snapshot)
@@ -61,7 +61,7 @@ def plan(item: Json, *jobs: Json) -> Plan:
     return found
 
 
-def names(found: Plan, kind: type[CreateStep | DeleteStep]) -> list[str]:
+def names(found: ReconcilePlan, kind: type[CreateStep | DeleteStep]) -> list[str]:
     steps = [step for step in found.steps if isinstance(step, kind)]
     return [
         step.obj["metadata"]["name"] if isinstance(step, CreateStep) else step.name

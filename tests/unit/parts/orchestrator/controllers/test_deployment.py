@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.deployment.replica_sets import (
     MAX_REPLICAS_ANNOTATION,
     new_replica_set,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, Plan, UpdateStep
+from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, ReconcilePlan, UpdateStep
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
 
@@ -67,7 +67,7 @@ def replica_set(owner: Json, size: int, available: int, revision: int) -> Json:
     }
 
 
-def sizes(plan: Plan, *sets: Json) -> list[int]:
+def sizes(plan: ReconcilePlan, *sets: Json) -> list[int]:
     """Return the sizes of ReplicaSets after a plan."""
     found = {item["metadata"]["name"]: item for item in sets}
     for step in plan.steps:
@@ -76,11 +76,11 @@ def sizes(plan: Plan, *sets: Json) -> list[int]:
     return [found[item["metadata"]["name"]]["spec"]["replicas"] for item in sets]
 
 
-def plan(item: Json, *sets: Json, now: datetime = NOW) -> Plan:
+def plan(item: Json, *sets: Json, now: datetime = NOW) -> ReconcilePlan:
     return DeploymentController().plan(item, snapshot_of(now, item, *sets))
 
 
-def status_after(found: Plan, item: Json) -> Json:
+def status_after(found: ReconcilePlan, item: Json) -> Json:
     """Return the status that a plan writes."""
     changes = [step for step in found.steps if isinstance(step, UpdateStep) and step.subresource]
     return changes[-1].mutate(item)["status"]

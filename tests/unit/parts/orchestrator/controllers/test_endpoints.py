@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.endpoints.mirroring import (
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     DeleteStep,
-    Plan,
+    ReconcilePlan,
     UpdateStep,
 )
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS
@@ -81,15 +81,15 @@ NODE = {
 }
 
 
-def plan(item: Json, *others: Json) -> Plan:
+def plan(item: Json, *others: Json) -> ReconcilePlan:
     return EndpointSliceController().plan(item, snapshot_of(NOW, item, *others))
 
 
-def created(found: Plan, kind: object) -> list[Json]:
+def created(found: ReconcilePlan, kind: object) -> list[Json]:
     return [step.obj for step in found.steps if isinstance(step, CreateStep) and step.kind is kind]
 
 
-def carried_out(found: Plan, *before: Json) -> list[Json]:
+def carried_out(found: ReconcilePlan, *before: Json) -> list[Json]:
     """Return the slices after a plan."""
     left = {obj["metadata"]["name"]: obj for obj in before}
     for number, step in enumerate(found.steps):
@@ -209,7 +209,7 @@ def endpoints(**metadata: object) -> Json:
     }
 
 
-def mirrored(item: Json, *others: Json) -> Plan:
+def mirrored(item: Json, *others: Json) -> ReconcilePlan:
     return EndpointSliceMirroringController().plan(item, snapshot_of(NOW, item, *others))
 
 

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.job.tracking import (
     INDEX_FAILURE_COUNT,
     format_completion_indexes,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, Plan, UpdateStep
+from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, ReconcilePlan, UpdateStep
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER, parse_completion_indexes
 
@@ -66,22 +66,22 @@ def pod(owner: Json, name: str, phase: str, *, ended_s: int = 0, **notes: str) -
     }
 
 
-def plan(item: Json, *pods: Json) -> Plan:
+def plan(item: Json, *pods: Json) -> ReconcilePlan:
     return JobController().plan(item, snapshot_of(NOW, item, *pods))
 
 
-def next_status(found: Plan, item: Json) -> Json:
+def next_status(found: ReconcilePlan, item: Json) -> Json:
     (change,) = (step for step in found.steps if isinstance(step, UpdateStep) and step.subresource)
     status: Json = change.mutate(item)["status"]
     return status
 
 
-def created(found: Plan) -> list[Json]:
+def created(found: ReconcilePlan) -> list[Json]:
     creations = (step for step in found.steps if isinstance(step, CreateStep))
     return [step.obj for step in creations for _ in range(step.copies)]
 
 
-def released(found: Plan) -> list[str]:
+def released(found: ReconcilePlan) -> list[str]:
     return [
         step.name for step in found.steps if isinstance(step, UpdateStep) and not step.subresource
     ]
@@ -159,7 +159,7 @@ def test_the_first_rule_that_matches_decides(rule: Json, counts: bool, message: 
     assert (action.is_counted, action.fail_job_message) == (counts, message)
 
 
-def changed(found: Plan, item: Json) -> Json:
+def changed(found: ReconcilePlan, item: Json) -> Json:
     """Return the metadata of an object after the plan's first change."""
     change = next(step for step in found.steps if isinstance(step, UpdateStep))
     metadata: Json = change.mutate(deepcopy(item))["metadata"]

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.controllers.node_lifecycle.monitor import (
     OrphanedPodCollector,
 )
 from decube.parts.orchestrator.controllers.node_lifecycle.taints import with_condition_taints
-from decube.parts.orchestrator.controllers.runtime.plan import DeleteStep, Plan, UpdateStep
+from decube.parts.orchestrator.controllers.runtime.plan import DeleteStep, ReconcilePlan, UpdateStep
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -52,7 +52,7 @@ def pod(name: str, *tolerations: Json, containers: int = 1) -> Json:
     }
 
 
-def changed(plan: Plan, item: Json) -> Json:
+def changed(plan: ReconcilePlan, item: Json) -> Json:
     """Return a node after the only change of a plan."""
     (step,) = plan.steps
     assert isinstance(step, UpdateStep)

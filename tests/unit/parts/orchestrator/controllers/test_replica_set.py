@@ -10,7 +10,7 @@ from decube.parts.orchestrator.controllers.replica_set import ReplicaSetControll
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     DeleteStep,
-    Plan,
+    ReconcilePlan,
     UpdateStep,
 )
 from decube.parts.orchestrator.model.metadata import new_controller_reference
@@ -44,7 +44,7 @@ def pod(name: str, owner: Json | None = None, app: str = "web", **rest: object) 
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec, **rest}
 
 
-def plan(item: Json, *pods: Json, last_rejection: str = "") -> Plan:
+def plan(item: Json, *pods: Json, last_rejection: str = "") -> ReconcilePlan:
     return ReplicaSetController().plan(
         item, snapshot_of(NOW, item, *pods, last_rejection=last_rejection)
     )

@@ -6,9 +6,12 @@ from datetime import UTC, datetime
 from typing import Any
 
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.node_state.resize import PodAllocation, find_resize_deferral
+from decube.parts.orchestrator.node_state.resize import (
+    PodResourceAllocation,
+    resize_deferral_reason,
+)
 from decube.parts.orchestrator.simulation.pod_lifecycle import next_pod_transition
-from decube.parts.orchestrator.simulation.pod_resize import has_growing_requests
+from decube.parts.orchestrator.simulation.pod_resize import does_resize_increase_requests
 from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
 Object = dict[str, Any]
@@ -24,9 +27,9 @@ def pod(uid: str, cpu: int, priority: int = 0, **status: object) -> Object:
 
 def granted(*pods: Object, cpus: int = 4) -> list[str]:
     """Return the pods whose desired CPUs fit, if each has been allocated one."""
-    allocations = [PodAllocation(item, {"cpu": 1000}) for item in pods]
+    allocations = [PodResourceAllocation(item, {"cpu": 1000}) for item in pods]
     fitting = (
-        item for item in pods if not find_resize_deferral(item, allocations, {"cpu": str(cpus)})
+        item for item in pods if not resize_deferral_reason(item, allocations, {"cpu": str(cpus)})
     )
     return [item["metadata"]["uid"] for item in fitting]
 
@@ -55,11 +58,11 @@ def test_a_simulated_pod_keeps_its_resources_while_its_resize_is_deferred() -> N
     assert (
         find_condition(deferred["status"]["conditions"], "PodResizePending")["message"] == "no room"
     )
-    assert has_growing_requests(deferred)
+    assert does_resize_increase_requests(deferred)
     assert advance(deferred, "no room") is deferred
     resized = advance(deferred)
     (main,) = resized["status"]["containerStatuses"]
     assert (main["resources"], main["restartCount"]) == ({"requests": {"cpu": "2"}}, 1)
     assert not find_condition(resized["status"]["conditions"], "PodResizePending")
-    assert not has_growing_requests(resized)
+    assert not does_resize_increase_requests(resized)
     assert advance(resized) is resized

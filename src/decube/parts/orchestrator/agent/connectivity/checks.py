@@ -22,11 +22,14 @@ from decube.parts.orchestrator.agent.connectivity.temporary_pod_network import (
 )
 from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config
 from decube.parts.orchestrator.agent.network.firewall.controller import (
-    describe_remedy,
-    find_closed_chains,
-    read_host_filters,
+    describe_firewall_fix,
+    find_chains_blocking_pods,
+    read_host_firewall_state,
 )
-from decube.parts.orchestrator.agent.network.firewall.traffic import ClosedChain, PodTraffic
+from decube.parts.orchestrator.agent.network.firewall.traffic import (
+    AllowedPodTraffic,
+    DefaultDropChain,
+)
 from decube.parts.orchestrator.agent.node_services.standby import API_PORT, DNS_PORT
 from decube.parts.orchestrator.dns.listeners import IP_FREEBIND
 
@@ -79,16 +82,16 @@ async def run_connectivity_checks(
         "pod to DNS": (networks.dns_address, DNS_PORT, (socket.SOCK_DGRAM, socket.SOCK_STREAM)),
         "pod to API": (networks.api_address, API_PORT, (socket.SOCK_STREAM,)),
     }
-    closed: list[ClosedChain] = []
+    closed: list[DefaultDropChain] = []
     if not all(result.is_working for result in results):
         with suppress(Unavailable):
-            chains = await find_closed_chains(
-                await read_host_filters(), PodTraffic(networks.pod_cidrs)
+            chains = await find_chains_blocking_pods(
+                await read_host_firewall_state(), AllowedPodTraffic(networks.pod_cidrs)
             )
             # The trial network has opened what an agent would.
             closed = [c for c in chains if is_live or not (opens_firewall and c.is_managed)]
     for (name, hooks), result in zip(_HOOKS.items(), results, strict=True):
-        remedy = describe_remedy(chain for chain in closed if chain.hook in hooks)
+        remedy = describe_firewall_fix(chain for chain in closed if chain.hook in hooks)
         remedy = remedy or f"let the firewall accept the packets of decube0 in the hook {hooks[0]}"
         if is_live:
             yield name, result, f"start the agent if it is stopped; {remedy}; {_CONDITIONS_HINT}"

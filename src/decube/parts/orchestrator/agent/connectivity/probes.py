@@ -25,8 +25,8 @@ from decube.parts.orchestrator.agent.node_services.standby import API_PORT, DNS_
 from decube.parts.orchestrator.service_proxy.change_set import NftablesChangeSet
 from decube.parts.orchestrator.service_proxy.frontends import ServiceFrontend
 from decube.parts.orchestrator.service_proxy.netlink import (
-    encode_batch,
-    send_batch,
+    encode_nftables_batch,
+    send_netlink_batch,
     service_table_exists,
 )
 from decube.parts.orchestrator.service_proxy.table import INITIAL_CHAINS
@@ -70,13 +70,13 @@ async def temporary_client_and_server_pods(
     ):
         with ExitStack() as listeners:
             for address in server.addresses:
-                listener = listeners.enter_context(_create_socket(server, address))
+                listener = listeners.enter_context(_create_socket_in_test_pod(server, address))
                 listener.bind((address, PORT))
                 listener.listen()
             yield client, server
 
 
-def _create_socket(
+def _create_socket_in_test_pod(
     pod: ConnectivityTestPod, address: str, kind: socket.SocketKind = socket.SOCK_STREAM
 ) -> socket.socket:
     """Return a socket in a test pod, of the IP family of an address."""
@@ -110,7 +110,9 @@ async def probe_tcp_connection(client: ConnectivityTestPod, host: str, port: int
         return f"{Address(host, port)} responds"
 
 
-async def probe_pod(client: ConnectivityTestPod, server: ConnectivityTestPod) -> str:
+async def probe_pod_to_pod_connection(
+    client: ConnectivityTestPod, server: ConnectivityTestPod
+) -> str:
     """Connect from one test pod to each IP of another. Raises `Unavailable`."""
     return ", ".join([await probe_tcp_connection(client, ip, PORT) for ip in server.addresses])
 
@@ -159,7 +161,7 @@ async def _connect_from_pod(
 ) -> AsyncIterator[socket.socket]:
     """Open a connection from a test pod. Errors and timeouts while using it raise `Unavailable`."""
     try:
-        with _create_socket(client, host, socket_type) as connection:
+        with _create_socket_in_test_pod(client, host, socket_type) as connection:
             connection.settimeout(0)
             async with asyncio.timeout(_TIMEOUT_S):
                 await asyncio.get_running_loop().sock_connect(connection, (host, port))
@@ -176,7 +178,7 @@ async def probe_existing_pod_network(
     """Run all probes in the network that the node's agent has set up. Raises `Unavailable`."""
     async with temporary_client_and_server_pods(network) as (client, server):
         attempts = (
-            probe_pod(client, server),
+            probe_pod_to_pod_connection(client, server),
             probe_service_cluster_ip(client, server, networks),
             probe_dns_lookup(client, networks),
             probe_api_server(client, networks),
@@ -229,4 +231,4 @@ def _update_test_service_nftables_rules(
 ) -> None:
     delta = NftablesChangeSet(ip_family_of(address), set(INITIAL_CHAINS))
     delta.update_service_frontend(f"{address} . 6 . {SERVICE_PORT}", old, new)
-    send_batch(encode_batch([delta]))
+    send_netlink_batch(encode_nftables_batch([delta]))

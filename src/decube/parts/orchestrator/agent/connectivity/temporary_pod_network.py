@@ -28,12 +28,12 @@ from decube.parts.orchestrator.agent.connectivity.probes import probe_service_cl
 from decube.parts.orchestrator.agent.network import pod_network
 from decube.parts.orchestrator.agent.network.cni_config import CniPaths
 from decube.parts.orchestrator.agent.network.firewall.controller import (
-    read_host_filters,
+    read_host_firewall_state,
     sync_firewalls,
 )
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
-from decube.parts.orchestrator.agent.network.firewall.iptables import find_programs
-from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
+from decube.parts.orchestrator.agent.network.firewall.iptables import find_iptables_programs
+from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.agent.network.masquerade import load_masquerade_rules
 from decube.parts.orchestrator.agent.network.policy_chains import (
     PodLabelsAndIps,
@@ -106,7 +106,9 @@ async def probe_temporary_pod_network(
             with suppress(Unavailable):  # Rules can name devices that only the host has.
                 await run_program(*command.split(), text=rules)
         if opens_firewall:
-            await sync_firewalls(await read_host_filters(), PodTraffic(networks.pod_cidrs))
+            await sync_firewalls(
+                await read_host_firewall_state(), AllowedPodTraffic(networks.pod_cidrs)
+            )
         with tempfile.TemporaryDirectory(prefix="decube-check-") as name:
             await _set_up_pod_network(networks, Path(name))
             async with probes.temporary_client_and_server_pods(
@@ -116,7 +118,7 @@ async def probe_temporary_pod_network(
                 server,
             ):
                 attempts = (
-                    probes.probe_pod(client, server),
+                    probes.probe_pod_to_pod_connection(client, server),
                     _start_proxier_and_probe_cluster_ip(client, server, networks),
                     _start_and_probe_test_dns_server(client, networks),
                     _probe_test_listener_at_api_cluster_ip(client, networks),
@@ -131,7 +133,7 @@ async def _set_up_pod_network(networks: ClusterNetworks, directory: Path) -> Non
     config = pod_network.PodNetworkConfig(_first_pod_cidrs(networks), networks, cni)
     await pod_network.load_bridge_netfilter()
     await ensure_network(
-        lambda _: pod_network.plan_local_cluster_ips(networks),
+        lambda _: pod_network.plan_loopback_cluster_ips(networks),
         lambda _: pod_network.plan_bridge_netfilter(),
         partial(pod_network.plan_pod_bridge, config),
     )
@@ -176,7 +178,7 @@ async def _dump_host_firewall_rules(*, has_firewalld: bool) -> list[tuple[str, s
                     ("nft -f -", await run_program("nft", "list", "table", family, name))
                 )
     with suppress(Unavailable):
-        for program, _ in find_programs(await read_host_filters()):
+        for program, _ in find_iptables_programs(await read_host_firewall_state()):
             rulesets.append((f"{program}-restore", await run_program(f"{program}-save")))
     return rulesets
 

@@ -11,7 +11,10 @@ from decube.parts.orchestrator.agent.references import ClaimWithBoundVolume, Pod
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.metadata import ObjectKey, name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.model.volumes import requires_attachment, volume_attachment_name
+from decube.parts.orchestrator.model.volumes import (
+    csi_driver_requires_attach,
+    volume_attachment_name,
+)
 from decube.pb.csi.csi_pb2 import VolumeCapability
 
 if TYPE_CHECKING:
@@ -94,7 +97,9 @@ def persistent_volume_spec(
         volume_handle=source["volumeHandle"],
         driver_name=source["driver"],
         node_name=node,
-        attachment_id=volume_attachment_name(source, node) if requires_attachment(driver) else "",
+        attachment_id=volume_attachment_name(source, node)
+        if csi_driver_requires_attach(driver)
+        else "",
         is_block=spec.get("volumeMode") == "Block",
     )
     return CsiVolumeSpec(

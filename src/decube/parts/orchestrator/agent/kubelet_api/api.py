@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from decube.kit.http.server import Request, Response
     from decube.parts.orchestrator.agent.kubelet_api.handler import KubeletApiHandler
-    from decube.parts.orchestrator.agent.kubelet_api.sources import NodeSources
+    from decube.parts.orchestrator.agent.kubelet_api.sources import KubeletApiDataSources
 
 _COMPRESSED_BYTES_MIN: Final = 16 << 10
 _GZIP_WINDOW_BITS: Final = 31
@@ -18,7 +18,7 @@ _GZIP_WINDOW_BITS: Final = 31
 class KubeletApi:
     """Serves kubelet API requests that have already been authorized."""
 
-    def __init__(self, sources: NodeSources) -> None:
+    def __init__(self, sources: KubeletApiDataSources) -> None:
         self._sources = sources
 
     async def respond(self, request: Request) -> Response:

@@ -38,7 +38,7 @@ _DECISIONS_MAX: Final = 1000
 _REVIEW_S_MAX: Final = 8.0
 
 
-class _Decision(NamedTuple):
+class _AuthorizationDecision(NamedTuple):
     """The cached result of authorizing an authenticated client of the kubelet API."""
 
     user: str
@@ -53,7 +53,7 @@ class DelegatingAuthorizer:
         self._api = api.with_timeout(_REVIEW_S_MAX)
         self._node = node
         self._clock = clock
-        self._decisions: dict[tuple[bytes, tuple[str, ...]], _Decision] = {}
+        self._decisions: dict[tuple[bytes, tuple[str, ...]], _AuthorizationDecision] = {}
         self._invalid_tokens = FailureLimiter(clock)
 
     async def authorize(self, request: Request) -> None:
@@ -67,13 +67,13 @@ class DelegatingAuthorizer:
         key = (hashlib.sha256(repr((token, user)).encode()).digest(), subresources)
         decision = self._decisions.get(key)
         if decision is None and token:
-            self._throttle_reviews(request.peer_address)
+            self._throttle_token_reviews(request.peer_address)
         if decision is None or decision.expires_s <= self._clock.monotonic_s():
             if not (user := user or await self._review_token(token)):
                 self._decisions.pop(key, None)
                 self._invalid_tokens.count(request.peer_address)
                 raise Unauthenticated("the token is not valid")
-            decision = await self._decide(user, subresources)
+            decision = await self._review_subject_access(user, subresources)
             if len(self._decisions) >= _DECISIONS_MAX:
                 del self._decisions[next(iter(self._decisions))]
             self._decisions[key] = decision
@@ -81,7 +81,7 @@ class DelegatingAuthorizer:
             resources = " or ".join(f"nodes/{name}" for name in subresources)
             raise Denied(f'user "{decision.user}" cannot get {resources} of node "{self._node}"')
 
-    def _throttle_reviews(self, address: str) -> None:
+    def _throttle_token_reviews(self, address: str) -> None:
         """Raise `Exhausted` for a client IP with many invalid tokens, to limit TokenReviews."""
         if wait_s := math.ceil(self._invalid_tokens.wait_s(address)):
             message = f"this address has sent too many invalid tokens: wait {wait_s} s"
@@ -101,23 +101,31 @@ class DelegatingAuthorizer:
 
     async def _review_token(self, token: str) -> dict[str, Any]:
         """Return the `UserInfo` of a token, which is empty unless the token is valid."""
-        status = await self._review("authentication.k8s.io/v1", "TokenReview", {"token": token})
+        status = await self._create_auth_review(
+            "authentication.k8s.io/v1", "TokenReview", {"token": token}
+        )
         return dict(status["user"]) if status.get("authenticated") else {}
 
-    async def _decide(self, user: Mapping[str, Any], subresources: tuple[str, ...]) -> _Decision:
+    async def _review_subject_access(
+        self, user: Mapping[str, Any], subresources: tuple[str, ...]
+    ) -> _AuthorizationDecision:
         name, is_allowed = user.get("username", ""), False
         subject = {field: user[field] for field in ("groups", "uid", "extra") if field in user}
         for subresource in subresources if name else ():
             attributes = {"verb": "get", "version": "v1", "resource": "nodes", "name": self._node}
             attributes["subresource"] = subresource
             spec = {"user": name, **subject, "resourceAttributes": attributes}
-            status = await self._review("authorization.k8s.io/v1", "SubjectAccessReview", spec)
+            status = await self._create_auth_review(
+                "authorization.k8s.io/v1", "SubjectAccessReview", spec
+            )
             if is_allowed := bool(status.get("allowed")):
                 break
         ttl_s = _ALLOWED_TTL_S if is_allowed else _DENIED_TTL_S
-        return _Decision(name, is_allowed, self._clock.monotonic_s() + ttl_s)
+        return _AuthorizationDecision(name, is_allowed, self._clock.monotonic_s() + ttl_s)
 
-    async def _review(self, api_version: str, kind: str, spec: Mapping[str, Any]) -> dict[str, Any]:
+    async def _create_auth_review(
+        self, api_version: str, kind: str, spec: Mapping[str, Any]
+    ) -> dict[str, Any]:
         """Create a TokenReview or SubjectAccessReview, and return its status."""
         body = {"apiVersion": api_version, "kind": kind, "spec": spec}
         try:

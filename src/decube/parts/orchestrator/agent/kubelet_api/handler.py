@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.kit.http.server import Request
-    from decube.parts.orchestrator.agent.kubelet_api.sources import NodeSources
+    from decube.parts.orchestrator.agent.kubelet_api.sources import KubeletApiDataSources
     from decube.parts.orchestrator.model.api import Pod
 
 _TEXT: Final = "text/plain; charset=utf-8"
@@ -38,7 +38,7 @@ _TEXT: Final = "text/plain; charset=utf-8"
 class KubeletApiHandler:
     """Serves the paths of the kubelet's `Server` that monitoring tools use."""
 
-    def __init__(self, sources: NodeSources) -> None:
+    def __init__(self, sources: KubeletApiDataSources) -> None:
         self._node, self._pods, self._options = sources
         self._usage = UsageCollector(self._node, self._list_pods)
         self._volumes = VolumeStatsCache(self._node)
@@ -47,7 +47,7 @@ class KubeletApiHandler:
         )
         self._routes: dict[str, Callable[[Request], Awaitable[Response]]] = {
             "/allocatedPods": self._get_allocated_pods,
-            "/configz": self._get_config,
+            "/configz": self._get_kubelet_config,
             "/healthz": self._get_health,
             "/healthz/ping": self._get_health,
             "/metrics": self._get_kubelet_metrics,
@@ -57,7 +57,7 @@ class KubeletApiHandler:
             "/metrics/slis": self._get_health_metrics,
             "/pods": self._get_pods,
             "/runningpods": self._get_running_pods,
-            "/stats/summary": self._get_summary,
+            "/stats/summary": self._get_stats_summary,
         }
 
     async def handle(self, request: Request) -> Response:
@@ -97,7 +97,7 @@ class KubeletApiHandler:
     async def _get_probe_metrics(self, _: Request) -> Response:
         return _metrics_response(probe_metrics_page(self._node.prober, self._list_pods()))
 
-    async def _get_summary(self, request: Request) -> Response:
+    async def _get_stats_summary(self, request: Request) -> Response:
         is_brief = request.query.get("only_cpu_and_memory") == "true"
         return json_response(await self._summaries.get(only_cpu_and_memory=is_brief))
 
@@ -142,7 +142,7 @@ class KubeletApiHandler:
                 containers.append({"name": instance.name, "image": image})
         return _pod_list_response(list(pods.values()))
 
-    async def _get_config(self, _: Request) -> Response:
+    async def _get_kubelet_config(self, _: Request) -> Response:
         """Return the agent's settings that a `KubeletConfiguration` has a field for."""
         node, options = self._node, self._options
         config: dict[str, Any] = {

@@ -39,10 +39,10 @@ async def kubelet_metrics_page(
     page = MetricsPage()
     page.add("kubelet_node_name", "The name of the node", [({"node": node.name}, 1)])
     page.add("kubernetes_build_info", "The version of Kubernetes", [(BUILD_INFO_LABELS, 1)])
-    await _add_runtime_state(page, node)
-    _add_claims(page, (await volumes.measure_claims(pods)).values())
+    await _add_pod_and_container_counts(page, node)
+    _add_pvc_usage_metrics(page, (await volumes.measure_pvc_usage(pods)).values())
     node.metrics.add_to(page)
-    _add_process(page)
+    _add_process_metrics(page)
     return page
 
 
@@ -63,7 +63,7 @@ def probe_metrics_page(prober: Prober, pods: Sequence[Pod]) -> MetricsPage:
     return page
 
 
-async def _add_runtime_state(page: MetricsPage, node: PodWorkerDependencies) -> None:
+async def _add_pod_and_container_counts(page: MetricsPage, node: PodWorkerDependencies) -> None:
     sandboxes = [
         sandbox
         for sandbox in await node.runtime.list_sandboxes({})
@@ -78,7 +78,7 @@ async def _add_runtime_state(page: MetricsPage, node: PodWorkerDependencies) -> 
     page.add("kubelet_running_containers", "Containers by their state", samples)
 
 
-def _add_claims(page: MetricsPage, mounts: Collection[ClaimStats]) -> None:
+def _add_pvc_usage_metrics(page: MetricsPage, mounts: Collection[ClaimStats]) -> None:
     # Several pods can mount one claim.
     claims = {(claim.namespace, claim.claim): claim.stats for claim in mounts if claim.stats}
     for field in FilesystemStats._fields:
@@ -95,7 +95,7 @@ def _add_claims(page: MetricsPage, mounts: Collection[ClaimStats]) -> None:
     page.add("volume_manager_total_volumes", "Mounted persistent volumes", totals)
 
 
-def _add_process(page: MetricsPage) -> None:
+def _add_process_metrics(page: MetricsPage) -> None:
     fields = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
     started_s = read_boot_time_s() + int(fields[_START_TICKS_FIELD]) / os.sysconf("SC_CLK_TCK")
     resident_bytes = int(fields[_RESIDENT_PAGES_FIELD]) * os.sysconf("SC_PAGE_SIZE")

@@ -65,20 +65,22 @@ class KubeletPortListener:
         """Serve the kubelet API on its port until cancelled, waiting if the port is in use."""
         loop = asyncio.get_running_loop()
         try:
-            with await self._listen_when_free(host, port) as listener:
+            with await self._listen_when_port_is_free(host, port) as listener:
                 while True:
                     try:
                         connection, _ = await loop.sock_accept(listener)
                     except OSError:  # such as too many open files
                         await self._node.clock.sleep(_ACCEPT_RETRY_S)
                         continue
-                    task = asyncio.create_task(self._serve(connection), name="kubelet-api")
+                    task = asyncio.create_task(
+                        self._serve_connection(connection), name="kubelet-api"
+                    )
                     self._connections.add(task)
                     task.add_done_callback(self._connections.discard)
         finally:
             await cancel_and_wait(*self._connections)
 
-    async def _listen_when_free(self, host: str, port: int) -> socket.socket:
+    async def _listen_when_port_is_free(self, host: str, port: int) -> socket.socket:
         if host == ALL_INTERFACES and IPV6 in self._node.config.networks.families:
             host = "::" if socket.has_dualstack_ipv6() else host
         family, is_reported = socket.AF_INET6 if ":" in host else socket.AF_INET, False
@@ -89,19 +91,19 @@ class KubeletPortListener:
                 )
             except OSError as error:
                 if not is_reported:
-                    self._report_closed_port(port, system_reason(error))
+                    self._report_unavailable_port(port, system_reason(error))
                 is_reported = True
                 await self._node.clock.sleep(_BIND_RETRY_S)
             else:
                 listener.setblocking(False)  # noqa: FBT003 - it has no keyword
                 return listener
 
-    def _report_closed_port(self, port: int, reason: str) -> None:
+    def _report_unavailable_port(self, port: int, reason: str) -> None:
         _log.warning("the health port cannot be opened", port=port, reason=reason)
         message = f"cannot open port {port}, so only nodes/proxy reaches the kubelet API: {reason}"
         self._node.events.record_node_event("KubeletPortUnavailable", message, is_warning=True)
 
-    async def _serve(self, connection: socket.socket) -> None:
+    async def _serve_connection(self, connection: socket.socket) -> None:
         try:
             # A missing certificate is reported where it occurs.
             with connection, suppress(OSError, DecubeError):
@@ -113,7 +115,7 @@ class KubeletPortListener:
         async with asyncio.timeout(HEALTH_CHECK_LIMITS.read_timeout_s):
             first_byte = await _peek_first_byte(connection)
         if first_byte != _TLS_HANDSHAKE_RECORD:
-            await self._plain.serve(*await _open_streams(connection, None))
+            await self._plain.serve(*await _wrap_socket_in_streams(connection, None))
         else:
             await self._serve_tls_within_limits(connection)
 
@@ -127,7 +129,7 @@ class KubeletPortListener:
         counts[address] += 1
         try:
             context = await self._certificate.ensure_tls_context()
-            await self._secure.serve(*await _open_streams(connection, context))
+            await self._secure.serve(*await _wrap_socket_in_streams(connection, context))
         finally:
             counts[address] -= 1
             if not counts[address]:
@@ -148,7 +150,7 @@ async def _peek_first_byte(connection: socket.socket) -> bytes:
     return connection.recv(1, socket.MSG_PEEK)
 
 
-async def _open_streams(
+async def _wrap_socket_in_streams(
     connection: socket.socket, tls: ssl.SSLContext | None
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Wrap an accepted socket in asyncio streams, which flush the response before closing it."""

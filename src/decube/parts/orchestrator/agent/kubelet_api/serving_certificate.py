@@ -28,7 +28,7 @@ _RETRY_S: Final = 10.0
 _log = structlog.get_logger("decube.agent")
 
 
-class _Certificate(NamedTuple):
+class _ServingCertificate(NamedTuple):
     context: ssl.SSLContext
     validity: ValidityPeriod
     addresses: tuple[str, ...]
@@ -42,30 +42,33 @@ class ServingCertificateManager:
         self._node = node
         self._lock = asyncio.Lock()
         self._private_key = ""
-        self._current: _Certificate | None = None
+        self._current: _ServingCertificate | None = None
         self._next_request_s = 0.0
 
     async def ensure_tls_context(self) -> ssl.SSLContext:
         """Return the context for a new connection. Raises `Unavailable` without a certificate."""
         async with self._lock:
-            if self._is_due() and self._node.clock.monotonic_s() >= self._next_request_s:
+            if (
+                self._needs_new_certificate()
+                and self._node.clock.monotonic_s() >= self._next_request_s
+            ):
                 try:
                     self._current = await self._request_certificate()
                 except DecubeError as error:
-                    self._report_failure(error)
+                    self._report_certificate_failure(error)
                 self._next_request_s = self._node.clock.monotonic_s() + _RETRY_S
         if self._current is None:
             raise Unavailable("the kubelet API has no certificate")
         return self._current.context
 
-    def _is_due(self) -> bool:
+    def _needs_new_certificate(self) -> bool:
         return (
             self._current is None
             or self._current.validity.needs_renewal(self._node.clock.now())
             or self._current.addresses != tuple(self._node.addresses.addresses)
         )
 
-    async def _request_certificate(self) -> _Certificate:
+    async def _request_certificate(self) -> _ServingCertificate:
         key = await create_signing_request(self._private_key)
         self._private_key, addresses = key.private_key, tuple(self._node.addresses.addresses)
         body = {"node": self._node.name, "request": key.request, "addresses": addresses}
@@ -75,9 +78,9 @@ class ServingCertificateManager:
         load_client_certificate(context, certificate, key.private_key.encode())
         context.load_verify_locations(cadata=issued["ca"])
         context.verify_mode = ssl.CERT_OPTIONAL
-        return _Certificate(context, summarize_certificate(certificate).validity, addresses)
+        return _ServingCertificate(context, summarize_certificate(certificate).validity, addresses)
 
-    def _report_failure(self, error: DecubeError) -> None:
+    def _report_certificate_failure(self, error: DecubeError) -> None:
         _log.warning("cannot get a certificate for the kubelet API", error=error.message)
         message = f"cannot get a certificate for the kubelet API: {error.message}"
         self._node.events.record_node_event("KubeletCertificateFailed", message, is_warning=True)

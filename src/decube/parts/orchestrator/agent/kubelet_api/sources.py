@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.manager import PodManager
 
 
-class NodeSources(NamedTuple):
+class KubeletApiDataSources(NamedTuple):
     """The components of an agent that the kubelet API reports on."""
 
     node: PodWorkerDependencies

@@ -75,21 +75,21 @@ class SummaryProvider:
     async def get(self, *, only_cpu_and_memory: bool) -> _Json:
         """Return the summary. Raises `DecubeError` if the runtime does not respond."""
         if not 0 <= self._node.now_ns() - self._baseline.time_ns <= _WINDOW_NS_MAX:
-            self._baseline = _sample_cpu(await self._usage.measure())
+            self._baseline = _sample_cpu_times(await self._usage.measure())
         baseline = self._baseline
         wait_ns = baseline.time_ns + _WINDOW_NS_MIN - self._node.now_ns()
         await self._node.clock.sleep(max(0, min(wait_ns, _WINDOW_NS_MIN)) / _NANO)
         usage = await self._usage.measure()
         if usage.time_ns - baseline.time_ns >= _WINDOW_NS:
-            self._baseline = _sample_cpu(usage)
-        disks = None if only_cpu_and_memory else await self._measure_disks(usage)
+            self._baseline = _sample_cpu_times(usage)
+        disks = None if only_cpu_and_memory else await self._measure_disk_usage(usage)
         builder = _SummaryBuilder(usage, baseline, disks)
         return {
             "node": {"nodeName": self._node.name, **builder.build_node_stats()},
             "pods": [builder.build_pod_stats(pod) for pod in usage.pods],
         }
 
-    async def _measure_disks(self, usage: NodeUsage) -> _DiskUsage:
+    async def _measure_disk_usage(self, usage: NodeUsage) -> _DiskUsage:
         node, logs, volumes = self._node, {}, {}
         for pod, sandbox, *_ in usage.pods:
             for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
@@ -108,7 +108,7 @@ class SummaryProvider:
             *await asyncio.gather(
                 self._volumes.measure_directories(logs),
                 self._volumes.measure_directories(volumes),
-                self._volumes.measure_claims(pod.pod for pod in usage.pods),
+                self._volumes.measure_pvc_usage(pod.pod for pod in usage.pods),
             ),
         )
 
@@ -240,7 +240,7 @@ def _ephemeral_storage_bytes(pod: PodUsage, disks: _DiskUsage) -> int:
     return layers + sum(stats.used_bytes for stats in (*logs, *volumes) if stats)
 
 
-def _sample_cpu(usage: NodeUsage) -> _CpuSample:
+def _sample_cpu_times(usage: NodeUsage) -> _CpuSample:
     cpu_ns = {"/": usage.stats.cpu_ns}
     for pod in usage.pods:
         cpu_ns[pod.cgroup] = pod.stats.cpu_ns

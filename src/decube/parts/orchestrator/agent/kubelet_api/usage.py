@@ -104,7 +104,7 @@ class UsageCollector:
                 for sandbox in sandboxes
                 if sandbox.is_ready and sandbox.uid in pods
             ]
-            return NodeUsage(time_ns, node_stats, _read_interfaces("self"), usage)
+            return NodeUsage(time_ns, node_stats, _read_network_interface_stats("self"), usage)
 
         return await asyncio.to_thread(read_kernel_counters)
 
@@ -129,7 +129,7 @@ def _measure_pod(
 ) -> PodUsage:
     candidates = [CgroupReader(path) for path in PodCgroup(sandbox.uid).paths()]
     cgroup = next(filter(CgroupReader.exists, candidates), candidates[0])
-    measured = (_measure_container(item, cgroup, reported.get(item.id)) for item in instances)
+    measured = (_measure_container_usage(item, cgroup, reported.get(item.id)) for item in instances)
     containers = [usage for usage in measured if usage is not None]
     stats = cgroup.read_stats() or CgroupStats(
         cpu_ns=sum(usage.stats.cpu_ns for usage in containers),
@@ -144,11 +144,11 @@ def _measure_pod(
         f"/{pause.path}" if pause else "",
         stats,
         containers,
-        _read_interfaces(str(pids[0])) if pids else [],
+        _read_network_interface_stats(str(pids[0])) if pids else [],
     )
 
 
-def _measure_container(
+def _measure_container_usage(
     instance: ContainerInstance, parent: CgroupReader, reported: ContainerStats | None
 ) -> ContainerUsage | None:
     """Return a container's usage, or None if it has just exited."""
@@ -179,7 +179,7 @@ def _read_node_stats() -> CgroupStats:
     )
 
 
-def _read_interfaces(process: str) -> list[InterfaceStats]:
+def _read_network_interface_stats(process: str) -> list[InterfaceStats]:
     """Return the interfaces in the network namespace of a process, none if it has ended."""
     try:
         lines = os.fsdecode(Path("/proc", process, "net/dev").read_bytes()).splitlines()[2:]

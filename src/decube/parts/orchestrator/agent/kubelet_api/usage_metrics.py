@@ -55,7 +55,7 @@ _Cgroups = list[tuple[str, "CgroupStats"]]
 """The formatted labels and the stats of each cgroup."""
 
 
-class _Labels(NamedTuple):
+class _CadvisorLabels(NamedTuple):
     """The labels of a cgroup's cAdvisor metrics. Like cAdvisor, it includes empty labels."""
 
     id: str
@@ -74,17 +74,19 @@ class _Labels(NamedTuple):
 def cadvisor_metrics_page(usage: NodeUsage) -> MetricsPage:
     """Return the metrics of cAdvisor that dashboards and alerts use."""
     page, time_ms = MetricsPage(), usage.time_ns // _NS_PER_MS
-    root = _Labels("/").format()
+    root = _CadvisorLabels("/").format()
     cgroups: _Cgroups = [(root, usage.stats)]
     networks, starts, processes = [(root, usage.interfaces)], [], []
     for pod in usage.pods:
-        cgroups.append((_Labels(pod.cgroup, pod.sandbox).format(), pod.stats))
+        cgroups.append((_CadvisorLabels(pod.cgroup, pod.sandbox).format(), pod.stats))
         starts.append((cgroups[-1][0], pod.sandbox.created_ns // _NANO))
-        sandbox = _Labels(pod.sandbox_cgroup, pod.sandbox, image="pause", name=pod.sandbox.id)
+        sandbox = _CadvisorLabels(
+            pod.sandbox_cgroup, pod.sandbox, image="pause", name=pod.sandbox.id
+        )
         networks.append((sandbox.format(), pod.interfaces))
         for container in pod.containers:
             instance = container.instance
-            labels = _Labels(
+            labels = _CadvisorLabels(
                 container.cgroup, pod.sandbox, instance.name, container.image, instance.id
             ).format()
             cgroups.append((labels, container.stats))
@@ -151,8 +153,8 @@ def _add_network_metrics(
 def resource_metrics_page(usage: NodeUsage) -> MetricsPage:
     """Return `/metrics/resource`, with the timestamps that metrics-server needs."""
     page, time_ms = MetricsPage(), usage.time_ns // _NS_PER_MS
-    pods = [(format_labels(_pod_labels(pod.sandbox)), pod.stats) for pod in usage.pods]
-    containers = list(_label_containers(usage))
+    pods = [(format_labels(_pod_metric_labels(pod.sandbox)), pod.stats) for pod in usage.pods]
+    containers = list(_container_stats_with_labels(usage))
     of_containers = [(labels, stats) for labels, stats, _ in containers]
     levels = {"node": [("", usage.stats)], "pod": pods, "container": of_containers}
     for level, cgroups in levels.items():
@@ -168,12 +170,12 @@ def resource_metrics_page(usage: NodeUsage) -> MetricsPage:
     return page
 
 
-def _label_containers(usage: NodeUsage) -> Iterator[tuple[str, CgroupStats, int]]:
+def _container_stats_with_labels(usage: NodeUsage) -> Iterator[tuple[str, CgroupStats, int]]:
     for pod in usage.pods:
         for container in pod.containers:
-            labels = {"container": container.instance.name, **_pod_labels(pod.sandbox)}
+            labels = {"container": container.instance.name, **_pod_metric_labels(pod.sandbox)}
             yield format_labels(labels), container.stats, container.instance.started_ns
 
 
-def _pod_labels(sandbox: Sandbox) -> dict[str, str]:
+def _pod_metric_labels(sandbox: Sandbox) -> dict[str, str]:
     return {"namespace": sandbox.namespace, "pod": sandbox.name}

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
 from decube.kit.errors import DecubeError
 from decube.kit.tasks import run_in_network_thread
 from decube.parts.orchestrator.agent.host_stats import disk_usage_bytes
-from decube.parts.orchestrator.model.pods import claim_name_of
+from decube.parts.orchestrator.model.pods import pvc_name_of_pod_volume
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Mapping
@@ -49,7 +49,7 @@ class ClaimStats(NamedTuple):
     stats: FilesystemStats | None
 
 
-class _Measurement(NamedTuple):
+class _VolumeMeasurementTask(NamedTuple):
     started_s: float
     task: asyncio.Task[None]
 
@@ -59,30 +59,32 @@ class VolumeStatsCache:
 
     def __init__(self, node: PodWorkerDependencies) -> None:
         self._node = node
-        self._measurements: dict[Path, _Measurement] = {}
+        self._measurements: dict[Path, _VolumeMeasurementTask] = {}
         self._results: dict[Path, FilesystemStats] = {}
 
-    async def measure_claims(self, pods: Iterable[Pod]) -> dict[tuple[str, str], ClaimStats]:
+    async def measure_pvc_usage(self, pods: Iterable[Pod]) -> dict[tuple[str, str], ClaimStats]:
         """Return the usage stats of mounted PersistentVolumeClaims, by pod uid and volume name."""
         paths, claims = {}, {}
         for pod in pods:
             metadata = pod["metadata"]
             for volume in pod["spec"].get("volumes", ()):
-                if claim := claim_name_of(pod, volume):
+                if claim := pvc_name_of_pod_volume(pod, volume):
                     with suppress(DecubeError):
                         mounted = await self._node.volumes.find_mounted_claim(pod, volume, claim)
                         key = (metadata["uid"], volume["name"])
                         paths[key] = mounted.path
                         claims[key] = ClaimStats(metadata["namespace"], claim, mounted.plugin, None)
         # A hanging call must not take a thread of the shared pool.
-        stats = await self._measure(paths, read_filesystem_stats, run_in_network_thread)
+        stats = await self._refresh_volume_stats(
+            paths, read_filesystem_stats, run_in_network_thread
+        )
         return {key: claim._replace(stats=stats.get(key)) for key, claim in claims.items()}
 
     async def measure_directories(self, paths: Mapping[_K, Path]) -> dict[_K, FilesystemStats]:
         """Return filesystem stats for directories; `used_bytes` is the size of the directory."""
-        return await self._measure(paths, _read_directory_stats, asyncio.to_thread)
+        return await self._refresh_volume_stats(paths, _read_directory_stats, asyncio.to_thread)
 
-    async def _measure(
+    async def _refresh_volume_stats(
         self,
         paths: Mapping[_K, Path],
         read: Callable[[Path], FilesystemStats],
@@ -100,7 +102,7 @@ class VolumeStatsCache:
                 self._results.pop(path, None)
         for path in set(paths.values()) - self._measurements.keys():
             task = asyncio.create_task(update(path), name="volume-stats")
-            self._measurements[path] = _Measurement(now_s, task)
+            self._measurements[path] = _VolumeMeasurementTask(now_s, task)
         pending = [
             task
             for started_s, task in self._measurements.values()

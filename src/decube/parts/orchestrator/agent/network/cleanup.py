@@ -15,7 +15,7 @@ from decube.parts.orchestrator.agent.network.diff import NetworkChange
 from decube.parts.orchestrator.agent.network.firewall.controller import remove_firewall_rules
 from decube.parts.orchestrator.agent.network.host_port_table import remove_host_port_rules
 from decube.parts.orchestrator.agent.network.masquerade import remove_masquerade_rules
-from decube.parts.orchestrator.agent.network.pod_network import plan_local_cluster_ips
+from decube.parts.orchestrator.agent.network.pod_network import plan_loopback_cluster_ips
 from decube.parts.orchestrator.agent.network.policy_table import remove_network_policy_tables
 from decube.parts.orchestrator.agent.network.reconciler import (
     apply_network_changes,
@@ -35,7 +35,7 @@ _OWN_LINK_NAME: Final = re.compile(r"decube[0-9]+")
 async def remove_pod_network_from_host(cni_directory: Path, networks: ClusterNetworks) -> None:
     """Delete the agent's CNI configuration, routes, devices and rules. Raises `Unavailable`."""
     (cni_directory / CNI_CONFIG_FILE).unlink(missing_ok=True)
-    own = _find_own_objects(await observe_network(), networks)
+    own = _find_agent_network_objects(await observe_network(), networks)
     errors = await apply_network_changes([NetworkChange("delete", target) for target in own])
     if is_nft_installed():
         await remove_network_policy_tables()
@@ -46,9 +46,11 @@ async def remove_pod_network_from_host(cni_directory: Path, networks: ClusterNet
         raise Unavailable("; ".join(errors.values()))
 
 
-def _find_own_objects(observed: ObservedNetwork, networks: ClusterNetworks) -> list[NetworkObject]:
+def _find_agent_network_objects(
+    observed: ObservedNetwork, networks: ClusterNetworks
+) -> list[NetworkObject]:
     protocols = (PEER_ROUTE_PROTOCOL, BRIDGE_ROUTE_PROTOCOL)
-    cluster_ips = plan_local_cluster_ips(networks).addresses
+    cluster_ips = plan_loopback_cluster_ips(networks).addresses
     return [
         *(route for route in observed.routes if route.protocol in protocols),
         *(address for address in observed.addresses if address in cluster_ips),

@@ -12,8 +12,11 @@ from decube.parts.orchestrator.agent.network.firewall.controller import (
     FirewallController,
     remove_firewall_rules,
 )
-from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
-from decube.parts.orchestrator.agent.network.paths.controller import NodePathController, PathInputs
+from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
+from decube.parts.orchestrator.agent.network.paths.controller import (
+    NodePathController,
+    NodeRoutingInputs,
+)
 from decube.parts.orchestrator.agent.network.paths.membership import PodNetworkMembership
 from decube.parts.orchestrator.agent.network.paths.plan import tunnel_port
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
@@ -31,7 +34,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 
-class ClusterConnector:
+class NodeConnectivityManager:
     """Keeps inter-node routes and the host firewall in sync with this node and its peers."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
@@ -50,8 +53,10 @@ class ClusterConnector:
         self._pod_cidrs = pod_cidrs
         self._networks = networks
         self._opens_firewall = options.opens_firewall
-        self._membership = PodNetworkMembership(api, options.name, self._update, problems, clock)
-        self._firewall = FirewallController(PodTraffic(networks.pod_cidrs), problems, clock)
+        self._membership = PodNetworkMembership(
+            api, options.name, self._update_paths_and_firewall, problems, clock
+        )
+        self._firewall = FirewallController(AllowedPodTraffic(networks.pod_cidrs), problems, clock)
         self.paths = NodePathController(
             networks,
             reconciler,
@@ -60,36 +65,40 @@ class ClusterConnector:
             on_wireguard_key=self._membership.publish_public_key,
             configured_mtu=options.pod_mtu,
         )
-        self._update()
+        self._update_paths_and_firewall()
 
     def components(self) -> dict[NodeProblem, Callable[[], Awaitable[None]]]:
         """Return the tasks to supervise, by the node problem that a crash causes."""
         return {
             NodeProblem(NETWORK_DEGRADED, "RoutesCrashed"): self._membership.run,
-            NodeProblem(NETWORK_DEGRADED, "AddressesCrashed"): self._follow_own_addresses,
+            NodeProblem(NETWORK_DEGRADED, "AddressesCrashed"): self._watch_node_ips_and_pod_cidrs,
             NodeProblem(NETWORK_DEGRADED, "ProbesCrashed"): self.paths.run,
-            NodeProblem(NETWORK_DEGRADED, "FirewallCrashed"): self._run_firewall,
+            NodeProblem(NETWORK_DEGRADED, "FirewallCrashed"): self._run_firewall_controller,
         }
 
-    async def _follow_own_addresses(self) -> None:
+    async def _watch_node_ips_and_pod_cidrs(self) -> None:
         while True:
             addresses, pod_cidrs = self._addresses.addresses, self._pod_cidrs.cidrs
-            self._update()
+            self._update_paths_and_firewall()
             await wait_for_any(
                 self._addresses.wait_for_change(addresses),
                 self._pod_cidrs.wait_for_change(pod_cidrs),
             )
 
-    async def _run_firewall(self) -> None:
+    async def _run_firewall_controller(self) -> None:
         if self._opens_firewall:
             await self._firewall.run()
         with suppress(Unavailable):  # The administrator has taken the firewall over.
             await remove_firewall_rules()
         await asyncio.Event().wait()
 
-    def _update(self) -> None:
+    def _update_paths_and_firewall(self) -> None:
         mode, peers = self._membership.mode, self._membership.peers
-        self.paths.update(PathInputs(self._addresses.addresses, self._pod_cidrs.cidrs, mode, peers))
+        self.paths.update(
+            NodeRoutingInputs(self._addresses.addresses, self._pod_cidrs.cidrs, mode, peers)
+        )
         if mode is not None:
             ips = tuple(sorted({ip for peer in peers.values() for ip in peer.addresses}))
-            self._firewall.update(PodTraffic(self._networks.pod_cidrs, ips, tunnel_port(mode)))
+            self._firewall.update(
+                AllowedPodTraffic(self._networks.pod_cidrs, ips, tunnel_port(mode))
+            )

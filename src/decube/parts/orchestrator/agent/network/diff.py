@@ -52,7 +52,7 @@ def plan_network_changes(
 
     `contents` has the current content of those desired sysctls and files that exist.
     """
-    changes = list(_plan_links(desired, observed.links))
+    changes = list(_plan_link_changes(desired, observed.links))
     # The kernel deletes everything on a link together with it.
     deleted = {
         name for name, link in observed.links.items() if NetworkChange("delete", link) in changes
@@ -62,10 +62,16 @@ def plan_network_changes(
         if value != sysctl.value and sysctl.only_from in ("", value):
             changes.append(NetworkChange("set", sysctl))
     owned = desired.owned_links
-    changes += _plan_entries(desired.addresses, observed.addresses, owned, deleted)
-    changes += _plan_entries(desired.fdb_entries, observed.fdb_entries, owned, deleted)
-    changes += _plan_entries(desired.neighbours, observed.neighbours, owned, deleted)
-    changes += _plan_routes(desired, [r for r in observed.routes if r.link not in deleted])
+    changes += _plan_address_or_neighbour_changes(
+        desired.addresses, observed.addresses, owned, deleted
+    )
+    changes += _plan_address_or_neighbour_changes(
+        desired.fdb_entries, observed.fdb_entries, owned, deleted
+    )
+    changes += _plan_address_or_neighbour_changes(
+        desired.neighbours, observed.neighbours, owned, deleted
+    )
+    changes += _plan_route_changes(desired, [r for r in observed.routes if r.link not in deleted])
     changes += (
         NetworkChange("set", file)
         for file in desired.files
@@ -74,7 +80,9 @@ def plan_network_changes(
     return changes
 
 
-def _plan_links(desired: DesiredNetwork, observed: Mapping[str, Link]) -> Iterator[NetworkChange]:
+def _plan_link_changes(
+    desired: DesiredNetwork, observed: Mapping[str, Link]
+) -> Iterator[NetworkChange]:
     for name in sorted(desired.owned_links - {link.name for link in desired.links}):
         if name in observed:
             yield NetworkChange("delete", observed[name])
@@ -99,7 +107,7 @@ def _is_link_as_desired(link: Link, current: Link) -> bool:
     )
 
 
-def _plan_entries(
+def _plan_address_or_neighbour_changes(
     desired: Sequence[EntryT],
     observed: Sequence[EntryT],
     owned_links: Collection[str],
@@ -109,12 +117,12 @@ def _plan_entries(
     present = [entry for entry in observed if entry.link not in deleted_links]
     unchanged = set(desired).intersection(present)
     for entry in present:
-        if entry.link in owned_links and entry not in unchanged and not _is_automatic(entry):
+        if entry.link in owned_links and entry not in unchanged and not _is_ipv6_link_local(entry):
             yield NetworkChange("delete", entry)
     yield from (NetworkChange("set", entry) for entry in desired if entry not in unchanged)
 
 
-def _is_automatic(entry: NetworkObject) -> bool:
+def _is_ipv6_link_local(entry: NetworkObject) -> bool:
     """Return whether this is a link-local IPv6 address, which the kernel gives to every link."""
     return (
         isinstance(entry, Address)
@@ -123,7 +131,9 @@ def _is_automatic(entry: NetworkObject) -> bool:
     )
 
 
-def _plan_routes(desired: DesiredNetwork, observed: Sequence[Route]) -> Iterator[NetworkChange]:
+def _plan_route_changes(
+    desired: DesiredNetwork, observed: Sequence[Route]
+) -> Iterator[NetworkChange]:
     protocol = desired.route_protocol
     require(bool(protocol) or not desired.routes, "desired routes need a route_protocol")
     candidates: dict[str, list[Route]] = {route.destination: [] for route in desired.routes}

@@ -69,13 +69,15 @@ def list_host_port_mappings(spec: PodSpec, pod_ips: Sequence[str]) -> Iterator[H
                 )
 
 
-def host_port_script(mappings: Collection[HostPortMapping], networks: ClusterNetworks) -> list[str]:
+def host_port_nft_script(
+    mappings: Collection[HostPortMapping], networks: ClusterNetworks
+) -> list[str]:
     """Return the `nft` commands that replace the `hostPort` tables, leaving no empty one."""
     script = []
     for family in networks.families:
         script.append(nft_delete_table_script(family, TABLE_NAME))
         if of_family := [mapping for mapping in mappings if mapping.family == family]:
-            script.append(_table_script(family, of_family, networks))
+            script.append(_nft_table_script(family, of_family, networks))
     return script
 
 
@@ -89,7 +91,7 @@ async def remove_host_port_rules() -> None:
                 await commit_transaction([nft_delete_table_script(family, _PORTMAP_TABLE)])
 
 
-def _table_script(
+def _nft_table_script(
     family: IpFamily, mappings: Collection[HostPortMapping], networks: ClusterNetworks
 ) -> str:
     ip, loopback = NFTABLES_SYNTAX[family].ip, _LOOPBACK[family]

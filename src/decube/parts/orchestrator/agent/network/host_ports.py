@@ -14,17 +14,20 @@ from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
 from decube.parts.orchestrator.agent.network.desired import DesiredNetwork, Sysctl
 from decube.parts.orchestrator.agent.network.host_port_table import (
     TABLE_NAME,
-    host_port_script,
+    host_port_nft_script,
     list_host_port_mappings,
 )
-from decube.parts.orchestrator.agent.network.reconciler import NetworkContribution, observe_network
+from decube.parts.orchestrator.agent.network.reconciler import (
+    DesiredNetworkProvider,
+    observe_network,
+)
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
-from decube.parts.orchestrator.service_proxy.conntrack import clean_stale_entries
+from decube.parts.orchestrator.service_proxy.conntrack import clean_stale_conntrack_entries
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
-from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
-from decube.parts.orchestrator.service_proxy.saved_rules import SavedRules
+from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
+from decube.parts.orchestrator.service_proxy.saved_rules import NftablesRulesFile
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -61,7 +64,7 @@ class HostPortController:
         *,
         data_directory: Path,
     ) -> None:
-        self._saved = SavedRules(data_directory, TABLE_NAME, problems, clock)
+        self._saved = NftablesRulesFile(data_directory, TABLE_NAME, problems, clock)
         self._runtime = runtime
         self._reconciler = reconciler
         self._networks = networks
@@ -75,7 +78,7 @@ class HostPortController:
         self._needs_sync = asyncio.Event()
         impact = "host ports do not work at 127.0.0.1"
         reconciler.add(
-            NetworkContribution(
+            DesiredNetworkProvider(
                 _LOOPBACK_FAILED, impact, lambda _: DesiredNetwork(sysctls=self._sysctls)
             )
         )
@@ -94,17 +97,17 @@ class HostPortController:
 
     async def run(self) -> None:
         """Keep the `hostPort` rules loaded until cancelled, and leave them in place."""
-        await self._saved.restore_until(self._wait_until_running_pods_are_tracked())
-        await run_all(self._keep_rules_loaded(), self._saved.keep_saved())
+        await self._saved.restore_rules_until_synced(self._wait_until_running_pods_are_tracked())
+        await run_all(self._keep_rules_loaded(), self._saved.run_save_loop())
 
     async def _keep_rules_loaded(self) -> None:
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
             try:
-                with watch_tables({TABLE_NAME}, self._needs_sync.set):
+                with watch_nftables_tables({TABLE_NAME}, self._needs_sync.set):
                     await self._sync_rules_on_change(backoff)
             except Unavailable as error:
-                self._report_failure(error)
+                self._report_host_port_failure(error)
                 await backoff.pause()
 
     async def _sync_rules_on_change(self, backoff: Backoff) -> None:
@@ -113,7 +116,7 @@ class HostPortController:
             try:
                 await self._sync_rules()
             except Unavailable as error:
-                self._report_failure(error)
+                self._report_host_port_failure(error)
                 retry_after_s = backoff.next_delay_s()
             else:
                 self._problems.clear(_FAILED)
@@ -121,7 +124,7 @@ class HostPortController:
             await self._clock.sleep(_PAUSE_S)
             await wait_at_most(self._needs_sync.wait(), retry_after_s)
 
-    def _report_failure(self, error: Unavailable) -> None:
+    def _report_host_port_failure(self, error: Unavailable) -> None:
         if any(self._mappings_by_pod.values()):
             self._problems.report(_FAILED, f"host ports may not work: {error.message}")
         else:
@@ -145,13 +148,13 @@ class HostPortController:
         mappings = {mapping for of_pod in self._mappings_by_pod.values() for mapping in of_pod}
         udp = {mapping for mapping in mappings if mapping.protocol == "udp"}
         self._recent_udp |= udp
-        script = host_port_script(mappings, self._networks)
+        script = host_port_nft_script(mappings, self._networks)
         try:
             await commit_transaction(script)
         except Unavailable:
             self._sysctls = ()  # `portmap` may still serve 127.0.0.1.
             raise
-        self._saved.save_soon(lambda: script)
+        self._saved.schedule_save(lambda: script)
         has_ipv4 = any(mapping.family == IPV4 for mapping in mappings)
         old, new = ("0", "1") if has_ipv4 else ("1", "0")
         if self._sysctls != (sysctls := (Sysctl(_ROUTE_LOCALNET, new, only_from=old),)):
@@ -174,4 +177,4 @@ class HostPortController:
                         valid = endpoints.setdefault(f"{ip} . 17 . {mapping.host_port}", set())
                         if mapping in current:
                             valid.add(f"{mapping.pod_ip} . {mapping.container_port}")
-            await clean_stale_entries(family, endpoints)
+            await clean_stale_conntrack_entries(family, endpoints)

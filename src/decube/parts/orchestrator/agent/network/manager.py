@@ -14,13 +14,13 @@ from decube.kit.errors import Unavailable
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.agent.network import pod_network
 from decube.parts.orchestrator.agent.network.cni_config import CniPaths
-from decube.parts.orchestrator.agent.network.connections import ClusterConnector
+from decube.parts.orchestrator.agent.network.connections import NodeConnectivityManager
 from decube.parts.orchestrator.agent.network.host_ports import HostPortController
 from decube.parts.orchestrator.agent.network.masquerade import MasqueradeController
 from decube.parts.orchestrator.agent.network.overlaps import NetworkOverlapDetector
 from decube.parts.orchestrator.agent.network.reconciler import (
+    DesiredNetworkProvider,
     HostNetworkReconciler,
-    NetworkContribution,
 )
 from decube.parts.orchestrator.agent.network.uplink import Uplink
 from decube.parts.orchestrator.node_state.problems import (
@@ -96,7 +96,7 @@ class NetworkManager:
                 observed, pod_cidrs.cidrs, addresses.addresses
             )
         )
-        self._connector = ClusterConnector(
+        self._connector = NodeConnectivityManager(
             api,
             options,
             networks,
@@ -127,7 +127,7 @@ class NetworkManager:
             NodeProblem(NETWORK_DEGRADED, "NetworkSetupCrashed"): self._reconciler.run,
             NodeProblem(NETWORK_DEGRADED, "APIRelayCrashed"): services.relay_to_api_servers,
             NodeProblem(DNS_DEGRADED, "DNSCrashed"): partial(services.serve_dns, informers),
-            NodeProblem(DNS_DEGRADED, "StandbyCrashed"): services.keep_standby,
+            NodeProblem(DNS_DEGRADED, "StandbyCrashed"): services.maintain_standby_process,
             NodeProblem(PROXY_DEGRADED, "ServiceProxyCrashed"): (
                 lambda: ServiceProxy(
                     nodes,
@@ -144,8 +144,12 @@ class NetworkManager:
             masquerade = MasqueradeController(self._pod_cidrs, self._networks, problems, clock)
             components[NodeProblem(NETWORK_DEGRADED, "MasqueradeCrashed")] = masquerade.run
             components[NodeProblem(NETWORK_DEGRADED, "HostPortsCrashed")] = self.host_ports.run
-            components[NodeProblem(NETWORK_DEGRADED, "PodCIDRsCrashed")] = self._follow_pod_cidrs
-            components[NodeProblem(NETWORK_DEGRADED, "ModulesCrashed")] = self._keep_module_loaded
+            components[NodeProblem(NETWORK_DEGRADED, "PodCIDRsCrashed")] = (
+                self._resync_on_pod_cidr_change
+            )
+            components[NodeProblem(NETWORK_DEGRADED, "ModulesCrashed")] = (
+                self._keep_br_netfilter_loaded
+            )
             components |= self._connector.components()
             components[NodeProblem(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
         async with asyncio.TaskGroup() as tasks:
@@ -182,39 +186,41 @@ class NetworkManager:
                 "between pods of this node"
             )
             self._reconciler.add(
-                NetworkContribution(
+                DesiredNetworkProvider(
                     _BRIDGE_FILTER_FAILED, impact, lambda _: pod_network.plan_bridge_netfilter()
                 )
             )
             impact = "the network of pods cannot be set up"
             self._reconciler.add(
-                NetworkContribution(_POD_NETWORK_FAILED, impact, self._plan_bridge)
+                DesiredNetworkProvider(_POD_NETWORK_FAILED, impact, self._plan_bridge)
             )
         impact = "pods cannot reach DNS and the API"
         self._reconciler.add(
-            NetworkContribution(_LOCAL_ADDRESSES_FAILED, impact, self._plan_cluster_ips)
+            DesiredNetworkProvider(
+                _LOCAL_ADDRESSES_FAILED, impact, self._plan_api_and_dns_cluster_ips
+            )
         )
         with suppress(Unavailable):  # It fails again as a component, which is reported.
             await self._reconciler.reconcile()
 
-    def _plan_cluster_ips(self, observed: ObservedNetwork) -> DesiredNetwork:
+    def _plan_api_and_dns_cluster_ips(self, observed: ObservedNetwork) -> DesiredNetwork:
         ips = (self._networks.api_address, self._networks.dns_address)
-        Uplink(self._addresses.addresses, observed).verify_no_conflict(ips)
-        return pod_network.plan_local_cluster_ips(self._networks)
+        Uplink(self._addresses.addresses, observed).verify_no_cidr_conflict(ips)
+        return pod_network.plan_loopback_cluster_ips(self._networks)
 
     def _plan_bridge(self, observed: ObservedNetwork) -> DesiredNetwork:
-        Uplink(self._addresses.addresses, observed).verify_no_conflict(self._pod_cidrs.cidrs)
+        Uplink(self._addresses.addresses, observed).verify_no_cidr_conflict(self._pod_cidrs.cidrs)
         cni = CniPaths(self._options.cni, self._options.data)
         mtu = self._connector.paths.pod_mtu(observed)
         config = pod_network.PodNetworkConfig(self._pod_cidrs.cidrs, self._networks, cni, mtu)
         return pod_network.plan_pod_bridge(config, observed)
 
-    async def _follow_pod_cidrs(self) -> None:
+    async def _resync_on_pod_cidr_change(self) -> None:
         while True:
             self._reconciler.request_sync()
             await self._pod_cidrs.wait_for_change(self._pod_cidrs.cidrs)
 
-    async def _keep_module_loaded(self) -> None:
+    async def _keep_br_netfilter_loaded(self) -> None:
         while True:
             await self._clock.sleep(_MODPROBE_PERIOD_S)
             with suppress(Unavailable):

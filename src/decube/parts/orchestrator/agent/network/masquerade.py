@@ -12,7 +12,7 @@ from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX, nft_delete_table_script
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
-from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
+from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -51,7 +51,7 @@ class MasqueradeController:
         backoff, is_modified = Backoff(_RETRIES, clock=self._clock), asyncio.Event()
         while True:
             try:
-                with watch_tables({_TABLE}, is_modified.set):
+                with watch_nftables_tables({_TABLE}, is_modified.set):
                     while True:
                         is_modified.clear()
                         cidrs = self._pod_cidrs.cidrs
@@ -70,7 +70,7 @@ class MasqueradeController:
 
 async def load_masquerade_rules(pod_cidrs: Sequence[str], networks: ClusterNetworks) -> None:
     """Replace the rules for a node's pod CIDRs in one transaction. Raises `Unavailable`."""
-    await commit_transaction([_table_script(cidr, networks) for cidr in pod_cidrs])
+    await commit_transaction([_nft_masquerade_script(cidr, networks) for cidr in pod_cidrs])
 
 
 async def remove_masquerade_rules(networks: ClusterNetworks) -> None:
@@ -80,7 +80,7 @@ async def remove_masquerade_rules(networks: ClusterNetworks) -> None:
     )
 
 
-def _table_script(pod_cidr: str, networks: ClusterNetworks) -> str:
+def _nft_masquerade_script(pod_cidr: str, networks: ClusterNetworks) -> str:
     family = ip_family_of(pod_cidr)
     ip = NFTABLES_SYNTAX[family].ip
     internal = networks.pod_cidr_of(family), networks.service_cidr_of(family), _LINK_SCOPED[family]

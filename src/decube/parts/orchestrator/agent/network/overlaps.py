@@ -57,20 +57,20 @@ def list_local_networks(observed: ObservedNetwork) -> list[LocalNetwork]:
     found = [
         LocalNetwork(str(ip_network(address.cidr, strict=False)), address.link)
         for address in observed.addresses
-        if _is_foreign(address.link, address.cidr)
+        if _is_non_agent_network(address.link, address.cidr)
     ]
     attached = {network.cidr for network in found}
     found += [
         LocalNetwork(route.destination, route.link, is_attached=False)
         for route in observed.routes
-        if _is_foreign(route.link, route.destination)
+        if _is_non_agent_network(route.link, route.destination)
         and route.protocol not in (PEER_ROUTE_PROTOCOL, BRIDGE_ROUTE_PROTOCOL)
         and route.destination not in attached
     ]
     return list(dict.fromkeys(found))
 
 
-def find_overlaps(
+def find_cidr_overlaps(
     networks: ClusterNetworks, local_networks: Iterable[LocalNetwork]
 ) -> dict[LocalNetwork, str]:
     """Name the cluster network that each local network overlaps.
@@ -97,32 +97,32 @@ class NetworkOverlapDetector:
         self, observed: ObservedNetwork, pod_cidrs: Sequence[str], node_addresses: Sequence[str]
     ) -> None:
         """Compare the host's networks with the cluster's, and with this node's `pod_cidrs`."""
-        overlaps = find_overlaps(self._networks, list_local_networks(observed))
+        overlaps = find_cidr_overlaps(self._networks, list_local_networks(observed))
         if not self._problems.owns_network:
             # The devices and routes of another CNI plugin look like networks of the machine.
             overlaps = {
                 local: overlap
                 for local, overlap in overlaps.items()
-                if any(_contains(local.cidr, address) for address in node_addresses)
+                if any(_cidr_contains(local.cidr, address) for address in node_addresses)
             }
-        self._problems.report_or_clear_for_objects(
+        self._problems.report_or_clear_object_errors(
             _NETWORKS_OVERLAP,
             {str(local): f"it overlaps {overlap}" for local, overlap in overlaps.items()},
             "pods cannot reach the machines there: renumber it, or create the cluster with another "
             "orchestrator.pod_network or orchestrator.service_network",
         )
-        self._problems.report_or_clear_for_objects(
+        self._problems.report_or_clear_object_errors(
             _POD_CIDR_OVERLAPS,
             {
                 str(local): f"it is in this node's podCIDR {', '.join(pod_cidrs)}"
                 for local in overlaps
-                if local.is_attached and any(_contains(cidr, local.cidr) for cidr in pod_cidrs)
+                if local.is_attached and any(_cidr_contains(cidr, local.cidr) for cidr in pod_cidrs)
             },
             "a pod would get the address of a machine",
         )
 
 
-def _is_foreign(link: str, cidr: str) -> bool:
+def _is_non_agent_network(link: str, cidr: str) -> bool:
     """Return whether a CIDR is a specific host network: not the agent's, loopback or link-local."""
     return (
         link not in ("", "lo")
@@ -134,9 +134,9 @@ def _is_foreign(link: str, cidr: str) -> bool:
 
 def _covers_cluster_network(cidr: str, networks: ClusterNetworks) -> bool:
     own_cidrs = (*networks.pod_cidrs, *networks.service_cidrs)
-    return any(cidr != own and _contains(cidr, own) for own in own_cidrs)
+    return any(cidr != own and _cidr_contains(cidr, own) for own in own_cidrs)
 
 
-def _contains(cidr: str, other: str) -> bool:
+def _cidr_contains(cidr: str, other: str) -> bool:
     outer, inner = ip_network(cidr), ip_network(other)
     return outer.overlaps(inner) and outer.prefixlen <= inner.prefixlen

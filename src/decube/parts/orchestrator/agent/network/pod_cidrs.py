@@ -57,7 +57,7 @@ class PodCidrTracker:
                     timeout.cancel()
                     timeout = None
                 self._problems.clear(_NO_POD_CIDR)
-                self._update(cidrs)
+                self._set_pod_cidrs(cidrs)
             elif timeout is None:
                 timeout = asyncio.get_running_loop().call_later(
                     _REASSIGNMENT_TIMEOUT_S if self.cidrs else _ASSIGNMENT_TIMEOUT_S,
@@ -79,7 +79,7 @@ class PodCidrTracker:
         That is a node problem until the IP is released. The IPs of another CNI plugin never count,
         because a new sandbox would get them again.
         """
-        outdated = set(filter(self._is_outdated, pod_ips))
+        outdated = set(filter(self._is_ip_from_former_pod_cidr, pod_ips))
         if outdated and not self._outdated_ips:
             message = "the node has new pod CIDRs, and restarts the pods that have old IPs"
             self._problems.report(_PODS_MOVING, message)
@@ -87,18 +87,18 @@ class PodCidrTracker:
         self._outdated_ips |= outdated
         return bool(outdated)
 
-    def _is_outdated(self, ip: str) -> bool:
+    def _is_ip_from_former_pod_cidr(self, ip: str) -> bool:
         is_inside = any(ip_address(ip) in ip_network(cidr) for cidr in self.cidrs)
         return bool(self.cidrs) and not is_inside and self._cni.is_ip_allocated(ip)
 
     def _forget_released_ips(self) -> None:
-        self._outdated_ips = set(filter(self._is_outdated, self._outdated_ips))
+        self._outdated_ips = set(filter(self._is_ip_from_former_pod_cidr, self._outdated_ips))
         if self._outdated_ips:
             asyncio.get_running_loop().call_later(_RELEASE_POLL_S, self._forget_released_ips)
         else:
             self._problems.clear(_PODS_MOVING)
 
-    def _update(self, cidrs: tuple[str, ...]) -> None:
+    def _set_pod_cidrs(self, cidrs: tuple[str, ...]) -> None:
         if cidrs != self.cidrs:
             if self.cidrs:
                 _log.info("the node has new pod CIDRs", old=self.cidrs, new=cidrs)

@@ -40,8 +40,8 @@ from decube.parts.orchestrator.node_state.problems import (
     NodeProblemTracker,
 )
 from decube.parts.orchestrator.policies.protocol import PeerIpUpdate
-from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_tables
-from decube.parts.orchestrator.service_proxy.saved_rules import SavedRules
+from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
+from decube.parts.orchestrator.service_proxy.saved_rules import NftablesRulesFile
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterable, Sequence
@@ -82,7 +82,7 @@ class NetworkPolicyController:
         families: Sequence[IpFamily],
         data_directory: Path,
     ) -> None:
-        self._saved = SavedRules(data_directory, TABLE_NAME, problems, clock)
+        self._saved = NftablesRulesFile(data_directory, TABLE_NAME, problems, clock)
         self._families = families
         self._problems = problems
         self._config = config
@@ -150,13 +150,16 @@ class NetworkPolicyController:
             tasks.create_task(self._watch_peer_pod_addresses(), name="policies-addresses")
             tasks.create_task(self._sync_rules_on_change(), name="policies-sync")
             tasks.create_task(self._retry_rejected_rules_periodically(), name="policies-retry")
-            tasks.create_task(self._saved.keep_saved(), name="policies-save")
+            tasks.create_task(self._saved.run_save_loop(), name="policies-save")
 
     async def _watch_nftables_tables(self) -> None:
         """Request a full sync whenever another program changes the tables."""
         while True:
             # On a kernel without nftables, the sync reports the error, and other pods must start.
-            with suppress(Unavailable), watch_tables({TABLE_NAME}, self._request_full_sync):
+            with (
+                suppress(Unavailable),
+                watch_nftables_tables({TABLE_NAME}, self._request_full_sync),
+            ):
                 self._request_full_sync()  # Changes may have been missed until now.
                 await asyncio.Future()
             await self._clock.sleep(_RETRY_PERIOD_S)
@@ -183,7 +186,7 @@ class NetworkPolicyController:
                 _log.warning("the pods of this node are unknown", error=error.message)
                 await backoff.pause()
             else:
-                self._mark_source_synced("pods")
+                self._mark_watch_synced("pods")
                 self._invalidate_nftables_chains()
                 return
 
@@ -193,7 +196,7 @@ class NetworkPolicyController:
                 self._policies.pop(key, None)
                 if policy is not None and (parsed := parse_network_policy(policy, self._families)):
                     self._policies[key] = parsed
-            self._mark_source_synced("policies")
+            self._mark_watch_synced("policies")
             self._invalidate_nftables_chains()
 
     async def _watch_peer_pod_addresses(self) -> None:
@@ -203,7 +206,7 @@ class NetworkPolicyController:
                 async for update in self._stream_peer_ip_updates():
                     for table in self._tables:
                         table.update_peer_pod_ips(update)
-                    self._mark_source_synced("addresses")
+                    self._mark_watch_synced("addresses")
                     self._needs_sync.set()
                     self._problems.clear(_ADDRESSES_UNAVAILABLE)
                     backoff.reset()
@@ -230,7 +233,7 @@ class NetworkPolicyController:
         finally:
             http.close()
 
-    def _mark_source_synced(self, source: str) -> None:
+    def _mark_watch_synced(self, source: str) -> None:
         self._unsynced.discard(source)
         if not self._unsynced:
             self._has_synced.set()
@@ -247,7 +250,7 @@ class NetworkPolicyController:
         """Sync the nftables rules after each change. Changes during a sync are batched."""
         backoff = Backoff(_BACKOFF, clock=self._clock)
         async with self._table_lock:
-            await self._saved.restore_until(self._has_synced.wait())
+            await self._saved.restore_rules_until_synced(self._has_synced.wait())
         while True:
             await self._needs_sync.wait()
             self._needs_sync.clear()
@@ -261,7 +264,7 @@ class NetworkPolicyController:
             else:
                 backoff.reset()
                 self._problems.clear(_RULES_FAILED)
-                self._problems.report_or_clear_for_objects(
+                self._problems.report_or_clear_object_errors(
                     _RULE_SKIPPED, self._errors_by_network_policy()
                 )
 
@@ -284,9 +287,9 @@ class NetworkPolicyController:
                 await self._ipv6_block.sync()
             if errors:
                 raise errors[0]
-            self._saved.save_soon(self._snapshot_tables)
+            self._saved.schedule_save(self._dump_nftables_tables)
 
-    def _snapshot_tables(self) -> Iterable[str]:
+    def _dump_nftables_tables(self) -> Iterable[str]:
         scripts = [
             table.snapshot_table(self._desired_chains(table.family)) for table in self._tables
         ]

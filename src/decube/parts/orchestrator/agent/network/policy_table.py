@@ -99,7 +99,7 @@ class NetworkPolicyNftablesTable:
     def update_peer_pod_ips(self, update: PeerIpUpdate) -> None:
         """Record changes to the IPs of pods that NetworkPolicies select, for the next `sync`."""
         groups = self._group_elements
-        removed, added = update.removed_and_added(self.family)
+        removed, added = update.removed_and_added_ips(self.family)
         for group in list(groups if update.is_first else update.gone):
             self._mark_peer_ips_changed(group, groups.pop(group, set()))
         for group in removed.keys() | added.keys():
@@ -155,9 +155,11 @@ class NetworkPolicyNftablesTable:
         groups = {group for chain in chains for group in chain.groups}
 
         def build_test_script(expressions: Sequence[str]) -> str:
-            rules = "".join(self._add_chain_commands("trial", expressions))
+            rules = "".join(self._nft_add_chain_commands("trial", expressions))
             sets = (
-                self._add_set_command(group) for group in groups if group.nftables_set_name in rules
+                self._nft_add_set_command(group)
+                for group in groups
+                if group.nftables_set_name in rules
             )
             return "".join((empty_table, *sets, rules))
 
@@ -185,14 +187,14 @@ class NetworkPolicyNftablesTable:
         for name, group in sets.items():
             current = self._group_elements.get(name, set())
             if name not in self._sets:
-                yield self._add_set_command(group)
-                yield from self._element_command("add", name, current)
+                yield self._nft_add_set_command(group)
+                yield from self._nft_set_element_command("add", name, current)
             elif changed := toggled.get(name):
-                yield from self._element_command("delete", name, changed - current)
-                yield from self._element_command("add", name, changed & current)
+                yield from self._nft_set_element_command("delete", name, changed - current)
+                yield from self._nft_set_element_command("add", name, changed & current)
         for name, chain in chains.items():
             if name not in self._chains:
-                yield from self._add_chain_commands(name, self._rules_accepted_by_nft(chain))
+                yield from self._nft_add_chain_commands(name, self._rules_accepted_by_nft(chain))
         yield from self._verdict_map_commands(desired)
         for name in self._chains.keys() - chains.keys():
             yield f"flush chain {self._table} {name}\ndelete chain {self._table} {name}\n"
@@ -211,22 +213,26 @@ class NetworkPolicyNftablesTable:
         for name, new in pod_elements.items():
             old = self._pod_elements.get(name, {})
             stale_keys = [old[ip].partition(" : ")[0] for ip in old if new.get(ip) != old[ip]]
-            yield from self._element_command("delete", name, stale_keys)
-            yield from self._element_command("add", name, set(new.values()) - set(old.values()))
+            yield from self._nft_set_element_command("delete", name, stale_keys)
+            yield from self._nft_set_element_command(
+                "add", name, set(new.values()) - set(old.values())
+            )
         self._pod_elements = pod_elements
 
-    def _add_set_command(self, group: PeerPodSelector) -> str:
+    def _nft_add_set_command(self, group: PeerPodSelector) -> str:
         key_type = self._syntax.destination_type if group.port else self._syntax.address_type
         return f"add set {self._table} {group.nftables_set_name} {{ type {key_type}; }}\n"
 
-    def _add_chain_commands(self, chain: str, expressions: Iterable[str]) -> Iterator[str]:
+    def _nft_add_chain_commands(self, chain: str, expressions: Iterable[str]) -> Iterator[str]:
         """Yield the commands for a chain that accepts only the matching connections."""
         yield f"add chain {self._table} {chain}\n"
         for expression in expressions:
             yield f"add rule {self._table} {chain} {expression} accept\n"
         yield f"add rule {self._table} {chain} drop\n"
 
-    def _element_command(self, action: str, name: str, elements: Iterable[str]) -> Iterator[str]:
+    def _nft_set_element_command(
+        self, action: str, name: str, elements: Iterable[str]
+    ) -> Iterator[str]:
         if listed := ", ".join(sorted(elements)):
             yield f"{action} element {self._table} {name} {{ {listed} }}\n"
 

@@ -49,7 +49,7 @@ _ERRORS_LISTED_MAX: Final = 3
 _log = structlog.get_logger("decube.agent")
 
 
-class NetworkContribution(NamedTuple):
+class DesiredNetworkProvider(NamedTuple):
     """One component's source of desired network state, and the node problem for its failures."""
 
     problem: NodeProblem
@@ -71,7 +71,7 @@ class HostNetworkReconciler:
         """The kernel's state at the end of the last reconciliation."""
         self._problems = problems
         self._clock = clock
-        self._contributions: dict[NodeProblem, NetworkContribution] = {}
+        self._contributions: dict[NodeProblem, DesiredNetworkProvider] = {}
         self._observers: list[Callable[[ObservedNetwork], None]] = []
         self._is_requested = asyncio.Event()
         self._lock = asyncio.Lock()
@@ -79,7 +79,7 @@ class HostNetworkReconciler:
         self._polled_contents: dict[Path, str] = {}
         self._links_with_neighbours: set[int] = set()
 
-    def add(self, contribution: NetworkContribution) -> None:
+    def add(self, contribution: DesiredNetworkProvider) -> None:
         """Register a component's desired network state, replacing one with the same problem."""
         self._contributions[contribution.problem] = contribution
         self.request_sync()
@@ -95,7 +95,10 @@ class HostNetworkReconciler:
     async def run(self) -> None:
         """Reconcile on requests, on notifications of the kernel and on a timer, until cancelled."""
         with NetlinkSubscription(
-            NETLINK_ROUTE, rtnetlink.NOTIFICATION_GROUPS, self._on_notification, self.request_sync
+            NETLINK_ROUTE,
+            rtnetlink.NOTIFICATION_GROUPS,
+            self._on_netlink_notification,
+            self.request_sync,
         ):
             while True:
                 await self.reconcile()
@@ -108,16 +111,22 @@ class HostNetworkReconciler:
             self._is_requested.clear()
             contributions = list(self._contributions.values())
             planners = [contribution.plan for contribution in contributions]
-            self.observed, outcomes = await _converge(planners, _apply_and_log_changes)
+            self.observed, outcomes = await _apply_changes_until_converged(
+                planners, _apply_and_log_changes
+            )
             for observer in self._observers:
                 observer(self.observed)
             self._has_failed = False
             for contribution, outcome in zip(contributions, outcomes, strict=True):
                 if outcome.desired is not None or outcome.errors:
-                    await self._configure_and_report(contribution, outcome.errors)
-            self._watch([outcome for outcome in outcomes if outcome.desired])
+                    await self._configure_and_report_errors(contribution, outcome.errors)
+            self._update_watched_files_and_links(
+                [outcome for outcome in outcomes if outcome.desired]
+            )
 
-    async def _configure_and_report(self, part: NetworkContribution, errors: list[str]) -> None:
+    async def _configure_and_report_errors(
+        self, part: DesiredNetworkProvider, errors: list[str]
+    ) -> None:
         if part.configure is not None:
             try:
                 await part.configure(self.observed)
@@ -125,11 +134,11 @@ class HostNetworkReconciler:
                 errors = [*errors, error.message]
         if errors:
             self._has_failed = True
-            self._problems.report(part.problem, f"{part.impact}: {_summarize(errors)}")
+            self._problems.report(part.problem, f"{part.impact}: {_summarize_errors(errors)}")
         else:
             self._problems.clear(part.problem)
 
-    def _watch(self, outcomes: Iterable[_Outcome]) -> None:
+    def _update_watched_files_and_links(self, outcomes: Iterable[_NetworkDiff]) -> None:
         """Record which files to poll for changes, and on which links to watch neighbour entries."""
         self._polled_contents, self._links_with_neighbours = {}, set()
         for outcome in outcomes:
@@ -140,7 +149,7 @@ class HostNetworkReconciler:
                 with suppress(OSError):
                     self._links_with_neighbours.add(socket.if_nametoindex(name))
 
-    def _on_notification(self, notification: NetlinkMessage) -> None:
+    def _on_netlink_notification(self, notification: NetlinkMessage) -> None:
         # Ordinary traffic changes the neighbours of the other links all the time.
         index = rtnetlink.neighbour_link_index(notification)
         if index is None or index in self._links_with_neighbours:
@@ -151,16 +160,19 @@ class HostNetworkReconciler:
         deadline_s = self._clock.monotonic_s() + period_s
         while not self._is_requested.is_set():
             remaining_s = deadline_s - self._clock.monotonic_s()
-            if remaining_s <= 0 or _read_contents(self._polled_contents) != self._polled_contents:
+            if (
+                remaining_s <= 0
+                or _read_file_contents(self._polled_contents) != self._polled_contents
+            ):
                 return
             await wait_at_most(self._is_requested.wait(), min(remaining_s, _POLL_PERIOD_S))
 
 
 async def ensure_network(*planners: NetworkPlanner) -> None:
     """Reconcile the host's network once, without an agent. Raises `Unavailable`."""
-    _, outcomes = await _converge(planners, apply_network_changes)
+    _, outcomes = await _apply_changes_until_converged(planners, apply_network_changes)
     if errors := [error for outcome in outcomes for error in outcome.errors]:
-        raise Unavailable(_summarize(errors))
+        raise Unavailable(_summarize_errors(errors))
 
 
 async def observe_network() -> ObservedNetwork:
@@ -188,7 +200,7 @@ async def apply_network_changes(changes: Iterable[NetworkChange]) -> dict[Networ
     return await asyncio.to_thread(apply_all)
 
 
-class _Outcome(NamedTuple):
+class _NetworkDiff(NamedTuple):
     """One component's desired network state, and how the host differs from it."""
 
     desired: DesiredNetwork | None
@@ -207,20 +219,20 @@ async def _apply_and_log_changes(changes: Sequence[NetworkChange]) -> dict[Netwo
         if change not in errors and not (isinstance(change.target, Link) and change.target.master)
     ]
     if applied:
-        _log.info("changed the host's network", changes=_summarize(applied))
+        _log.info("changed the host's network", changes=_summarize_errors(applied))
     return errors
 
 
-async def _converge(
+async def _apply_changes_until_converged(
     planners: Sequence[NetworkPlanner],
     apply: Callable[[Sequence[NetworkChange]], Awaitable[dict[NetworkChange, str]]],
-) -> tuple[ObservedNetwork, list[_Outcome]]:
+) -> tuple[ObservedNetwork, list[_NetworkDiff]]:
     """Plan and apply network changes until none remain or succeed. Raises `Unavailable`."""
     errors: dict[NetworkChange, str] = {}
     attempts: list[set[NetworkChange]] = []
     while True:
         observed = await observe_network()
-        outcomes = [_compare(plan, observed) for plan in planners]
+        outcomes = [_diff_desired_and_observed(plan, observed) for plan in planners]
         changes = [change for outcome in outcomes for change in outcome.changes]
         # If nothing has succeeded since these changes failed, they would fail again.
         is_stuck = bool(attempts) and errors.keys() == attempts[-1] == set(changes)
@@ -237,19 +249,19 @@ async def _converge(
     return observed, outcomes
 
 
-def _compare(plan: NetworkPlanner, observed: ObservedNetwork) -> _Outcome:
+def _diff_desired_and_observed(plan: NetworkPlanner, observed: ObservedNetwork) -> _NetworkDiff:
     try:
         desired = plan(observed)
     except DecubeError as error:
-        return _Outcome(None, {}, [], [error.message])
+        return _NetworkDiff(None, {}, [], [error.message])
     if desired is None:
-        return _Outcome(None, {}, [], [])
+        return _NetworkDiff(None, {}, [], [])
     paths = [sysctl.path for sysctl in desired.sysctls] + [file.path for file in desired.files]
-    contents = _read_contents(paths)
-    return _Outcome(desired, contents, plan_network_changes(desired, observed, contents), [])
+    contents = _read_file_contents(paths)
+    return _NetworkDiff(desired, contents, plan_network_changes(desired, observed, contents), [])
 
 
-def _read_contents(paths: Iterable[Path]) -> dict[Path, str]:
+def _read_file_contents(paths: Iterable[Path]) -> dict[Path, str]:
     """Return the content of each file, "" if it cannot be read."""
     contents = dict.fromkeys(paths, "")
     for path in contents:
@@ -266,13 +278,13 @@ def _apply_change(kernel: NetlinkClient, change: NetworkChange) -> None:
         target.path.parent.mkdir(parents=True, exist_ok=True)
         replace_file(target.path, target.content.encode(), mode=0o644)
     elif verb == "delete":
-        rtnetlink.delete_object(kernel, target)
+        rtnetlink.delete_network_object(kernel, target)
     elif verb == "create" and isinstance(target, Link):
         rtnetlink.create_link(kernel, target)
     else:
-        rtnetlink.set_object(kernel, target)
+        rtnetlink.set_network_object(kernel, target)
 
 
-def _summarize(messages: Sequence[str]) -> str:
+def _summarize_errors(messages: Sequence[str]) -> str:
     omitted = len(messages) - _ERRORS_LISTED_MAX
     return "; ".join(messages[:_ERRORS_LISTED_MAX]) + (f"; and {omitted} more" * (omitted > 0))

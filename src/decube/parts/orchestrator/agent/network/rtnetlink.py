@@ -117,7 +117,7 @@ def create_link(kernel: NetlinkClient, link: Link) -> None:
     kernel.request(_RTM_NEWLINK, payload, NLM_F_CREATE | NLM_F_EXCL)
 
 
-def set_object(
+def set_network_object(
     kernel: NetlinkClient, target: Link | Address | Route | Neighbour | FdbEntry
 ) -> None:
     """Change a link like `ip link set`, or add or replace another object."""
@@ -134,7 +134,7 @@ def set_object(
         kernel.request(_RTM_NEWNEIGH, _encode_neighbour(target), flags)
 
 
-def delete_object(
+def delete_network_object(
     kernel: NetlinkClient, target: Link | Address | Route | Neighbour | FdbEntry
 ) -> None:
     """Delete an object that `read_host_network` has returned."""
@@ -159,11 +159,11 @@ def _decode_link(payload: bytes, attributes: Mapping[int, bytes], names: Mapping
         names[index],
         kind,
         mac=attributes.get(_IFLA_ADDRESS, b"").hex(":"),
-        mtu=_decode_int(attributes, _IFLA_MTU),
+        mtu=_decode_int_attribute(attributes, _IFLA_MTU),
         vxlan=_decode_vxlan(info.get(_IFLA_INFO_DATA, b"")) if kind == "vxlan" else None,
         is_up=bool(flags & _IFF_UP),
-        master=names.get(_decode_int(attributes, _IFLA_MASTER), ""),
-        is_hairpin=bool(_decode_int(port, _IFLA_BRPORT_MODE)),
+        master=names.get(_decode_int_attribute(attributes, _IFLA_MASTER), ""),
+        is_hairpin=bool(_decode_int_attribute(port, _IFLA_BRPORT_MODE)),
         alias=decode_string(attributes.get(_IFLA_IFALIAS, b"")),
     )
 
@@ -171,10 +171,10 @@ def _decode_link(payload: bytes, attributes: Mapping[int, bytes], names: Mapping
 def _decode_vxlan(data: bytes) -> VxlanConfig:
     attributes = decode_attributes(data)
     return VxlanConfig(
-        _decode_int(attributes, _IFLA_VXLAN_ID),
+        _decode_int_attribute(attributes, _IFLA_VXLAN_ID),
         int.from_bytes(attributes.get(_IFLA_VXLAN_PORT, b""), "big"),
         _decode_ip(attributes.get(_IFLA_VXLAN_LOCAL) or attributes.get(_IFLA_VXLAN_LOCAL6)),
-        is_learning=bool(_decode_int(attributes, _IFLA_VXLAN_LEARNING)),
+        is_learning=bool(_decode_int_attribute(attributes, _IFLA_VXLAN_LEARNING)),
     )
 
 
@@ -199,14 +199,16 @@ def _read_routes(kernel: NetlinkClient, names: Mapping[int, str]) -> Iterator[Ro
         destination = _decode_ip(attributes.get(_RTA_DST) or bytes(_IP_BYTES[family]))
         yield Route(
             f"{destination}/{prefix_length}",
-            link=names.get(_decode_int(attributes, _RTA_OIF), ""),
+            link=names.get(_decode_int_attribute(attributes, _RTA_OIF), ""),
             gateway=_decode_ip(attributes.get(_RTA_GATEWAY) or attributes.get(_RTA_VIA, b"")[2:]),
             is_onlink=bool(flags & _RTNH_F_ONLINK),
             source=_decode_ip(attributes.get(_RTA_PREFSRC)),
-            mtu=_decode_int(decode_attributes(attributes.get(_RTA_METRICS, b"")), _RTAX_MTU),
+            mtu=_decode_int_attribute(
+                decode_attributes(attributes.get(_RTA_METRICS, b"")), _RTAX_MTU
+            ),
             is_unreachable=kind == _RTN_UNREACHABLE,
             protocol=protocol,
-            metric=_decode_int(attributes, _RTA_PRIORITY),
+            metric=_decode_int_attribute(attributes, _RTA_PRIORITY),
         )
 
 
@@ -222,7 +224,7 @@ def _read_neighbours(
                 yield names[index], ip, attributes.get(_NDA_LLADDR, b"").hex(":")
 
 
-def _decode_int(attributes: Mapping[int, bytes], attribute_type: int) -> int:
+def _decode_int_attribute(attributes: Mapping[int, bytes], attribute_type: int) -> int:
     return int.from_bytes(attributes.get(attribute_type, b""), sys.byteorder)
 
 
@@ -273,24 +275,26 @@ def _encode_address(address: Address) -> bytes:
     # Duplicate address detection would make an IPv6 address unusable for a second or two.
     flags = _IFA_F_NODAD if ip_family_of(ip) == IPV6 else 0
     index = socket.if_nametoindex(address.link)
-    header = _ADDRESS.pack(_family_of(ip), int(prefix_length), flags, _RT_SCOPE_UNIVERSE, index)
+    header = _ADDRESS.pack(
+        _socket_family_of_ip(ip), int(prefix_length), flags, _RT_SCOPE_UNIVERSE, index
+    )
     peer = address.peer or ip
     return header + _encode_ip_attribute(_IFA_LOCAL, ip) + _encode_ip_attribute(_IFA_ADDRESS, peer)
 
 
 def _encode_route(route: Route, scope: int, route_type: int) -> bytes:
     ip, _, prefix_length = route.destination.partition("/")
-    family, flags = _family_of(ip), _RTNH_F_ONLINK if route.is_onlink else 0
+    family, flags = _socket_family_of_ip(ip), _RTNH_F_ONLINK if route.is_onlink else 0
     payload = _ROUTE.pack(
         family, int(prefix_length), 0, _RT_TABLE_MAIN, route.protocol, scope, route_type, flags
     )
     payload += _encode_ip_attribute(_RTA_DST, ip)
     if route.link:
         payload += encode_u32_attribute(_RTA_OIF, socket.if_nametoindex(route.link))
-    if route.gateway and _family_of(route.gateway) == family:
+    if route.gateway and _socket_family_of_ip(route.gateway) == family:
         payload += _encode_ip_attribute(_RTA_GATEWAY, route.gateway)
     elif route.gateway:
-        via = struct.pack("=H", _family_of(route.gateway)) + _pack_ip(route.gateway)
+        via = struct.pack("=H", _socket_family_of_ip(route.gateway)) + _pack_ip(route.gateway)
         payload += encode_attribute(_RTA_VIA, via)
     if route.source:
         payload += _encode_ip_attribute(_RTA_PREFSRC, route.source)
@@ -303,7 +307,7 @@ def _encode_route(route: Route, scope: int, route_type: int) -> bytes:
 
 def _encode_neighbour(entry: Neighbour | FdbEntry) -> bytes:
     if isinstance(entry, Neighbour):
-        ip, family, flags = entry.ip, _family_of(entry.ip), 0
+        ip, family, flags = entry.ip, _socket_family_of_ip(entry.ip), 0
     else:
         ip, family, flags = entry.remote_ip, _AF_BRIDGE, _NTF_SELF
     return (
@@ -322,8 +326,8 @@ def _encode_mac_attribute(attribute_type: int, mac: str) -> bytes:
 
 
 def _pack_ip(ip: str) -> bytes:
-    return socket.inet_pton(_family_of(ip), ip)
+    return socket.inet_pton(_socket_family_of_ip(ip), ip)
 
 
-def _family_of(ip: str) -> int:
+def _socket_family_of_ip(ip: str) -> int:
     return socket.AF_INET6 if ip_family_of(ip) == IPV6 else socket.AF_INET

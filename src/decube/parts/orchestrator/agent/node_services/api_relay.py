@@ -31,7 +31,7 @@ async def relay_api_connections(
 ) -> None:
     """Relay connections until cancelled, and then close the socket. See `TcpRelay` for limits."""
     relay = TcpRelay(on_rejection)
-    accept = partial(relay.accept, lambda _: _connect_to_any(servers))
+    accept = partial(relay.accept, lambda _: _connect_to_any_api_server(servers))
     server = await asyncio.start_server(accept, sock=listener, backlog=_BACKLOG)
     try:
         await asyncio.get_running_loop().create_future()
@@ -40,7 +40,7 @@ async def relay_api_connections(
         await relay.drain(_DRAIN_S_MAX)
 
 
-async def _connect_to_any(servers: FailoverList) -> Streams:
+async def _connect_to_any_api_server(servers: FailoverList) -> Streams:
     for server in servers.all():
         try:
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):

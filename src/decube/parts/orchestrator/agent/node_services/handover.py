@@ -22,7 +22,7 @@ _TIMEOUT_S: Final = 10.0
 _UCRED: Final = struct.Struct("3i")
 
 
-class Handover(NamedTuple):
+class SocketHandover(NamedTuple):
     """The sockets received from the standby process, which serves them until dismissed."""
 
     connection: socket.socket
@@ -34,7 +34,7 @@ class Handover(NamedTuple):
             self.connection.send(DISMISS)
 
 
-def request_handover() -> Handover | None:
+def request_sockets_from_standby() -> SocketHandover | None:
     """Get the DNS and API sockets from the standby process; None if there is none. Blocks."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.settimeout(_TIMEOUT_S)
@@ -44,14 +44,14 @@ def request_handover() -> Handover | None:
         if _peer_pid_and_uid(connection)[1] == os.geteuid():
             _, descriptors, _, _ = socket.recv_fds(connection, 1, _SOCKETS_MAX)
             if descriptors:
-                return Handover(connection, list(map(adopt_socket, descriptors)))
+                return SocketHandover(connection, list(map(adopt_socket, descriptors)))
     connection.close()
     return None
 
 
-def stop_standby() -> None:
+def stop_standby_process() -> None:
     """Stop the standby DNS and API proxy process, if any, and wait for its exit. Blocks."""
-    if handover := request_handover():
+    if handover := request_sockets_from_standby():
         for inherited in handover.sockets:
             inherited.close()
         with suppress(OSError), handover.connection as connection:

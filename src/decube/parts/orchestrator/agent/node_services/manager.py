@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.model.cluster_networks import ClusterNetworks
     from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
-    from decube.parts.orchestrator.agent.node_services.handover import Handover
+    from decube.parts.orchestrator.agent.node_services.handover import SocketHandover
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
     from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
 
@@ -58,7 +58,7 @@ class NodeServiceManager:
         problems: NodeProblemTracker,
         clock: Clock,
         *,
-        handover: Handover | None,
+        handover: SocketHandover | None,
     ) -> None:
         """`handover` has the sockets of the previous agent's standby."""
         self._networks = networks
@@ -71,7 +71,7 @@ class NodeServiceManager:
         self._control: socket.socket | None = None
         self._is_standby_outdated = asyncio.Event()
         for inherited in handover.sockets if handover else ():
-            self._adopt_or_close(inherited)
+            self._adopt_or_close_socket(inherited)
 
     async def serve_dns(self, informers: SharedServiceInformerSet) -> None:
         """Serve DNS until cancelled."""
@@ -103,38 +103,38 @@ class NodeServiceManager:
             else:
                 self._problems.clear(_API_RELAY_FAILED)
                 await relay_api_connections(
-                    listener, self._servers.addresses, self._report_rejection
+                    listener, self._servers.addresses, self._report_rejected_connection
                 )
 
-    def _report_rejection(self, reason: str) -> None:
+    def _report_rejected_connection(self, reason: str) -> None:
         """Report a node problem for one minute when the API relay rejects a connection."""
         if _API_RELAY_FULL not in self._problems.messages:
             self._problems.report(_API_RELAY_FULL, f"connections to the API are rejected: {reason}")
             loop = asyncio.get_running_loop()
             loop.call_later(_REJECTION_REPORTED_S, self._problems.clear, _API_RELAY_FULL)
 
-    async def keep_standby(self) -> None:
+    async def maintain_standby_process(self) -> None:
         """Keep an idle standby process, which serves DNS and the API IP once this is cancelled."""
         while True:
             try:
-                await self._hold_dormant_standby()
+                await self._supervise_idle_standby_process()
             except OSError as error:
                 message = f"DNS will pause while the agent restarts: {system_reason(error)}"
                 self._problems.report(_NO_STANDBY, message)
-                self._dismiss_previous_standby()
+                self._stop_previous_standby_process()
                 await self._clock.sleep(_RETRY_S)
 
-    async def _hold_dormant_standby(self) -> None:
+    async def _supervise_idle_standby_process(self) -> None:
         """Run an idle standby process until it is outdated or has died. Raises `OSError`."""
         loop, control = asyncio.get_running_loop(), self._open_control_socket()
         self._is_standby_outdated.clear()
         servers = frozenset(self._servers.addresses.all())
-        process = self._start_dormant_standby(control)
+        process = self._start_idle_standby_process(control)
         is_needed = False
         try:
             with open(open_pidfd(process.pid), "rb", buffering=0) as exited:  # noqa: ASYNC230, PTH123
                 self._problems.clear(_NO_STANDBY)
-                self._dismiss_previous_standby()
+                self._stop_previous_standby_process()
                 loop.add_reader(exited.fileno(), self._is_standby_outdated.set)
                 loop.add_reader(control.fileno(), _reject_connection, control)
                 try:
@@ -156,7 +156,7 @@ class NodeServiceManager:
             if process.stdin is not None:
                 process.stdin.close()
 
-    def _start_dormant_standby(self, control: socket.socket) -> subprocess.Popen[bytes]:
+    def _start_idle_standby_process(self, control: socket.socket) -> subprocess.Popen[bytes]:
         """Start the process with `Popen`: an asyncio subprocess would die with the event loop."""
         config = standby.StandbyConfig(
             [shared.fileno() for shared in (control, *self._sockets.values())],
@@ -176,7 +176,7 @@ class NodeServiceManager:
             start_new_session=True,
         )
 
-    def _dismiss_previous_standby(self) -> None:
+    def _stop_previous_standby_process(self) -> None:
         if self._handover is not None:
             self._handover.dismiss()
             self._handover = None
@@ -197,7 +197,7 @@ class NodeServiceManager:
                 self._control = control.dup()
         return self._control
 
-    def _adopt_or_close(self, inherited: socket.socket) -> None:
+    def _adopt_or_close_socket(self, inherited: socket.socket) -> None:
         """Reuse a socket of the previous standby process, or close one of another cluster."""
         wanted = ((self._networks.dns_address, DNS_PORT), (self._networks.api_address, API_PORT))
         if inherited.family == socket.AF_UNIX:

@@ -52,7 +52,7 @@ def has_pods(data_directory: Path) -> bool:
     return any((data_directory / "pods").glob("*"))
 
 
-class _Standby:
+class _StandbyDnsAndApiProxy:
     """Serves DNS and the API's cluster IP while no agent runs, then hands over its sockets."""
 
     def __init__(self, config: StandbyConfig) -> None:
@@ -64,8 +64,11 @@ class _Standby:
 
     async def run(self) -> None:
         resolver = self._create_resolver()
-        tasks = [asyncio.create_task(self._serve(shared, resolver)) for shared in self._sockets]
-        tasks.append(asyncio.create_task(self._wait_until_unneeded()))
+        tasks = [
+            asyncio.create_task(self._serve_inherited_socket(shared, resolver))
+            for shared in self._sockets
+        ]
+        tasks.append(asyncio.create_task(self._wait_until_standby_can_exit()))
         dismissal = asyncio.create_task(self._is_dismissed.wait())
         await asyncio.wait((*tasks, dismissal), return_when=asyncio.FIRST_COMPLETED)
         await cancel_and_wait(*tasks, dismissal)
@@ -81,9 +84,9 @@ class _Standby:
             zone, Forwarder(lambda: [ns for ns in upstreams.name_servers() if ns != own], _CLOCK)
         )
 
-    async def _serve(self, shared: socket.socket, resolver: Resolver) -> None:
+    async def _serve_inherited_socket(self, shared: socket.socket, resolver: Resolver) -> None:
         if shared.family == socket.AF_UNIX:
-            await self._accept_agents(shared)
+            await self._accept_handover_requests(shared)
         elif shared.type == socket.SOCK_DGRAM:
             await UdpListener(shared, resolver).run()
         elif shared.getsockname()[1] == DNS_PORT:
@@ -92,14 +95,14 @@ class _Standby:
             servers = FailoverList(ServerAddress(*server) for server in self._config.servers)
             await relay_api_connections(shared, servers)
 
-    async def _accept_agents(self, control: socket.socket) -> None:
+    async def _accept_handover_requests(self, control: socket.socket) -> None:
         while True:
             connection, _ = await asyncio.get_running_loop().sock_accept(control)
-            task = asyncio.create_task(self._hand_over(connection))
+            task = asyncio.create_task(self._send_sockets_to_new_agent(connection))
             self._clients.add(task)
             task.add_done_callback(self._clients.discard)
 
-    async def _hand_over(self, connection: socket.socket) -> None:
+    async def _send_sockets_to_new_agent(self, connection: socket.socket) -> None:
         with connection, suppress(OSError):
             if not is_peer_trusted(connection):
                 return
@@ -108,17 +111,17 @@ class _Standby:
                 connection.detach()  # It stays open, so that its end shows this process's exit.
                 self._is_dismissed.set()
 
-    async def _wait_until_unneeded(self) -> None:
+    async def _wait_until_standby_can_exit(self) -> None:
         """Wait until the node has no pods, or an older agent without handover needs the ports."""
         checks_with_other_agent = 0
         while has_pods(self._directory) and checks_with_other_agent <= 1:
             await _CLOCK.sleep(_CHECK_INTERVAL_S)
-            holders = _lock_holders(self._directory / "lock") - {self._config.agent_pid}
+            holders = _pids_holding_file_lock(self._directory / "lock") - {self._config.agent_pid}
             is_waiting = bool(holders) and not self._clients
             checks_with_other_agent = checks_with_other_agent + 1 if is_waiting else 0
 
 
-def _lock_holders(file: Path) -> set[int]:
+def _pids_holding_file_lock(file: Path) -> set[int]:
     """Return the processes with a `flock` on a file. Trying to take it could disturb an agent."""
     try:
         inode, locks = file.stat().st_ino, Path("/proc/locks").read_text().splitlines()
@@ -130,4 +133,4 @@ def _lock_holders(file: Path) -> set[int]:
 
 
 if __name__ == "__main__":
-    asyncio.run(_Standby(StandbyConfig(**json.loads(sys.argv[1]))).run())
+    asyncio.run(_StandbyDnsAndApiProxy(StandbyConfig(**json.loads(sys.argv[1]))).run())

@@ -24,9 +24,9 @@ from decube.parts.orchestrator.model.resize import (
     POD_LEVEL,
     PodResources,
     needs_restart_for_resize,
+    pod_with_resources,
     resized_resource_names,
-    resources_of,
-    with_resources,
+    resources_by_container,
 )
 from decube.parts.orchestrator.model.restart_policies import should_restart_container
 
@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 _FILE: Final = "allocation.json"
 
 
-class Resize(msgspec.Struct, kw_only=True):
+class InProgressResize(msgspec.Struct, kw_only=True):
     """An in-place pod resize that is allocated, but not yet applied to the containers."""
 
     generation: int
@@ -54,7 +54,7 @@ class Resize(msgspec.Struct, kw_only=True):
     restarting: set[str] = set()
     """The ids of the containers that are replaced instead of updated."""
 
-    def widen(self, limits: Resources) -> Resources:
+    def pod_limits_during_resize(self, limits: Resources) -> Resources:
         """Return the limits for the pod's cgroup that leave room for old and new containers."""
         memory, cpus = (limits.memory_bytes, self.memory_bytes_max), (limits.cpus, self.cpus_max)
         return replace(
@@ -62,19 +62,19 @@ class Resize(msgspec.Struct, kw_only=True):
         )
 
 
-class Allocation(msgspec.Struct):
+class PodResourceAllocation(msgspec.Struct):
     """The resources that the node has allocated to a pod, and its in-place resize in progress."""
 
     resources: PodResources
-    resize: Resize | None = None
+    resize: InProgressResize | None = None
 
     def start_resize(self, pod: Pod, state: PodRuntimeState) -> None:
         """Allocate a pod's desired resources, and record which containers to resize or restart."""
-        old, new = self.resources, resources_of(pod)
-        old_limits = pod_resources(with_resources(pod, old))
+        old, new = self.resources, resources_by_container(pod)
+        old_limits = pod_resources(pod_with_resources(pod, old))
         earlier = self.resize
-        highest = old_limits if earlier is None else earlier.widen(old_limits)
-        resize = Resize(
+        highest = old_limits if earlier is None else earlier.pod_limits_during_resize(old_limits)
+        resize = InProgressResize(
             generation=pod["metadata"].get("generation", 0),
             pod_level=old[POD_LEVEL] if earlier is None else earlier.pod_level,
             memory_bytes_max=highest.memory_bytes,
@@ -102,7 +102,7 @@ class Allocation(msgspec.Struct):
                 resize.restarting.add(instance.id)
         self.resources, self.resize = new, resize
 
-    def forget_replaced_containers(self, state: PodRuntimeState) -> None:
+    def drop_exited_containers_from_resize(self, state: PodRuntimeState) -> None:
         """Drop the containers from a resize that have exited, or that have started again."""
         if self.resize is None:
             return
@@ -124,22 +124,22 @@ class Allocation(msgspec.Struct):
         return actuated | {POD_LEVEL: self.resize.pod_level}
 
 
-class AllocationFile:
+class AllocationCheckpointFile:
     """The file in a pod's directory that keeps its allocation across restarts of the agent."""
 
     def __init__(self, pod_directory: Path) -> None:
         self._path = pod_directory / _FILE
         self._content = b""
 
-    def read(self, pod: Pod) -> Allocation:
+    def read(self, pod: Pod) -> PodResourceAllocation:
         """Return the stored allocation, or else the resources in the pod's spec."""
         try:
             self._content = self._path.read_bytes()
-            return msgspec.json.decode(self._content, type=Allocation)
+            return msgspec.json.decode(self._content, type=PodResourceAllocation)
         except (OSError, msgspec.DecodeError):
-            return Allocation(resources_of(pod))
+            return PodResourceAllocation(resources_by_container(pod))
 
-    def write(self, allocation: Allocation) -> None:
+    def write(self, allocation: PodResourceAllocation) -> None:
         """Replace the file atomically, unless it is up to date. Raises `Internal`."""
         content = msgspec.json.encode(allocation, order="deterministic")
         if content == self._content:

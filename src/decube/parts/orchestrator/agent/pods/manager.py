@@ -26,11 +26,14 @@ from decube.parts.orchestrator.model.pods import (
 )
 from decube.parts.orchestrator.node_state.admission import (
     PodRejection,
-    admission_requests,
     admit_pod,
     find_resource_shortages,
+    pod_requests_with_pod_count,
 )
-from decube.parts.orchestrator.node_state.resize import PodAllocation, find_resize_deferral
+from decube.parts.orchestrator.node_state.resize import (
+    PodResourceAllocation,
+    resize_deferral_reason,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -137,14 +140,14 @@ class PodManager:
         victims = select_pods_to_preempt(pod, shortages, candidates)
         return [self._workers[uid_of(victim)] for victim in victims]
 
-    def _find_resize_deferral(self, pod: Pod) -> str:
+    def _reason_to_defer_resize(self, pod: Pod) -> str:
         """Return why a pod's desired resources do not fit next to the other pods, or ""."""
         allocations = [
-            PodAllocation(worker.pod, admission_requests(worker.allocated_pod))
+            PodResourceAllocation(worker.pod, pod_requests_with_pod_count(worker.allocated_pod))
             for worker in self._workers.values()
             if worker.is_active
         ]
-        return find_resize_deferral(pod, allocations, self._allocatable())
+        return resize_deferral_reason(pod, allocations, self._allocatable())
 
     def _wake_pod_worker(self, uid: str) -> None:
         if uid in self._workers:
@@ -169,7 +172,9 @@ class PodManager:
 
     def _start_pod_worker(self, pod: Pod, *, is_gone: bool = False) -> None:
         uid, node = uid_of(pod), self._node
-        worker = PodWorker(node, pod, self._admit_pod, self._find_resize_deferral, is_gone=is_gone)
+        worker = PodWorker(
+            node, pod, self._admit_pod, self._reason_to_defer_resize, is_gone=is_gone
+        )
 
         async def run_worker() -> None:
             try:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.pods import has_critical_priority
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY, qos_class
-from decube.parts.orchestrator.node_state.admission import admission_requests
+from decube.parts.orchestrator.node_state.admission import pod_requests_with_pod_count
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -32,7 +32,9 @@ def select_pods_to_preempt(
     for name in _QOS_CLASSES:
         of_class = [other for other in remaining if qos_class(other["spec"]) == name]
         remaining = [other for other in remaining if qos_class(other["spec"]) != name]
-        victims += _select_fewest_pods(_subtract_requests(missing, victims + remaining), of_class)
+        victims += _select_victims_greedily(
+            _subtract_requests(missing, victims + remaining), of_class
+        )
     return victims
 
 
@@ -41,11 +43,11 @@ def _may_preempt(pod: Pod, victim: Pod) -> bool:
     return not has_critical_priority(victim) or victim["spec"]["priority"] < priority
 
 
-def _select_fewest_pods(missing: Mapping[str, int], pods: list[Pod]) -> list[Pod]:
+def _select_victims_greedily(missing: Mapping[str, int], pods: list[Pod]) -> list[Pod]:
     """Select preemption victims greedily: the pod that frees most of the shortage goes first."""
 
     def sort_key(pod: Pod) -> tuple[float, int, int]:
-        rest, requests = _subtract_requests(missing, [pod]), admission_requests(pod)
+        rest, requests = _subtract_requests(missing, [pod]), pod_requests_with_pod_count(pod)
         distance = sum((amount / missing[name]) ** 2 for name, amount in rest.items())
         return distance, requests.get(MEMORY, 0), requests.get(CPU, 0)
 
@@ -59,7 +61,7 @@ def _select_fewest_pods(missing: Mapping[str, int], pods: list[Pod]) -> list[Pod
 
 def _subtract_requests(missing: Mapping[str, int], pods: Iterable[Pod]) -> dict[str, int]:
     """Return the amounts that are still missing once these pods have stopped."""
-    requests = list(map(admission_requests, pods))
+    requests = list(map(pod_requests_with_pod_count, pods))
     rest = {
         name: amount - sum(freed.get(name, 0) for freed in requests)
         for name, amount in missing.items()

@@ -20,18 +20,18 @@ from decube.containers.cgroups import PodCgroup
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Unavailable
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.agent.pods.allocation import AllocationFile
+from decube.parts.orchestrator.agent.pods.allocation import AllocationCheckpointFile
 from decube.parts.orchestrator.agent.runtime.resources import container_resources, pod_resources
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.model.pods import init_and_regular_containers
-from decube.parts.orchestrator.model.resize import resources_of, with_resources
-from decube.parts.orchestrator.node_state.resize import ResizeState, with_resize_status
+from decube.parts.orchestrator.model.resize import pod_with_resources, resources_by_container
+from decube.parts.orchestrator.node_state.resize import PodResizeState, pod_status_with_resize_state
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from decube.containers.types import Resources
-    from decube.parts.orchestrator.agent.pods.allocation import Resize
+    from decube.parts.orchestrator.agent.pods.allocation import InProgressResize
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
     from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
     from decube.parts.orchestrator.model.api import Container, Pod, PodStatus
@@ -51,7 +51,7 @@ class PodResizer:
         """Why the desired resources do not fit on the node."""
         self._node = node
         self._find_deferral = find_deferral
-        self._file = AllocationFile(node.volumes.pod_directory(pod))
+        self._file = AllocationCheckpointFile(node.volumes.pod_directory(pod))
         self._allocation = self._file.read(pod)
         self._observed_generation = 0
         self._error = ""
@@ -60,45 +60,48 @@ class PodResizer:
 
     def allocated_pod(self, pod: Pod) -> Pod:
         """Return a pod with the resources that the node has allocated to it."""
-        return with_resources(pod, self._allocation.resources)
+        return pod_with_resources(pod, self._allocation.resources)
 
     def pod_limits(self, pod: Pod) -> Resources:
         """Return the settings that the pod's cgroup must have now."""
         limits, resize = pod_resources(self.allocated_pod(pod)), self._allocation.resize
-        return limits if resize is None else resize.widen(limits)
+        return limits if resize is None else resize.pod_limits_during_resize(limits)
 
     def mark_restarting_containers(self, state: PodRuntimeState) -> PodRuntimeState:
         """Return the runtime state with the containers marked that a resize must restart."""
         resize = self._allocation.resize
         return state._replace(resized_ids=frozenset(() if resize is None else resize.restarting))
 
-    def complete_status(self, pod: Pod, status: PodStatus) -> PodStatus:
+    def add_resize_info_to_status(self, pod: Pod, status: PodStatus) -> PodStatus:
         """Add the resources and the resize conditions to the status of a pod."""
         allocation, generation = self._allocation, pod["metadata"].get("generation", 0)
-        if generation != self._observed_generation and resources_of(pod) != allocation.resources:
+        if (
+            generation != self._observed_generation
+            and resources_by_container(pod) != allocation.resources
+        ):
             # Clients take a resize for complete if it is observed and has no condition.
             reported = pod.get("status", {}).get("observedGeneration", 1)
             status = status | {"observedGeneration": self._observed_generation or reported}
-        state = ResizeState(
+        state = PodResizeState(
             self.allocated_pod(pod),
-            with_resources(pod, allocation.actuated_resources()),
+            pod_with_resources(pod, allocation.actuated_resources()),
             self.deferral,
             None if allocation.resize is None else (allocation.resize.generation, self._error),
         )
-        return with_resize_status(status, state, rfc3339(self._node.clock.now()))
+        return pod_status_with_resize_state(status, state, rfc3339(self._node.clock.now()))
 
     async def sync(self, pod: Pod, state: PodRuntimeState) -> float | None:
         """Allocate and actuate a pod's desired resources. Return the delay until the next try."""
         clock = self._node.clock
-        self._allocate(pod, state)
-        self._allocation.forget_replaced_containers(state)
+        self._allocate_resources_if_they_fit(pod, state)
+        self._allocation.drop_exited_containers_from_resize(state)
         if clock.monotonic_s() >= self._retry_at_s:
             try:
                 self._file.write(self._allocation)
                 if (resize := self._allocation.resize) is not None:
-                    await self._actuate(self.allocated_pod(pod), state, resize)
+                    await self._apply_resize_to_cgroups(self.allocated_pod(pod), state, resize)
             except DecubeError as error:
-                self._report_error(pod, error)
+                self._report_resize_error(pod, error)
             else:
                 self._error = ""
                 self._backoff.reset()
@@ -106,11 +109,11 @@ class PodResizer:
             return max(0.0, self._retry_at_s - clock.monotonic_s())
         return _DEFERRAL_REQUEUE_S if self.deferral else None
 
-    def _allocate(self, pod: Pod, state: PodRuntimeState) -> None:
+    def _allocate_resources_if_they_fit(self, pod: Pod, state: PodRuntimeState) -> None:
         """Allocate the desired resources if they fit, like `handlePodResourcesResize`."""
         generation = pod["metadata"].get("generation", 0)
         is_new, self._observed_generation = generation != self._observed_generation, generation
-        if resources_of(pod) == self._allocation.resources:
+        if resources_by_container(pod) == self._allocation.resources:
             self.deferral = ""
             return
         self.deferral = self._find_deferral()
@@ -121,33 +124,37 @@ class PodResizer:
         elif is_new:
             self._record_event(pod, "ResizeDeferred", "Deferred", self.deferral)
 
-    async def _actuate(self, pod: Pod, state: PodRuntimeState, resize: Resize) -> None:
+    async def _apply_resize_to_cgroups(
+        self, pod: Pod, state: PodRuntimeState, resize: InProgressResize
+    ) -> None:
         """Bring the cgroups of a pod to its allocated resources. Raises `DecubeError`."""
         limits = pod_resources(pod)
-        await self._resize_pod_cgroup(pod, state, resize.widen(limits))
+        await self._resize_pod_cgroup(pod, state, resize.pod_limits_during_resize(limits))
         for container in init_and_regular_containers(pod["spec"]):
             instance = state.latest_container_instance(container["name"])
             if instance and instance.id in resize.outdated.keys() - resize.restarting:
                 await self._resize_container(pod, container, instance.id, resize)
         if resize.restarting:
             return  # The start of their replacements causes another sync.
-        if limits.memory_bytes != resize.widen(limits).memory_bytes:
-            await self._verify_memory_usage("pod", [item.id for item in state.containers], limits)
+        if limits.memory_bytes != resize.pod_limits_during_resize(limits).memory_bytes:
+            await self._verify_memory_usage_below_limit(
+                "pod", [item.id for item in state.containers], limits
+            )
         await self._resize_pod_cgroup(pod, state, limits)
         self._allocation.resize = None
         self._record_event(pod, "ResizeCompleted", "completed")
         self._file.write(self._allocation)
 
     async def _resize_container(
-        self, pod: Pod, container: Container, container_id: str, resize: Resize
+        self, pod: Pod, container: Container, container_id: str, resize: InProgressResize
     ) -> None:
         name, outdated = container["name"], resize.outdated[container_id]
         old = container_resources(
-            with_resources(pod, outdated), container | {"resources": outdated[name]}
+            pod_with_resources(pod, outdated), container | {"resources": outdated[name]}
         )
         new = container_resources(pod, container)
         if new.memory_bytes and not 0 < old.memory_bytes <= new.memory_bytes:
-            await self._verify_memory_usage(f'container "{name}"', [container_id], new)
+            await self._verify_memory_usage_below_limit(f'container "{name}"', [container_id], new)
         await self._node.runtime.resize_container(container_id, old, new)
         del resize.outdated[container_id]
         self._file.write(self._allocation)
@@ -159,7 +166,7 @@ class PodResizer:
         if driver := (await self._node.runtime.features(handler)).cgroup_driver:
             await PodCgroup(uid_of(pod)).resize(driver, limits)
 
-    async def _verify_memory_usage(
+    async def _verify_memory_usage_below_limit(
         self, subject: str, container_ids: Collection[str], limits: Resources
     ) -> None:
         """Raise `Unavailable` if containers use more than a new memory limit allows."""
@@ -171,7 +178,7 @@ class PodResizer:
                 f"({limits.memory_bytes}) below current usage ({used_bytes})"
             )
 
-    def _report_error(self, pod: Pod, error: DecubeError) -> None:
+    def _report_resize_error(self, pod: Pod, error: DecubeError) -> None:
         if not self._error and self._allocation.resize is not None:
             self._record_event(pod, "ResizeError", "error", error.message)
         self._error = error.message

@@ -176,7 +176,9 @@ class PodSyncer:
         annotations = dict(config.annotations)
         if action.restart_round:
             annotations[ROUND_ANNOTATION] = str(action.restart_round)
-        if action.previous is not None and state.reason_to_replace(container, action.previous):
+        if action.previous is not None and state.restart_reason_for_spec_change(
+            container, action.previous
+        ):
             annotations[FAILURES_ANNOTATION] = "0"  # The change may have ended a crash loop.
         config = replace(config, annotations=annotations)
         (parent.log_directory / name).mkdir(parents=True, exist_ok=True)

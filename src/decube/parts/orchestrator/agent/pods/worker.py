@@ -32,7 +32,7 @@ from decube.parts.orchestrator.agent.runtime.plan import (
     has_pod_succeeded,
     plan_pod_sync,
 )
-from decube.parts.orchestrator.agent.runtime.reported_state import with_reported_instances
+from decube.parts.orchestrator.agent.runtime.reported_state import add_containers_from_pod_status
 from decube.parts.orchestrator.agent.runtime.state import (
     ContainerStartError,
     PodRuntimeState,
@@ -227,14 +227,14 @@ class PodWorker:
     def _namespaced_pod_name(self) -> str:
         return "/".join(key_of(self.pod))
 
-    async def _read_state(self) -> PodRuntimeState:
+    async def _read_runtime_state(self) -> PodRuntimeState:
         """Return the pod's runtime state. A static pod has no other record than the runtime."""
         state = await self._node.read_pod_runtime_state(uid_of(self.pod))
         state = self._resizer.mark_restarting_containers(state)
         await self._track_host_ports(state)
         if self.is_static:
             return state
-        return with_reported_instances(self.pod, state, self._node.now_ns())
+        return add_containers_from_pod_status(self.pod, state, self._node.now_ns())
 
     async def _track_host_ports(self, state: PodRuntimeState) -> None:
         """Keep the pod's host ports open for exactly as long as it has a ready sandbox."""
@@ -244,7 +244,7 @@ class PodWorker:
 
     async def _sync_pod(self) -> float | None:
         """Sync the pod once. Return the requeue delay, None for no requeue, or `_REMOVED`."""
-        state = await self._read_state()
+        state = await self._read_runtime_state()
         if self.is_stopping:
             return await self._sync_stopping_pod(state)
         self._stop_started_s = self._final_status = None
@@ -291,7 +291,7 @@ class PodWorker:
             raise reported
         if retry_after_s is None:
             return 0.0
-        await self._report_status(await self._read_state())
+        await self._report_status(await self._read_runtime_state())
         return min(retry_after_s, plan.requeue_after_s or retry_after_s)
 
     def _record_crash_loop_backoff(self, instance: ContainerInstance) -> None:
@@ -375,7 +375,7 @@ class PodWorker:
             self._needs_sync.clear()
             retry_after_s = None
             try:
-                await self._report_status(await self._read_state())
+                await self._report_status(await self._read_runtime_state())
             except DecubeError:
                 retry_after_s = self._backoff.next_delay_s()
             await wait_at_most(self._needs_sync.wait(), retry_after_s)
@@ -383,7 +383,7 @@ class PodWorker:
     async def _release_volumes_and_report_final_status(self) -> None:
         """Give a stopped pod its terminal phase, after which its volumes may move elsewhere."""
         node, request = self._node, self._kill_request
-        state = await self._read_state()
+        state = await self._read_runtime_state()
         await self._report_status(state, is_forced=True)  # A CSI driver may take long, or fail.
         if request is not None and request.is_temporary and not self.is_deleted:
             await node.volumes.unmount_volumes(self.pod)
@@ -465,7 +465,7 @@ class PodWorker:
             node.config.runtime_name,
         )
         status = generate_pod_status(pod, state, inputs, node.clock.now())
-        return self._resizer.complete_status(pod, status)
+        return self._resizer.add_resize_info_to_status(pod, status)
 
     async def _write_status(self, status: PodStatus, *, is_forced: bool) -> None:
         if not self.is_gone and status != (pod := self.pod).get("status"):

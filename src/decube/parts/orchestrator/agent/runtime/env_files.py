@@ -36,7 +36,7 @@ def read_env_file_value(volume: Path, selector: FileKeySelector) -> str | None:
     """
     key, file = selector["key"], f'file "{selector["path"]}" of volume {selector["volumeName"]}'
     try:
-        value = _find_value(_read_file_in_volume(volume, selector["path"]), key)
+        value = _find_env_file_value(_read_file_in_volume(volume, selector["path"]), key)
     except OSError as error:
         raise PodConfigError(f"cannot read {file}: {system_reason(error)}") from error
     except ValueError as error:
@@ -68,7 +68,7 @@ def _read_file_in_volume(volume: Path, path: str) -> str:
     return content.decode(errors="replace")
 
 
-def _find_value(text: str, key: str) -> str:
+def _find_env_file_value(text: str, key: str) -> str:
     """Return the first value of a key, like `envutil.ParseEnv`; or "". Raises `ValueError`."""
     text, position = text.replace("\r\n", "\n") + "\n", 0
     while position < len(text):

@@ -46,7 +46,7 @@ class SandboxIsolationManager:
         features = await self._runtime.features(sandbox.runtime_handler)
         verify_runtime_isolates_pod(pod, features)
         if pod["spec"].get("hostUsers") is False:
-            ids = ensure_id_range(self._pods_directory / sandbox.uid)
+            ids = ensure_user_namespace_id_range(self._pods_directory / sandbox.uid)
             sandbox = replace(sandbox, user_namespace=ids)
         if driver := features.cgroup_driver:
             cgroup = PodCgroup(sandbox.uid)
@@ -74,12 +74,12 @@ def verify_runtime_isolates_pod(pod: Pod, features: RuntimeFeatures) -> None:
     raise PodConfigError(f"the runtime of this node does not support {setting}: it needs {remedy}")
 
 
-def ensure_id_range(pod_directory: Path) -> IdRange:
+def ensure_user_namespace_id_range(pod_directory: Path) -> IdRange:
     """Allocate or return a pod's unique host ID range for its user namespace. Raises `Internal`."""
     file = pod_directory / _FIRST_ID_FILE
     try:
         if not file.exists():
-            taken = set(map(_read_first_id, pod_directory.parent.glob(f"*/{_FIRST_ID_FILE}")))
+            taken = set(map(_read_first_host_uid, pod_directory.parent.glob(f"*/{_FIRST_ID_FILE}")))
             free = next(i for i in count(_FIRST_HOST_ID, _IDS_PER_POD) if i not in taken)
             pod_directory.mkdir(exist_ok=True)
             replace_file(file, b"%d\n" % free)
@@ -90,7 +90,7 @@ def ensure_id_range(pod_directory: Path) -> IdRange:
         raise Internal(f"{file} is damaged: delete the pod") from error
 
 
-def _read_first_id(file: Path) -> int | None:
+def _read_first_host_uid(file: Path) -> int | None:
     try:
         return int(file.read_text())
     except (FileNotFoundError, ValueError):  # The pod has just been removed, or cannot start.

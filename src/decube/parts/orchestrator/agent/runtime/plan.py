@@ -100,7 +100,7 @@ def plan_pod_sync(
         if instance is None or instance.state == "created":
             target = ephemeral.get("targetContainerName", "")
             planner.actions.append(StartContainerAction(ephemeral, instance, target))
-    if planner.plan_end_of_earlier_rounds() and planner.plan_init_containers():
+    if planner.plan_kills_for_restart_all() and planner.plan_init_containers():
         planner.plan_regular_containers()
     return PodSyncPlan(planner.actions, planner.requeue_after_s, tuple(planner.backing_off))
 
@@ -142,12 +142,12 @@ class _ContainerActionPlanner:
         self._pod = pod
         self._state = state
         self._round = current_restart_round(pod, state)
-        self._state_of_round = self._round.filter_state(state)
+        self._state_of_round = self._round.drop_earlier_restart_rounds(state)
         self._sandbox_id = sandbox_id
         self._probe_result = probe_result
         self._now_ns = now_ns
 
-    def plan_end_of_earlier_rounds(self) -> bool:
+    def plan_kills_for_restart_all(self) -> bool:
         """Plan to kill containers for `RestartAllContainers`. Return whether new ones can start."""
         ephemeral = {other["name"] for other in self._pod["spec"].get("ephemeralContainers", ())}
         outdated = [
@@ -160,7 +160,7 @@ class _ContainerActionPlanner:
         reason = "restarts with all containers of the pod"
         self.actions += (StopContainerAction(instance, reason, 0) for instance in outdated)
         trigger = self._round.trigger
-        return not outdated and (trigger is None or not self._back_off(trigger))
+        return not outdated and (trigger is None or not self._delay_restart_if_in_backoff(trigger))
 
     def plan_init_containers(self) -> bool:
         """Plan init containers and sidecars. Return whether the regular containers can start."""
@@ -196,7 +196,7 @@ class _ContainerActionPlanner:
             result = self._probe_result(instance.id)
             if result.failure:
                 self.actions.append(StopContainerAction(instance, result.failure, result.grace_s))
-            elif reason := self._state.reason_to_replace(container, instance):
+            elif reason := self._state.restart_reason_for_spec_change(container, instance):
                 self.actions.append(StopContainerAction(instance, reason))
             return result.has_started
         if instance is not None and instance.state == "unknown":
@@ -205,10 +205,10 @@ class _ContainerActionPlanner:
         elif (
             instance is None
             or instance.state == "created"
-            or self._state.reason_to_replace(container, instance)
+            or self._state.restart_reason_for_spec_change(container, instance)
             or (
                 should_restart_container(container, policy, instance.exit_code)
-                and not self._back_off(instance)
+                and not self._delay_restart_if_in_backoff(instance)
             )
         ):
             previous = self._state.latest_container_instance(container["name"])
@@ -217,7 +217,7 @@ class _ContainerActionPlanner:
             )
         return False
 
-    def _back_off(self, exited: ContainerInstance) -> bool:
+    def _delay_restart_if_in_backoff(self, exited: ContainerInstance) -> bool:
         """Return whether a container is in restart backoff, and if so, requeue for when it ends."""
         elapsed_s = (self._now_ns - exited.finished_ns) / _NS_PER_S
         remaining_s = restart_backoff_s(exited) - elapsed_s
@@ -240,7 +240,7 @@ def _has_exited_permanently(container: Container, policy: str, state: PodRuntime
         return False
     return not (
         should_restart_container(container, policy, instance.exit_code)
-        or state.reason_to_replace(container, instance)
+        or state.restart_reason_for_spec_change(container, instance)
     )
 
 
@@ -248,7 +248,7 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
     """Return whether a pod's phase is terminal, or its exited containers make it terminal."""
     if is_terminal(pod):
         return True  # A controller can set the phase while containers still run.
-    spec, state = pod["spec"], current_restart_round(pod, state).filter_state(state)
+    spec, state = pod["spec"], current_restart_round(pod, state).drop_earlier_restart_rounds(state)
     policy = spec.get("restartPolicy", "Always")
     for container in spec.get("initContainers", ()):
         instance = state.latest_container_instance(container["name"])

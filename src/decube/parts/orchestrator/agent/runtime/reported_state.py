@@ -29,7 +29,9 @@ STATUS_UNKNOWN: Final[ContainerStateTerminated] = {
 _NS_PER_S: Final = 10**9
 
 
-def with_reported_instances(pod: Pod, state: PodRuntimeState, now_ns: int) -> PodRuntimeState:
+def add_containers_from_pod_status(
+    pod: Pod, state: PodRuntimeState, now_ns: int
+) -> PodRuntimeState:
     """Add the container instances that only the pod's status knows to its runtime state.
 
     One that was reported as running, and that the runtime lacks, has exited with `STATUS_UNKNOWN`.
@@ -41,7 +43,7 @@ def with_reported_instances(pod: Pod, state: PodRuntimeState, now_ns: int) -> Po
         *status.get("containerStatuses", ()),
         *status.get("ephemeralContainerStatuses", ()),
     ):
-        for reported in _reported_exits(container):
+        for reported in _exited_containers_from_status(container):
             key = (reported.name, reported.attempt)
             if (known := instances.setdefault(key, reported)).id == reported.id:
                 # The file with the termination message goes with the next start, or the volumes.
@@ -49,19 +51,19 @@ def with_reported_instances(pod: Pod, state: PodRuntimeState, now_ns: int) -> Po
         running = container.get("state", {}).get("running")
         if running is not None and "containerID" in container:
             unknown = STATUS_UNKNOWN | {"startedAt": running.get("startedAt", "")}
-            lost = _exited_instance(container, container["containerID"], unknown)
+            lost = _container_from_terminated_state(container, container["containerID"], unknown)
             instances.setdefault((lost.name, lost.attempt), replace(lost, finished_ns=now_ns))
     return state._replace(containers=list(instances.values()))
 
 
-def _reported_exits(container: ContainerStatus) -> Iterator[ContainerInstance]:
+def _exited_containers_from_status(container: ContainerStatus) -> Iterator[ContainerInstance]:
     for state in (container.get("lastState", {}), container.get("state", {})):
         terminated = state.get("terminated", {})
         if container_id := terminated.get("containerID"):
-            yield _exited_instance(container, container_id, terminated)
+            yield _container_from_terminated_state(container, container_id, terminated)
 
 
-def _exited_instance(
+def _container_from_terminated_state(
     container: ContainerStatus, container_id: str, terminated: ContainerStateTerminated
 ) -> ContainerInstance:
     is_previous = container_id != container.get("containerID")

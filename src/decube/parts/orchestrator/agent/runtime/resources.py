@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     MEMORY,
     enforced_pod_limits,
-    huge_page_quantities,
+    huge_page_bytes_by_page_size,
     parse_resources,
     pod_requests,
     qos_class,
@@ -40,7 +40,7 @@ def pod_resources(pod: Pod) -> Resources:
 def container_resources(pod: Pod, container: Container) -> Resources:
     """Return the settings of a container's cgroup, like `generateLinuxContainerResources`."""
     limits = parse_resources(effective_container_limits(pod, container))
-    return _to_cgroup_resources(limits | _requests(container), limits)
+    return _to_cgroup_resources(limits | _parse_resource_requests(container), limits)
 
 
 def oom_score_adj(pod: Pod, container: Container, node_memory_bytes: int) -> int:
@@ -63,7 +63,7 @@ def oom_score_adj(pod: Pod, container: Container, node_memory_bytes: int) -> int
 
 def _to_cgroup_resources(requests: ResourceList, limits: ResourceList) -> Resources:
     shares = requests.get(CPU, _ZERO).milli_value * 1024 // 1000
-    huge_page_limits = huge_page_quantities(limits)
+    huge_page_limits = huge_page_bytes_by_page_size(limits)
     return Resources(
         memory_bytes=limits.get(MEMORY, _ZERO).value,
         cpus=limits.get(CPU, _ZERO).milli_value / 1000,
@@ -73,9 +73,9 @@ def _to_cgroup_resources(requests: ResourceList, limits: ResourceList) -> Resour
     )
 
 
-def _requests(owner: Container | PodSpec) -> ResourceList:
+def _parse_resource_requests(owner: Container | PodSpec) -> ResourceList:
     return parse_resources(owner.get("resources", {}).get("requests"))
 
 
 def _memory_request_bytes(owner: Container | PodSpec) -> int:
-    return _requests(owner).get(MEMORY, _ZERO).value
+    return _parse_resource_requests(owner).get(MEMORY, _ZERO).value

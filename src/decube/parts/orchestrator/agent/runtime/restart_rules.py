@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.restart_policies import (
     RESTART_ALL_CONTAINERS,
-    matching_restart_action,
+    restart_action_for_exit_code,
 )
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ ROUND_ANNOTATION: Final = "agent.decube.io/restart-round"
 """On a container instance: how often all containers had been restarted before it started."""
 
 
-class RestartRound(NamedTuple):
+class RestartAllContainersRound(NamedTuple):
     """How many times `RestartAllContainers` has restarted a pod's containers; initially 0."""
 
     number: int = 0
@@ -33,27 +33,30 @@ class RestartRound(NamedTuple):
 
     def includes(self, instance: ContainerInstance) -> bool:
         """Return whether a container instance started in this `RestartAllContainers` round."""
-        return _round_number_of(instance) == self.number
+        return _container_restart_round(instance) == self.number
 
-    def filter_state(self, state: PodRuntimeState) -> PodRuntimeState:
+    def drop_earlier_restart_rounds(self, state: PodRuntimeState) -> PodRuntimeState:
         """Return a pod's state without the containers from before `RestartAllContainers`."""
         return state._replace(containers=list(filter(self.includes, state.containers)))
 
 
-def current_restart_round(pod: Pod, state: PodRuntimeState) -> RestartRound:
+def current_restart_round(pod: Pod, state: PodRuntimeState) -> RestartAllContainersRound:
     """Return a pod's `RestartAllContainers` round, like `ShouldAllContainersRestart`."""
-    latest = RestartRound(max(map(_round_number_of, state.containers), default=0))
+    latest = RestartAllContainersRound(
+        max(map(_container_restart_round, state.containers), default=0)
+    )
     for container in init_and_regular_containers(pod["spec"]):
         instance = state.latest_container_instance(container["name"])
         if (
             instance is not None
             and instance.state == "exited"
             and latest.includes(instance)
-            and matching_restart_action(container, instance.exit_code) == RESTART_ALL_CONTAINERS
+            and restart_action_for_exit_code(container, instance.exit_code)
+            == RESTART_ALL_CONTAINERS
         ):
-            return RestartRound(latest.number + 1, instance)
+            return RestartAllContainersRound(latest.number + 1, instance)
     return latest
 
 
-def _round_number_of(instance: ContainerInstance) -> int:
+def _container_restart_round(instance: ContainerInstance) -> int:
     return int(instance.annotations.get(ROUND_ANNOTATION, "0"))

@@ -50,7 +50,9 @@ class PodRuntimeState(NamedTuple):
         )
         return max(instances, key=lambda instance: instance.attempt, default=None)
 
-    def reason_to_replace(self, container: Container, instance: ContainerInstance) -> str:
+    def restart_reason_for_spec_change(
+        self, container: Container, instance: ContainerInstance
+    ) -> str:
         """Return why a changed spec restarts an instance, whatever its restart policy, or ""."""
         image = instance.annotations.get(IMAGE_ANNOTATION)
         if image is not None and image != container["image"]:

@@ -91,7 +91,7 @@ def generate_pod_status(
     fields = _PRESERVED_TERMINAL_FIELDS if is_terminal(pod) else _PRESERVED_FIELDS
     status: PodStatus = {
         **cast("PodStatus", {name: value for name, value in old.items() if name in fields}),
-        "phase": terminal_phase or _active_phase(statuses),
+        "phase": terminal_phase or _pending_or_running_phase(statuses),
         "hostIP": inputs.host_ips[0],
         "hostIPs": [{"ip": ip} for ip in inputs.host_ips],
         "containerStatuses": statuses,
@@ -111,7 +111,7 @@ def generate_pod_status(
         status["podIP"], status["podIPs"] = old["podIP"], old["podIPs"]
     updates = _pod_condition_updates(pod, status, state, incomplete)
     if may_restart_all_containers(pod):
-        updates.append(_all_containers_restarting_update(state, restarting))
+        updates.append(_all_containers_restarting_condition(state, restarting))
     status["conditions"] = _apply_condition_updates(pod, updates, now)
     return status
 
@@ -176,7 +176,7 @@ def _terminal_phase(pod: Pod, state: PodRuntimeState, inputs: PodStatusInputs) -
     return "Failed" if has_failed else "Succeeded"
 
 
-def _active_phase(statuses: list[ContainerStatus]) -> str:
+def _pending_or_running_phase(statuses: list[ContainerStatus]) -> str:
     have_all_started = all(
         "running" in status["state"] or "terminated" in status["state"] or status["lastState"]
         for status in statuses
@@ -308,7 +308,7 @@ def _pod_condition_updates(
     ]
 
 
-def _all_containers_restarting_update(
+def _all_containers_restarting_condition(
     state: PodRuntimeState, restarting: list[str]
 ) -> _ConditionUpdate:
     """Return the condition that is true until `RestartAllContainers` has stopped all containers."""

@@ -143,7 +143,7 @@ class ApiServerStreamConnection:
             self.writer.write(bytes(4))
             await self.writer.drain()
 
-    async def linger(self) -> None:
+    async def drain_input_before_close(self) -> None:
         """Discard the input of a client that still sends, until it has read the end and closes.
 
         Closing a socket with unread input resets it, and the peer loses what it has not read yet.
@@ -198,11 +198,11 @@ async def relay_between_socket_and_api_server(
 ) -> None:
     """Copy bytes both ways between a local socket and the API server, until either one's EOF."""
 
-    async def copy_output() -> None:
+    async def copy_socket_to_api_server() -> None:
         while data := await reader.read(_READ_BYTES):
             await connection.send_response_bytes(data)
 
-    async def copy_input() -> None:
+    async def copy_api_server_to_socket() -> None:
         while data := await connection.reader.read(_READ_BYTES):
             # A peer that no longer takes input may still have output on its way.
             if not writer.is_closing():
@@ -211,8 +211,8 @@ async def relay_between_socket_and_api_server(
                     await writer.drain()
 
     directions = {
-        asyncio.create_task(copy_output(), name="agent-stream-down"),
-        asyncio.create_task(copy_input(), name="agent-stream-up"),
+        asyncio.create_task(copy_socket_to_api_server(), name="agent-stream-down"),
+        asyncio.create_task(copy_api_server_to_socket(), name="agent-stream-up"),
     }
     try:
         await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)

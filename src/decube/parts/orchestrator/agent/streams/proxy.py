@@ -54,13 +54,15 @@ async def proxy_http_to_port(
         # Except for HEAD, the API server frames the body itself.
         dropped = _PER_HOP_HEADERS if request.method == "HEAD" else _DROPPED_HEADERS
         if status == HTTPStatus.SWITCHING_PROTOCOLS:
-            await connection.send_response_headers(status, _without(headers, dropped))
+            await connection.send_response_headers(status, _without_headers(headers, dropped))
             await relay_between_socket_and_api_server(reader, writer, connection)
             return
         dropped += ("connection", "keep-alive", "trailer", "upgrade")
         has_body = request.method != "HEAD" and status not in _STATUSES_WITHOUT_BODY
         await connection.send_response_headers(
-            status, _without(headers, dropped), is_framed=has_body and request.accepts_frames
+            status,
+            _without_headers(headers, dropped),
+            is_framed=has_body and request.accepts_frames,
         )
         if has_body:
             # Reading from the client detects its disconnect while the pod sends nothing.
@@ -94,7 +96,9 @@ async def _read_final_response_head(
                 if status >= HTTPStatus.OK or (is_upgrade and "upgrade" in request.headers):
                     return status, headers
     except (OSError, EOFError, MalformedMessage) as error:
-        message = f"port {request.port} of {_describe_target(request)} does not respond with HTTP"
+        message = (
+            f"port {request.port} of {_describe_proxy_target(request)} does not respond with HTTP"
+        )
         raise Unavailable(message) from error
 
 
@@ -108,11 +112,11 @@ async def _relay_response_body(
         await connection.end_response()
 
 
-def _without(headers: Headers, names: tuple[str, ...]) -> Headers:
+def _without_headers(headers: Headers, names: tuple[str, ...]) -> Headers:
     return [(name, value) for name, value in headers if name and name.lower() not in names]
 
 
-def _describe_target(request: PodStreamRequest) -> str:
+def _describe_proxy_target(request: PodStreamRequest) -> str:
     return f"{'node' if request.kind == 'node' else 'pod'} {request.pod['name']}"
 
 
@@ -136,7 +140,9 @@ async def _connect_to_port(
     address = node.address if request.kind == "node" else await _fetch_pod_ip(request, node)
     parsed = ip_address(address)
     if parsed.is_loopback or parsed.is_link_local or parsed.is_unspecified:
-        raise Denied(f"the address {address} of {_describe_target(request)} cannot be proxied to")
+        raise Denied(
+            f"the address {address} of {_describe_proxy_target(request)} cannot be proxied to"
+        )
     try:
         async with asyncio.timeout(_CONNECT_S_MAX):
             return await asyncio.open_connection(
@@ -146,7 +152,7 @@ async def _connect_to_port(
                 ssl=insecure_tls_context() if request.is_secure else None,
             )
     except (OSError, TimeoutError) as error:
-        message = f"{_describe_target(request)} does not respond on port {request.port}"
+        message = f"{_describe_proxy_target(request)} does not respond on port {request.port}"
         raise Unavailable(message) from error
 
 
@@ -175,12 +181,12 @@ async def proxy_to_cri_streaming_server(
     try:
         writer.write(encode_request_head(request.method, target, headers))
         status, fields = await read_response_head(reader)
-        await connection.send_response_headers(status, _without(fields, _DROPPED_HEADERS))
+        await connection.send_response_headers(status, _without_headers(fields, _DROPPED_HEADERS))
         await relay_between_socket_and_api_server(reader, writer, connection)
     finally:
         with suppress(OSError):
             writer.close()
-    await connection.linger()
+    await connection.drain_input_before_close()
 
 
 async def _get_cri_streaming_url(request: PodStreamRequest, node: PodWorkerDependencies) -> str:
@@ -195,14 +201,15 @@ async def _get_cri_streaming_url(request: PodStreamRequest, node: PodWorkerDepen
     if instance is None or instance.state != "running":
         raise NotFound(f"container {request.container} of pod {request.pod['name']} does not run")
 
-    def has_flag(name: str) -> bool:
+    def is_query_flag_true(name: str) -> bool:
         return query.get(name, ["false"])[-1].lower() in ("true", "1")
 
     return await node.runtime.streaming_url(
         instance.id,
         query.get("command"),
-        has_tty=has_flag("tty"),
-        has_stdin=has_flag("stdin"),
-        has_stdout=has_flag("stdout"),
-        has_stderr=has_flag("stderr") and not has_flag("tty"),  # A TTY merges stderr into stdout.
+        has_tty=is_query_flag_true("tty"),
+        has_stdin=is_query_flag_true("stdin"),
+        has_stdout=is_query_flag_true("stdout"),
+        has_stderr=is_query_flag_true("stderr")
+        and not is_query_flag_true("tty"),  # A TTY merges stderr into stdout.
     )

@@ -52,38 +52,38 @@ def ensure_device_mounted(device: FilesystemDevice, target: Path, *, is_read_onl
     if is_mount_point(target):
         return
     with _DEVICE_LOCK:
-        if not _probe_signatures(device.path):
+        if not _probe_device_with_blkid(device.path):
             if is_read_only or "ro" in device.options:
                 raise PodConfigError(f"{device.path} has no filesystem, and is read-only")
             filesystem = device.filesystem or _FILESYSTEM_DEFAULT
             # No blocks are reserved for root: the volume's size is its pod's to use.
             options = ("-m0",) if filesystem.startswith("ext") else ()
-            _run_or_raise(f"mkfs.{filesystem}", *options, device.path)
+            _run_program_or_raise(f"mkfs.{filesystem}", *options, device.path)
     target.mkdir(parents=True, exist_ok=True)
     mount_options = ",".join(("defaults", *device.options))
-    _run_or_raise(
+    _run_program_or_raise(
         "mount", "-t", device.filesystem or "auto", "-o", mount_options, device.path, target
     )
 
 
 def grow_filesystem(device: FilesystemDevice, target: Path) -> None:
     """Grow a mounted filesystem to the size of its device. Raises `DecubeError` and `OSError`."""
-    match filesystem := _probe_signatures(device.path).get("TYPE"):
+    match filesystem := _probe_device_with_blkid(device.path).get("TYPE"):
         case "ext3" | "ext4":
-            _run_or_raise("resize2fs", device.path)
+            _run_program_or_raise("resize2fs", device.path)
         case "xfs":
-            _run_or_raise("xfs_growfs", "-d", target)
+            _run_program_or_raise("xfs_growfs", "-d", target)
         case "btrfs":
-            _run_or_raise("btrfs", "filesystem", "resize", "max", target)
+            _run_program_or_raise("btrfs", "filesystem", "resize", "max", target)
         case _:
             raise PodConfigError(f"the filesystem {filesystem} of {device.path} cannot be grown")
 
 
-def _probe_signatures(device: Path) -> dict[str, str]:
+def _probe_device_with_blkid(device: Path) -> dict[str, str]:
     """Return what `blkid` finds on a device, such as `TYPE` or `PTTYPE`."""
     with device.open("rb") as file:  # `blkid` reports an unreadable device as blank.
         file.read(_PROBED_BYTES)
-    done = _run("blkid", "--probe", "--output", "export", device)
+    done = _run_system_program("blkid", "--probe", "--output", "export", device)
     if done.returncode == _BLKID_NOTHING_FOUND and not done.stderr:
         return {}
     _raise_if_failed(done)
@@ -92,11 +92,11 @@ def _probe_signatures(device: Path) -> dict[str, str]:
     return {name: values[name] for name in ("TYPE", "PTTYPE") if name in values}
 
 
-def _run_or_raise(program: str, *arguments: str | Path) -> None:
-    _raise_if_failed(_run(program, *arguments))
+def _run_program_or_raise(program: str, *arguments: str | Path) -> None:
+    _raise_if_failed(_run_system_program(program, *arguments))
 
 
-def _run(program: str, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
+def _run_system_program(program: str, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
     if "/" in program or (path := find_system_program(program)) is None:
         raise PodConfigError(f"this node has no {program}: install it there")
     return subprocess.run(  # noqa: S603 - no shell

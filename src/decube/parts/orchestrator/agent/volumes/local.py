@@ -155,9 +155,9 @@ class LocalPersistentVolumeManager:
             name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
             for name, record in self._orphans.items()
         }
-        self._problems.report_or_clear_for_objects(_ORPHANED, claims, _ORPHAN_REMEDY)
-        self._problems.report_or_clear_for_objects(_MISSING, self._missing, _MISSING_REMEDY)
-        self._problems.report_or_clear_for_objects(_FAILED, self._failures)
+        self._problems.report_or_clear_object_errors(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.report_or_clear_object_errors(_MISSING, self._missing, _MISSING_REMEDY)
+        self._problems.report_or_clear_object_errors(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""

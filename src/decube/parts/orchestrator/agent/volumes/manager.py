@@ -26,12 +26,12 @@ from decube.parts.orchestrator.agent.volumes.pod_directories import PodDirectory
 from decube.parts.orchestrator.agent.volumes.projected import is_projected_from_api_objects
 from decube.parts.orchestrator.agent.volumes.projected_manager import ProjectedVolumeManager
 from decube.parts.orchestrator.agent.volumes.sources import (
+    allows_selinux_relabel,
     create_nested_mount_points,
     ensure_empty_dir,
     ensure_host_path,
     is_recursive_read_only,
     is_volume_read_only,
-    may_relabel,
     verify_node_affinity,
     verify_volume_mode,
 )
@@ -39,7 +39,7 @@ from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, vol
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.local_volumes import is_local_volume
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
-from decube.parts.orchestrator.model.pods import all_containers, claim_name_of
+from decube.parts.orchestrator.model.pods import all_containers, pvc_name_of_pod_volume
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
@@ -133,7 +133,7 @@ class VolumeManager:
             return  # It has ended meanwhile.
         if "csi" in volume:
             await self._csi.mount_inline_volume(pod, volume, is_remount=True)
-        elif claim := claim_name_of(pod, volume):
+        elif claim := pvc_name_of_pod_volume(pod, volume):
             persistent = await self._get_persistent_volume(pod, claim)
             if is_local_volume(persistent) or not {"csi", "local"} & persistent["spec"].keys():
                 return
@@ -191,7 +191,7 @@ class VolumeManager:
             await self._mount_nfs(pod, volume, nfs_export(volume["nfs"]))
         elif "csi" in volume:
             await self._csi.mount_inline_volume(pod, volume)
-        elif claim := claim_name_of(pod, volume):
+        elif claim := pvc_name_of_pod_volume(pod, volume):
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
             verify_volume_mode(pod, volume, bound.volume)
             # A volume of the built-in provisioner has a directory only on its own node.
@@ -295,13 +295,15 @@ class VolumeManager:
             image = await self._images.ensure_volume_image(pod, container["name"], volume["image"])
             return replace(mount, image=image, image_sub_path=sub_path)
         source = await self._resolve_volume_host_path(pod, volume)
-        persistent = self._claims.get(uid_of(pod), {}).get(claim_name_of(pod, volume) or "")
-        if may_relabel(volume, persistent) and supports_selinux_labels(source):
+        persistent = self._claims.get(uid_of(pod), {}).get(
+            pvc_name_of_pod_volume(pod, volume) or ""
+        )
+        if allows_selinux_relabel(volume, persistent) and supports_selinux_labels(source):
             mount = replace(mount, needs_relabel=True)
         async with AsyncExitStack() as held:
             if is_projected_from_api_objects(volume):
                 is_in_use = name in _volumes_mounted_by(pod, context.running_containers)
-                hold = self._projected.hold_volume(pod, name, is_in_use=is_in_use)
+                hold = self._projected.lock_volume_for_mount(pod, name, is_in_use=is_in_use)
                 await held.enter_async_context(hold)
             if not sub_path:
                 return replace(mount, source=str(source))
@@ -368,7 +370,7 @@ class VolumeManager:
             return await self._mount_nfs(pod, volume, nfs_export(volume["nfs"]))
         if "csi" in volume:
             return self._csi.mounted_target_path(uid_of(pod), volume["name"])
-        if claim := claim_name_of(pod, volume):
+        if claim := pvc_name_of_pod_volume(pod, volume):
             return await self._resolve_pvc_host_path(pod, volume, claim)
         kind = next((name for name in volume if name != "name"), "none")
         raise PodConfigError(f"volume {volume['name']}: this node does not support {kind}")

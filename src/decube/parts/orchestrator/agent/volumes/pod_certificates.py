@@ -78,15 +78,18 @@ class PodCertificateIssuer:
         if self._files:
             return self._files
         try:
-            return {path: read_volume_file(volume, path) for path in self._contents(b"", b"")}
+            return {
+                path: read_volume_file(volume, path)
+                for path in self._key_and_certificate_files(b"", b"")
+            }
         except OSError:
             raise PodConfigError(f"the pod has no certificate: {self._problem}") from None
 
     async def run(self, on_issued: Callable[[], None]) -> None:
         """Get a certificate, and a new one whenever it is due, until cancelled or denied."""
-        key, status = await self._request_until_decided()
+        key, status = await self._request_until_issued_or_denied()
         while (decision := status["conditions"][0])["type"] == "Issued":
-            self._files = self._contents(
+            self._files = self._key_and_certificate_files(
                 key, b"".join(canonical_certificates(status["certificateChain"]))
             )
             self.has_outcome.set()
@@ -98,14 +101,16 @@ class PodCertificateIssuer:
                 self._warn_of_expiry(status), name="pod-certificate-expiry"
             )
             try:
-                key, status = await self._request_until_decided()
+                key, status = await self._request_until_issued_or_denied()
             finally:
                 await cancel_and_wait(warnings)
         outcome = "was denied" if decision["type"] == "Denied" else "failed"
         details = f'reason="{decision.get("reason", "")}", message="{decision.get("message", "")}"'
-        self._report_problem(decision["type"], f"PodCertificateRequest {outcome}, {details}")
+        self._report_certificate_problem(
+            decision["type"], f"PodCertificateRequest {outcome}, {details}"
+        )
 
-    def _contents(self, key: bytes, chain: bytes) -> dict[str, bytes]:
+    def _key_and_certificate_files(self, key: bytes, chain: bytes) -> dict[str, bytes]:
         source = self._source
         contents = (
             (source.get("credentialBundlePath"), key + chain),
@@ -114,7 +119,7 @@ class PodCertificateIssuer:
         )
         return {path: content for path, content in contents if path}
 
-    async def _request_until_decided(self) -> tuple[bytes, PodCertificateRequestStatus]:
+    async def _request_until_issued_or_denied(self) -> tuple[bytes, PodCertificateRequestStatus]:
         """Return a new key, and the signer's decision about it."""
         backoff, key, proof = Backoff(_RETRY_BACKOFF, clock=self._clock), b"", ""
         while True:
@@ -123,12 +128,14 @@ class PodCertificateIssuer:
                     key, proof = await asyncio.to_thread(
                         _generate_key, self._source.get("keyType", "")
                     )
-                return key, await self._wait_for_decision(await self._create_request(proof))
+                return key, await self._wait_for_signer_decision(
+                    await self._create_certificate_request(proof)
+                )
             except DecubeError as error:
-                self._report_problem("FailedCertificateRequest", error.message)
+                self._report_certificate_problem("FailedCertificateRequest", error.message)
             await backoff.pause()
 
-    async def _create_request(self, proof: str) -> PodCertificateRequest:
+    async def _create_certificate_request(self, proof: str) -> PodCertificateRequest:
         pod, source, namespace = self._pod, self._source, namespace_of(self._pod)
         account, node = pod["spec"].get("serviceAccountName", "default"), pod["spec"]["nodeName"]
         spec: PodCertificateRequestSpec = {
@@ -150,7 +157,7 @@ class PodCertificateIssuer:
             POD_CERTIFICATE_REQUESTS, namespace, {"metadata": metadata, "spec": spec}
         )
 
-    async def _wait_for_decision(
+    async def _wait_for_signer_decision(
         self, request: PodCertificateRequest
     ) -> PodCertificateRequestStatus:
         """Wait until a PodCertificateRequest is decided. Raises `Unavailable` if deleted."""
@@ -185,7 +192,7 @@ class PodCertificateIssuer:
         while (remaining_s := (moment - self._clock.now()).total_seconds()) > 0:
             await self._clock.sleep(min(remaining_s, _CLOCK_CHECK_INTERVAL_S))
 
-    def _report_problem(self, reason: str, message: str) -> None:
+    def _report_certificate_problem(self, reason: str, message: str) -> None:
         self.has_outcome.set()
         if message != self._problem:
             self._problem = message

@@ -54,7 +54,7 @@ _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CE
 _PEM_LINE: Final = re.compile(r".{1,64}")
 
 
-class SourceSelector(NamedTuple):
+class VolumeSourceSelector(NamedTuple):
     """Selects the API objects from which a volume's files are made, for a watch."""
 
     kind: ResourceKind[Any]
@@ -67,16 +67,20 @@ def is_projected_from_api_objects(volume: Volume) -> bool:
     return any(source in volume for source in _PROJECTED_SOURCES)
 
 
-def watched_sources_of_volume(pod: Pod, volume: Volume) -> frozenset[SourceSelector]:
+def watched_sources_of_volume(pod: Pod, volume: Volume) -> frozenset[VolumeSourceSelector]:
     """Return the ConfigMaps, Secrets and ClusterTrustBundles whose changes affect a volume."""
     namespace, selectors = namespace_of(pod), set()
     for source in _projection_sources_and_mode(volume)[0]:
         if reference := source.get("configMap") or source.get("secret"):
             kind = CONFIG_MAPS if "configMap" in source else SECRETS
             if name := reference.get("name"):
-                selectors.add(SourceSelector(kind, namespace, f"metadata.name={name}"))
+                selectors.add(VolumeSourceSelector(kind, namespace, f"metadata.name={name}"))
         elif bundle := source.get("clusterTrustBundle"):
-            selectors.add(SourceSelector(CLUSTER_TRUST_BUNDLES, "", _bundle_selector(bundle)))
+            selectors.add(
+                VolumeSourceSelector(
+                    CLUSTER_TRUST_BUNDLES, "", _trust_bundle_field_selector(bundle)
+                )
+            )
     return frozenset(selectors)
 
 
@@ -84,10 +88,10 @@ def token_requests_of_volume(volume: Volume) -> Iterator[tuple[str, int]]:
     """Yield the audience and lifetime in seconds of each service account token in a volume."""
     for source in volume.get("projected", {}).get("sources") or ():
         if "serviceAccountToken" in source:
-            yield _token_request(source["serviceAccountToken"])
+            yield _token_audience_and_expiration(source["serviceAccountToken"])
 
 
-def _token_request(source: ServiceAccountTokenProjection) -> tuple[str, int]:
+def _token_audience_and_expiration(source: ServiceAccountTokenProjection) -> tuple[str, int]:
     return source.get("audience", ""), source.get("expirationSeconds", 3600)
 
 
@@ -132,7 +136,9 @@ async def _files_of_projection_source(
     namespace = namespace_of(pod)
     if "serviceAccountToken" in source:
         request = source["serviceAccountToken"]
-        token = await references.get_service_account_token(pod, *_token_request(request))
+        token = await references.get_service_account_token(
+            pod, *_token_audience_and_expiration(request)
+        )
         return {request["path"]: _credential_file(pod, token.token.encode(), mode)}
     if "downwardAPI" in source:
         return {
@@ -154,7 +160,7 @@ async def _files_of_projection_source(
             source["secret"], _decode_base64_values(secret.get("data")), mode, f"secret {namespace}"
         )
     if bundle := source.get("clusterTrustBundle"):
-        found = await references.list_cluster_trust_bundles(_bundle_selector(bundle))
+        found = await references.list_cluster_trust_bundles(_trust_bundle_field_selector(bundle))
         return {bundle.get("path", ""): _credential_file(pod, trust_anchors(bundle, found), mode)}
     if source and "podCertificate" not in source:
         raise PodConfigError(
@@ -170,7 +176,7 @@ def _credential_file(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
     return ProjectedFile(data, _PRIVATE_MODE if is_private else mode, user)
 
 
-def _bundle_selector(source: ClusterTrustBundleProjection) -> str:
+def _trust_bundle_field_selector(source: ClusterTrustBundleProjection) -> str:
     if name := source.get("name"):
         return f"metadata.name={name}"
     return f"spec.signerName={source.get('signerName', '')}"
@@ -191,7 +197,9 @@ def trust_anchors(
     texts = (bundle["spec"].get("trustBundle", "") for bundle in bundles)
     anchors = {pem for text in texts for pem in canonical_certificates(text)}
     if not anchors and not source.get("optional"):
-        raise PodConfigError(f"no ClusterTrustBundle matches {_bundle_selector(source)}")
+        raise PodConfigError(
+            f"no ClusterTrustBundle matches {_trust_bundle_field_selector(source)}"
+        )
     return b"".join(sorted(anchors))
 
 

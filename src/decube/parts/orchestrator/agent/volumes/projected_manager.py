@@ -28,7 +28,7 @@ from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.pod_certificates import PodCertificateIssuer
 from decube.parts.orchestrator.agent.volumes.projected import (
     ProjectedFile,
-    SourceSelector,
+    VolumeSourceSelector,
     build_projected_volume_files,
     has_volume_files,
     is_projected_from_api_objects,
@@ -37,7 +37,7 @@ from decube.parts.orchestrator.agent.volumes.projected import (
     write_volume_files_atomically,
 )
 from decube.parts.orchestrator.model.metadata import uid_of
-from decube.parts.orchestrator.model.resize import resources_of
+from decube.parts.orchestrator.model.resize import resources_by_container
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Coroutine, Hashable, Iterator, Mapping
@@ -69,11 +69,11 @@ class _ProjectedVolume:
 
     pod: Pod
     spec: Volume
-    sources: frozenset[SourceSelector]
+    sources: frozenset[VolumeSourceSelector]
     certificates: list[PodCertificateIssuer]
     is_stale: bool = True
     last_error: str = ""
-    unwatched_sources: set[SourceSelector] = field(default_factory=set)
+    unwatched_sources: set[VolumeSourceSelector] = field(default_factory=set)
     """Those whose rejected watch has been reported."""
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -111,7 +111,7 @@ class ProjectedVolumeManager:
         for volume in volumes.values():
             shows_pod = "downwardAPI" in volume.spec or "projected" in volume.spec
             if shows_pod and _downward_api_inputs(volume.pod) != _downward_api_inputs(pod):
-                self._mark_stale(volume)
+                self._mark_volume_stale(volume)
             volume.pod = pod
 
     def _new_volume(self, pod: Pod, spec: Volume) -> _ProjectedVolume:
@@ -143,7 +143,9 @@ class ProjectedVolumeManager:
             await self._write_volume(volume, is_in_use=False)
 
     @asynccontextmanager
-    async def hold_volume(self, pod: Pod, name: str, *, is_in_use: bool) -> AsyncIterator[None]:
+    async def lock_volume_for_mount(
+        self, pod: Pod, name: str, *, is_in_use: bool
+    ) -> AsyncIterator[None]:
         """Keep the files of a volume in place while a container's mount of it is prepared.
 
         First writes the volume if it is missing, or can leave the disk now. Raises `DecubeError`.
@@ -167,7 +169,7 @@ class ProjectedVolumeManager:
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._needs_sync.clear()
-                needed = self._source_tasks()
+                needed = self._volume_source_watch_tasks()
                 for source in running.keys() - needed.keys():
                     running.pop(source).cancel()
                 for source in needed.keys() - running.keys():
@@ -175,60 +177,66 @@ class ProjectedVolumeManager:
                 if is_resync := self._clock.monotonic_s() >= resync_at_s:
                     resync_at_s = self._clock.monotonic_s() + _RESYNC_INTERVAL_S
                 for volume in self._all_volumes():
-                    volume.is_stale = volume.is_stale or is_resync or self._has_due_token(volume)
+                    volume.is_stale = (
+                        volume.is_stale or is_resync or self._needs_token_refresh(volume)
+                    )
                 if await self._rewrite_stale_volumes():
                     backoff.reset()
                     await wait_at_most(self._needs_sync.wait(), _TOKEN_CHECK_INTERVAL_S)
                 else:
                     await wait_at_most(self._needs_sync.wait(), backoff.next_delay_s())
 
-    def _source_tasks(self) -> dict[Hashable, Callable[[], Coroutine[None, None, None]]]:
+    def _volume_source_watch_tasks(
+        self,
+    ) -> dict[Hashable, Callable[[], Coroutine[None, None, None]]]:
         """Return a task for each volume source: an API watch, or a pod certificate issuer."""
         tasks: dict[Hashable, Callable[[], Coroutine[None, None, None]]] = {}
         for volume in self._all_volumes():
             for source in volume.sources:
-                tasks[source] = partial(self._watch, source)
+                tasks[source] = partial(self._watch_volume_source, source)
             for issuer in volume.certificates:
-                tasks[issuer] = partial(issuer.run, partial(self._mark_stale, volume))
+                tasks[issuer] = partial(issuer.run, partial(self._mark_volume_stale, volume))
         return tasks
 
     def _all_volumes(self) -> Iterator[_ProjectedVolume]:
         return (volume for by_name in self._volumes.values() for volume in by_name.values())
 
-    def _mark_stale(self, volume: _ProjectedVolume) -> None:
+    def _mark_volume_stale(self, volume: _ProjectedVolume) -> None:
         volume.is_stale = True
         self._needs_sync.set()
 
-    def _has_due_token(self, volume: _ProjectedVolume) -> bool:
+    def _needs_token_refresh(self, volume: _ProjectedVolume) -> bool:
         return any(
             self._references.is_token_due(volume.pod, *request)
             for request in token_requests_of_volume(volume.spec)
         )
 
-    async def _watch(self, source: SourceSelector) -> None:
+    async def _watch_volume_source(self, source: VolumeSourceSelector) -> None:
         """Mark the volumes of a source as stale after each change, until it is immutable."""
         query = {"fieldSelector": source.field_selector}
-        informer = Informer(self._api, source.kind, query, _drop_content, source.namespace)
+        informer = Informer(
+            self._api, source.kind, query, _strip_object_for_cache, source.namespace
+        )
         is_initial_list, rejections = True, 0
 
-        def count_rejection(error: DecubeError) -> None:
+        def count_rejected_watch(error: DecubeError) -> None:
             nonlocal rejections
             if isinstance(error, (Denied, Exhausted)):
                 rejections += 1
                 if rejections >= _REJECTIONS_MAX:
                     self._report_rejected_watch(source, error)
 
-        async with aclosing(informer.changes(count_rejection)) as batches:
+        async with aclosing(informer.changes(count_rejected_watch)) as batches:
             async for changes in batches:
                 rejections = 0
                 for volume in self._all_volumes() if changes or is_initial_list else ():
                     if source in volume.sources:
-                        self._mark_stale(volume)
+                        self._mark_volume_stale(volume)
                 is_initial_list = False
                 if any(item.get("immutable") for item in informer.objects.values()):
                     return
 
-    def _report_rejected_watch(self, source: SourceSelector, error: DecubeError) -> None:
+    def _report_rejected_watch(self, source: VolumeSourceSelector, error: DecubeError) -> None:
         """Record one event for each volume of a source, because the rejection repeats."""
         for volume in self._all_volumes():
             if source in volume.sources and source not in volume.unwatched_sources:
@@ -245,10 +253,12 @@ class ProjectedVolumeManager:
         # One iterator for all tasks, so that each takes the next volume.
         stale = iter([volume for volume in self._all_volumes() if volume.is_stale])
 
-        async def rewrite_remaining() -> bool:
+        async def rewrite_remaining_volumes() -> bool:
             return all([await self._rewrite_volume(volume) for volume in stale])
 
-        return all(await asyncio.gather(*(rewrite_remaining() for _ in range(_CONCURRENT_WRITES))))
+        return all(
+            await asyncio.gather(*(rewrite_remaining_volumes() for _ in range(_CONCURRENT_WRITES)))
+        )
 
     async def _rewrite_volume(self, volume: _ProjectedVolume) -> bool:
         """Rewrite a volume, and return whether that is done. A failure keeps its old files."""
@@ -307,7 +317,7 @@ def _needs_tmpfs(spec: Volume, path: Path) -> bool:
     return "configMap" not in spec and not path.is_mount()
 
 
-def _drop_content(item: Mapping[str, Any]) -> dict[str, Any]:
+def _strip_object_for_cache(item: Mapping[str, Any]) -> dict[str, Any]:
     """Reduce a watched object to its namespace, name, `resourceVersion` and `immutable`."""
     metadata = item["metadata"]
     identity = {key: metadata.get(key, "") for key in ("namespace", "name", "resourceVersion")}
@@ -316,4 +326,8 @@ def _drop_content(item: Mapping[str, Any]) -> dict[str, Any]:
 
 def _downward_api_inputs(pod: Pod) -> tuple[object, ...]:
     """Return the mutable fields of a pod that its `downwardAPI` files can show."""
-    return pod["metadata"].get("labels"), pod["metadata"].get("annotations"), resources_of(pod)
+    return (
+        pod["metadata"].get("labels"),
+        pod["metadata"].get("annotations"),
+        resources_by_container(pod),
+    )

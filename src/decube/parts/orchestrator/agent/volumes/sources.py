@@ -17,7 +17,10 @@ from decube.parts.orchestrator.model.metadata import labels_of, name_of
 from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
 from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.model.resource_lists import huge_page_quantities, pod_requests
+from decube.parts.orchestrator.model.resource_lists import (
+    huge_page_bytes_by_page_size,
+    pod_requests,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -100,7 +103,7 @@ def is_recursive_read_only(mount: VolumeMount, features: RuntimeFeatures) -> boo
     return mode in ("Enabled", "IfPossible") and features.has_recursive_read_only_mounts
 
 
-def may_relabel(volume: Volume, persistent: PersistentVolume | None) -> bool:
+def allows_selinux_relabel(volume: Volume, persistent: PersistentVolume | None) -> bool:
     """Return whether a volume's files may get the SELinux label of a pod.
 
     `persistent` is that of the volume's claim. The host or other machines could no longer use the
@@ -152,7 +155,7 @@ def huge_page_size_of_medium(pod: Pod, medium: str) -> int:
 
     Raises `PodConfigError` unless the pod requests exactly one size that fits.
     """
-    sizes = set(huge_page_quantities(pod_requests(pod["spec"])))
+    sizes = set(huge_page_bytes_by_page_size(pod_requests(pod["spec"])))
     if named := medium.partition("-")[2]:
         try:
             sizes &= {parse_quantity(named).value}

@@ -54,7 +54,7 @@ def bind_sub_path(volume: Path, sub_path: str, target: Path, *, is_private: bool
         path = Path(os.path.realpath(root / sub_path))
         if not path.is_relative_to(root):
             raise PodConfigError(f"the subPath {sub_path} leads out of its volume")
-        with open_without_links(root, path.relative_to(root)) as descriptor:
+        with open_without_symlinks(root, path.relative_to(root)) as descriptor:
             _replace_mount_point(target, is_directory=stat.S_ISDIR(os.fstat(descriptor).st_mode))
             bind_mount_descriptor(descriptor, target, is_private=is_private)
     except (OSError, ValueError) as error:
@@ -63,7 +63,7 @@ def bind_sub_path(volume: Path, sub_path: str, target: Path, *, is_private: bool
 
 
 @contextmanager
-def open_without_links(root: Path, relative: Path) -> Iterator[int]:
+def open_without_symlinks(root: Path, relative: Path) -> Iterator[int]:
     """Open a path below a directory, and create its missing directories. Raises `OSError`.
 
     Like the kubelet's `doSafeOpen` and `doSafeMakeDir`, it rejects every symbolic link.

@@ -47,14 +47,18 @@ class SignerAuthorizer:
                 old["spec"],
                 labels_of(old),
             )
-            if signer and not is_same and not self._allows(user, "attest", signer):
+            if (
+                signer
+                and not is_same
+                and not self._is_allowed_to_use_signer(user, "attest", signer)
+            ):
                 raise forbidden(
                     kind, name, f'user not permitted to attest for signerName "{signer}"'
                 )
             return
         verb = "approve" if target.subresource == "approval" else "sign"
         is_same = old is None or obj.get("status") == old.get("status")
-        if (verb == "sign" and is_same) or self._allows(user, verb, signer):
+        if (verb == "sign" and is_same) or self._is_allowed_to_use_signer(user, verb, signer):
             return
         if kind is POD_CERTIFICATE_REQUESTS:
             errors = FieldErrorList()
@@ -64,7 +68,7 @@ class SignerAuthorizer:
         message = f'user not permitted to {verb} requests with signerName "{signer}"'
         raise forbidden(kind, name, message)
 
-    def _allows(self, user: User, verb: str, signer: str) -> bool:
+    def _is_allowed_to_use_signer(self, user: User, verb: str, signer: str) -> bool:
         permission = Permission(cast("Verb", verb), "signers", CERTIFICATES_GROUP)
         for name in (signer, f"{signer.partition('/')[0]}/*"):
             with suppress(Denied, Unauthenticated):

@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.apiserver.flow_control.matching import (
-    RequestDigest,
+    FlowRequestAttributes,
     matches_flow_schema,
 )
 from decube.parts.orchestrator.apiserver.flow_control.priority_levels import (
@@ -39,7 +39,7 @@ _NAMESPACE_LENGTH_MAX: Final = 63
 _METRIC: Final = "apiserver_flowcontrol_"
 
 
-class RequestClass(NamedTuple):
+class FlowSchemaWithPriorityLevel(NamedTuple):
     """A FlowSchema with its priority level, and the response headers that name both."""
 
     schema_name: str
@@ -57,23 +57,25 @@ class FlowControlFilter:
         self._levels = caches.for_kind(PRIORITY_LEVEL_CONFIGURATIONS).cache
         self._changes = 0
         self._seats = SeatAllocator(clock)
-        self._classes: list[RequestClass] = []
-        self._cached: dict[tuple[object, ...], RequestClass] = {}
+        self._classes: list[FlowSchemaWithPriorityLevel] = []
+        self._cached: dict[tuple[object, ...], FlowSchemaWithPriorityLevel] = {}
         self._rejections: Counter[tuple[str, str, str]] = Counter()
 
     async def admit(self, request: ApiRequest, user: User) -> None:
         """Wait for a concurrency seat, which the request must release. Raises `StatusError`."""
-        request_class = self._classify(request, user)
+        request_class = self._classify_request(request, user)
         if request_class is None:
             return
         request.flow_control_headers = request_class.headers
-        if not self._seats.acquire_nowait(request_class.level):
-            await self._wait_for_seat(request_class, _digest_of(request, user))
+        if not self._seats.try_acquire_seat(request_class.level):
+            await self._wait_for_seat(
+                request_class, _request_attributes_for_matching(request, user)
+            )
         request.seat_releaser = partial(self._seats.release, request_class.level)
 
     def add_metrics(self, page: MetricsPage) -> None:
         """Add the limits, load and rejections of the priority levels."""
-        self._sync_with_caches()
+        self._reload_flow_control_config()
         levels = [({"priority_level": name}, level) for name, level in self._seats.levels.items()]
         for name, help_text, attribute in (
             ("nominal_limit_seats", "Seats that a priority level owns", "nominal_seats"),
@@ -88,12 +90,14 @@ class FlowControlFilter:
         ]
         page.add(f"{_METRIC}rejected_requests_total", "Requests that got no seat", rejections)
 
-    def _classify(self, request: ApiRequest, user: User) -> RequestClass | None:
-        self._sync_with_caches()
+    def _classify_request(
+        self, request: ApiRequest, user: User
+    ) -> FlowSchemaWithPriorityLevel | None:
+        self._reload_flow_control_config()
         target = request.target
         # Only keys of a bounded size are cached, and these are nearly all requests.
         if target is None or len(target.scope_namespace) > _NAMESPACE_LENGTH_MAX:
-            return self._match(_digest_of(request, user))
+            return self._find_matching_flow_schema(_request_attributes_for_matching(request, user))
         key = (
             user.name,
             user.groups,
@@ -103,18 +107,26 @@ class FlowControlFilter:
             target.scope_namespace,
         )
         found = self._cached.get(key)
-        if found is None and (found := self._match(_digest_of(request, user))):
+        if found is None and (
+            found := self._find_matching_flow_schema(
+                _request_attributes_for_matching(request, user)
+            )
+        ):
             if len(self._cached) >= _CACHED_MAX:
                 self._cached.clear()
             self._cached[key] = found
         return found
 
-    def _match(self, digest: RequestDigest) -> RequestClass | None:
+    def _find_matching_flow_schema(
+        self, digest: FlowRequestAttributes
+    ) -> FlowSchemaWithPriorityLevel | None:
         return next(
             (each for each in self._classes if matches_flow_schema(digest, each.spec)), None
         )
 
-    async def _wait_for_seat(self, request_class: RequestClass, digest: RequestDigest) -> None:
+    async def _wait_for_seat(
+        self, request_class: FlowSchemaWithPriorityLevel, digest: FlowRequestAttributes
+    ) -> None:
         schema, level = request_class.schema_name, request_class.level_name
         method = request_class.spec.get("distinguisherMethod", {}).get("type", "")
         flow = schema, {"ByUser": digest.user, "ByNamespace": digest.namespace}.get(method, "")
@@ -126,7 +138,7 @@ class FlowControlFilter:
             )
             raise StatusError("TooManyRequests", message, retryAfterSeconds=1)
 
-    def _sync_with_caches(self) -> None:
+    def _reload_flow_control_config(self) -> None:
         if self._changes == (changes := self._schemas.changes + self._levels.changes):
             return
         self._changes = changes
@@ -143,8 +155,10 @@ class FlowControlFilter:
                     (b"x-kubernetes-pf-prioritylevel-uid", uid_of(levels[name]).encode()),
                 )
                 level = self._seats.levels[name]
-                self._classes.append(RequestClass(name_of(schema), spec, name, level, headers))
-        self._classes.sort(key=_matching_order)
+                self._classes.append(
+                    FlowSchemaWithPriorityLevel(name_of(schema), spec, name, level, headers)
+                )
+        self._classes.sort(key=_flow_schema_precedence_key)
 
 
 def _decode_priority_level(value: bytes) -> PriorityLevelConfiguration:
@@ -155,17 +169,19 @@ def _decode_priority_level(value: bytes) -> PriorityLevelConfiguration:
     return level
 
 
-def _matching_order(request_class: RequestClass) -> tuple[bool, int, str]:
+def _flow_schema_precedence_key(
+    request_class: FlowSchemaWithPriorityLevel,
+) -> tuple[bool, int, str]:
     # Earlier releases accepted any precedence, but none may come before the schema `exempt`.
     name, precedence = request_class.schema_name, request_class.spec.get("matchingPrecedence")
     return name != EXEMPT, precedence or 1000, name
 
 
-def _digest_of(request: ApiRequest, user: User) -> RequestDigest:
+def _request_attributes_for_matching(request: ApiRequest, user: User) -> FlowRequestAttributes:
     if (target := request.target) is not None:
         kind = target.kind
         named = (kind.group, kind.resource, target.subresource, target.scope_namespace)
-        return RequestDigest(user.name, user.groups, target.verb, *named)
+        return FlowRequestAttributes(user.name, user.groups, target.verb, *named)
     info = parse_request_info(request.method, request.path, request.query)
     named = (info.group, info.resource, info.subresource, info.namespace)
-    return RequestDigest(user.name, user.groups, info.verb, *named, request.path)
+    return FlowRequestAttributes(user.name, user.groups, info.verb, *named, request.path)

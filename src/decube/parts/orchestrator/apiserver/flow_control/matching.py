@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     )
 
 
-class RequestDigest(NamedTuple):
+class FlowRequestAttributes(NamedTuple):
     """The request attributes that FlowSchemas match on. `resource` is "" for a non-resource URL."""
 
     user: str
@@ -31,20 +31,24 @@ class RequestDigest(NamedTuple):
     path: str = ""
 
 
-def matches_flow_schema(request: RequestDigest, spec: FlowSchemaSpec) -> bool:
+def matches_flow_schema(request: FlowRequestAttributes, spec: FlowSchemaSpec) -> bool:
     """Return whether one of a FlowSchema's rules names both the user and the request."""
     for rule in spec.get("rules") or ():
         if not any(_matches_subject(request, subject) for subject in rule.get("subjects") or ()):
             continue
         if request.resource:
-            if any(_matches_resource(request, each) for each in rule.get("resourceRules") or ()):
+            if any(
+                _matches_resource_rule(request, each) for each in rule.get("resourceRules") or ()
+            ):
                 return True
-        elif any(_matches_url(request, each) for each in rule.get("nonResourceRules") or ()):
+        elif any(
+            _matches_non_resource_rule(request, each) for each in rule.get("nonResourceRules") or ()
+        ):
             return True
     return False
 
 
-def _matches_subject(request: RequestDigest, subject: FlowcontrolV1Subject) -> bool:
+def _matches_subject(request: FlowRequestAttributes, subject: FlowcontrolV1Subject) -> bool:
     match subject:
         case {"kind": "User", "user": {"name": name}}:
             return name in ("*", request.user)
@@ -56,26 +60,26 @@ def _matches_subject(request: RequestDigest, subject: FlowcontrolV1Subject) -> b
     return False
 
 
-def _matches_resource(request: RequestDigest, rule: ResourcePolicyRule) -> bool:
+def _matches_resource_rule(request: FlowRequestAttributes, rule: ResourcePolicyRule) -> bool:
     resource = "/".join(filter(None, (request.resource, request.subresource)))
     return (
-        _includes(rule.get("verbs"), request.verb)
-        and _includes(rule.get("apiGroups"), request.api_group)
-        and _includes(rule.get("resources"), resource)
+        _contains_value_or_wildcard(rule.get("verbs"), request.verb)
+        and _contains_value_or_wildcard(rule.get("apiGroups"), request.api_group)
+        and _contains_value_or_wildcard(rule.get("resources"), resource)
         and (
-            _includes(rule.get("namespaces"), request.namespace)
+            _contains_value_or_wildcard(rule.get("namespaces"), request.namespace)
             if request.namespace
             else rule.get("clusterScope", False)
         )
     )
 
 
-def _matches_url(request: RequestDigest, rule: NonResourcePolicyRule) -> bool:
-    return _includes(rule.get("verbs"), request.verb) and any(
+def _matches_non_resource_rule(request: FlowRequestAttributes, rule: NonResourcePolicyRule) -> bool:
+    return _contains_value_or_wildcard(rule.get("verbs"), request.verb) and any(
         url in ("*", request.path) or request.path.startswith(f"{url.rstrip('*').rstrip('/')}/")
         for url in rule.get("nonResourceURLs") or ()
     )
 
 
-def _includes(listed: Sequence[str] | None, value: str) -> bool:
+def _contains_value_or_wildcard(listed: Sequence[str] | None, value: str) -> bool:
     return listed is not None and ("*" in listed or value in listed)

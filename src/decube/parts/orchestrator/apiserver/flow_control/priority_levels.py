@@ -52,7 +52,9 @@ class PriorityLevel:
         """Set the limits from a spec, given the sum of all levels' shares."""
         limited = spec.get("limited", {})
         self.is_exempt = spec.get("type") == "Exempt"
-        self.nominal_seats = seats = math.ceil(SEATS * _shares_of(spec) / shares_total)
+        self.nominal_seats = seats = math.ceil(
+            SEATS * _nominal_concurrency_shares(spec) / shares_total
+        )
         lendable = (spec.get("exempt") or limited).get("lendablePercent", 0)
         self.lendable_seats = round(seats * lendable / 100)
         borrowing = limited.get("borrowingLimitPercent")
@@ -68,7 +70,7 @@ class PriorityLevel:
         if not self.queues[flow]:
             del self.queues[flow]
 
-    def dispatch_next(self) -> None:
+    def dispatch_next_queued_request(self) -> None:
         """Dispatch the oldest queued request of the next flow, in round-robin order."""
         flow = next(iter(self.queues))
         queue = self.queues[flow] = self.queues.pop(flow)
@@ -88,7 +90,10 @@ class SeatAllocator:
 
     def configure(self, specs: Mapping[str, PriorityLevelConfigurationSpec]) -> None:
         """Replace the priority levels. Waiting requests of a removed one run at once."""
-        shares_total, defaults = sum(map(_shares_of, specs.values())), default_priority_levels()
+        shares_total, defaults = (
+            sum(map(_nominal_concurrency_shares, specs.values())),
+            default_priority_levels(),
+        )
         previous, self.levels = self.levels, {}
         for name, spec in specs.items():
             level = self.levels[name] = previous.pop(name, PriorityLevel())
@@ -97,10 +102,10 @@ class SeatAllocator:
             level.is_lenient = name != CATCH_ALL and spec == defaults.get(name)
         for removed in previous.values():
             while removed.waiting:
-                removed.dispatch_next()
+                removed.dispatch_next_queued_request()
         self._dispatch_waiting_requests()
 
-    def acquire_nowait(self, level: PriorityLevel) -> bool:
+    def try_acquire_seat(self, level: PriorityLevel) -> bool:
         """Take a seat if one is free. Return whether it was."""
         if level.waiting or not self._has_free_seat(level):
             return False
@@ -108,7 +113,7 @@ class SeatAllocator:
         return True
 
     async def acquire(self, level: PriorityLevel, flow: Flow) -> str:
-        """Queue for a seat after `acquire_nowait` failed. Return the rejection reason, or ""."""
+        """Queue for a seat after `try_acquire_seat` failed. Return the rejection reason, or ""."""
         if not level.waiting_max:
             return "concurrency-limit"
         is_full = (
@@ -153,16 +158,16 @@ class SeatAllocator:
     def _dispatch_waiting_requests(self) -> None:
         for level in self.levels.values():
             while level.waiting and self._has_free_seat(level):
-                level.dispatch_next()
+                level.dispatch_next_queued_request()
 
     def _has_free_seat(self, level: PriorityLevel) -> bool:
         borrowed = level.executing - level.nominal_seats
         # As upstream, a level without seats still runs one request at a time.
         if borrowed < 0 or level.is_exempt or not level.executing:
             return True
-        return borrowed < level.borrowed_seats_max and self._count_seats_to_borrow() > 0
+        return borrowed < level.borrowed_seats_max and self._count_borrowable_seats() > 0
 
-    def _count_seats_to_borrow(self) -> int:
+    def _count_borrowable_seats(self) -> int:
         """Return the idle lendable seats of all levels, less those that are borrowed."""
         return sum(
             min(level.lendable_seats, level.nominal_seats - level.executing)
@@ -170,6 +175,6 @@ class SeatAllocator:
         )
 
 
-def _shares_of(spec: PriorityLevelConfigurationSpec) -> int:
+def _nominal_concurrency_shares(spec: PriorityLevelConfigurationSpec) -> int:
     limits = spec.get("exempt") or spec.get("limited", {})
     return max(0, limits.get("nominalConcurrencyShares", 0))

@@ -16,7 +16,7 @@ from urllib.parse import parse_qsl, quote, unquote_to_bytes, urlencode
 from decube.kit.errors import Unavailable
 from decube.kit.http.messages import is_success
 from decube.kit.tasks import wait_for_any
-from decube.parts.orchestrator.aggregation.client import ExtensionRequest
+from decube.parts.orchestrator.aggregation.client import ExtensionServerRequest
 from decube.parts.orchestrator.aggregation.connection import network_errors_as_unavailable
 from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter
 from decube.parts.orchestrator.apiserver.http.request_info import (
@@ -90,7 +90,7 @@ class AggregatedApiHandler:
             raise StatusError("ServiceUnavailable", f"service unavailable: {hint}")
         request.cleanup_callbacks.enter_context(self._limiter.hold_slot_or_reject(user.name))
         is_watch = target is not None and target.verb == "watch"
-        outgoing = ExtensionRequest(
+        outgoing = ExtensionServerRequest(
             user,
             request.method,
             path,
@@ -103,7 +103,7 @@ class AggregatedApiHandler:
             request.cleanup_callbacks.callback(server.client.release, response)
             if response.status == HTTPStatus.SWITCHING_PROTOCOLS and not request.upgrade:
                 raise Unavailable("the backend has switched protocols unasked")  # noqa: TRY301
-            result = await _response_for_client(response)
+            result = await _buffer_or_stream_response(response)
         except Unavailable as error:
             message = f"error trying to reach service: {error.message}"
             raise StatusError("ServiceUnavailable", message) from error
@@ -147,7 +147,7 @@ def _headers_for_extension_server(request: ApiRequest) -> list[tuple[str, str]]:
     return headers
 
 
-async def _response_for_client(response: Connection) -> Response | HijackedResponse:
+async def _buffer_or_stream_response(response: Connection) -> Response | HijackedResponse:
     """Buffer a short response of an extension server, or else stream it. Raises `Unavailable`."""
     if not is_success(response.status) and response.header("location"):
         # The client would repeat the request, with its credentials, at an address of any choice.
@@ -200,16 +200,16 @@ async def _relay_upgraded_connection(
     received = take_over_connection(scope)
     await send({"type": _START, "status": response.status, "headers": headers})
 
-    async def to_client() -> None:
+    async def relay_server_to_client() -> None:
         with suppress(Unavailable):
             await _relay_to_client(response, send)
 
-    async def to_server() -> None:
+    async def relay_client_to_server() -> None:
         with suppress(Unavailable):
             while data := await received.get():
                 await response.write(data)
 
-    await wait_for_any(to_client(), to_server())
+    await wait_for_any(relay_server_to_client(), relay_client_to_server())
     abort_connection(scope)
 
 

@@ -103,13 +103,13 @@ class DiscoveryHandler:
     def _served_kinds(self, group: str, version: str) -> list[ResourceKind]:
         return [kind for kind in self._catalogue if (kind.group, kind.version) == (group, version)]
 
-    def _version_discovery(self, group: str, version: str) -> dict[str, Any]:
+    def _build_api_version_discovery(self, group: str, version: str) -> dict[str, Any]:
         """Return the `APIVersionDiscovery` of a local or an aggregated group version."""
         server = self._aggregator.servers.get(f"{group}/{version}")
         if server is None:
             resources = list(map(_aggregated_discovery_entry, self._served_kinds(group, version)))
         else:
-            resources = _aggregated_discovery_entries_of_server(server)
+            resources = _extension_server_discovery_entries(server)
         is_current = server is None or server.is_discovery_current
         freshness = "Current" if is_current else "Stale"
         return {"version": version, "freshness": freshness, "resources": resources}
@@ -132,7 +132,9 @@ class DiscoveryHandler:
         items = [
             {
                 "metadata": {"name": group} if group else {},
-                "versions": [self._version_discovery(group, version) for version in versions],
+                "versions": [
+                    self._build_api_version_discovery(group, version) for version in versions
+                ],
             }
             for group, versions in self._versions_by_api_group().items()
             if bool(group) is not is_core
@@ -153,7 +155,7 @@ def _api_group_document(name: str, versions: list[str]) -> dict[str, Any]:
     return {"name": name, "versions": entries, "preferredVersion": entries[0]}
 
 
-def _aggregated_discovery_entries_of_server(server: ExtensionServer) -> list[dict[str, Any]]:
+def _extension_server_discovery_entries(server: ExtensionServer) -> list[dict[str, Any]]:
     """Convert a server's `APIResourceList`, like `ConvertGroupVersionIntoToDiscovery`."""
 
     def kind_and_verbs(resource: ApiResource) -> dict[str, Any]:

@@ -51,7 +51,7 @@ class MachineJoinHandler:
     async def handle(self, request: ApiRequest, token: str, machine: JoinRequest) -> Response:
         """Verify a machine's join token, and register the machine. Raises `StatusError`."""
         request.object_name = machine.name
-        token_role = await self._tokens.verify_and_get_role(token, machine.name, machine.role)
+        token_role = await self._tokens.verify_token_and_get_role(token, machine.name, machine.role)
         request.user = user_of_join_token(token)
         dry_run = request.query.get("dryRun", "")
         if dry_run not in ("", "All"):

@@ -47,9 +47,12 @@ class MetricsHandler:
 
     def _render_health_checks(self) -> bytes:
         page, probes = MetricsPage(), ("healthz", "livez", "readyz")
-        samples = [({"name": "server", "type": probe}, self._passes(probe)) for probe in probes]
+        samples = [
+            ({"name": "server", "type": probe}, self._health_check_gauge_value(probe))
+            for probe in probes
+        ]
         page.add("kubernetes_healthcheck", "1 if a health check passes", samples)
         return page.encode()
 
-    def _passes(self, probe: str) -> int:
+    def _health_check_gauge_value(self, probe: str) -> int:
         return int(health_endpoint_response(f"/{probe}", {}, self._readiness).status == _OK)

@@ -156,7 +156,9 @@ class NodeJoinHandler:
             self._access.authorize_issuing_node_credentials(request.impersonator or user)
         service_cidrs = await self._list_service_cidrs()
         signer, now = self._certificates, self._clock.now()
-        certificate = signer.sign_serving(body.node, body.request, addresses, service_cidrs, now)
+        certificate = signer.sign_kubelet_serving_csr(
+            body.node, body.request, addresses, service_cidrs, now
+        )
         # With `ca`, the agent verifies the certificates of its clients.
         return json_response({"certificate": certificate, "ca": signer.ca_pem.decode()}, _CREATED)
 

@@ -43,7 +43,7 @@ def health_endpoint_response(
     """
     endpoint, _, check = path.strip("/").partition("/")
     server, excluded = readiness.server, query.get("exclude", "")
-    failures = _run_checks(f"/{endpoint}", excluded, readiness)
+    failures = _run_health_checks(f"/{endpoint}", excluded, readiness)
     if check and check not in failures:
         raise path_not_found_error()
     failures = {check: failures[check]} if check else failures
@@ -53,12 +53,12 @@ def health_endpoint_response(
     failure = next(filter(None, failures.values()), "")
     text = failure or (f"degraded: {warning}" if warning else "ok")
     if "verbose" in query:
-        text = _format_checks(endpoint, failures)
+        text = _format_health_check_results(endpoint, failures)
     response = Response(_FAILED if failure else _OK, text.encode(), _TEXT)
     return add_warning_headers(response, (warning,)) if warning and not failure else response
 
 
-def _run_checks(
+def _run_health_checks(
     endpoint: str, excluded_alarm: str, readiness: ApiServerReadinessTracker
 ) -> dict[str, str]:
     """Run the health checks; return each one's failure, or "". Only `/readyz` needs start-up."""
@@ -76,7 +76,7 @@ def _run_checks(
     return failures
 
 
-def _format_checks(endpoint: str, failures: dict[str, str]) -> str:
+def _format_health_check_results(endpoint: str, failures: dict[str, str]) -> str:
     """Return a line for each check and one for the result, like `handleRootHealth`."""
     lines = (
         f"[-]{name} failed: {failure}\n" if failure else f"[+]{name} ok\n"

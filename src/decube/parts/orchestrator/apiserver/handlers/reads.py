@@ -259,7 +259,7 @@ class _WatchEncoder:
             return b""
         if self._representation == "object":
             return event.encode(event_type)
-        return self._encode_object_event(event_type, event.row_for_event_type(event_type))
+        return self._encode_object_event(event_type, event.stored_object_for_event_type(event_type))
 
     async def _encode_event_in_requested_version(self, event: WatchEvent) -> bytes:
         """Encode an event after conversion to the requested version. Raises `StatusError`.
@@ -268,10 +268,12 @@ class _WatchEncoder:
         """
         if self.selection.matches_everything:
             event_type = event.event_type_for_selectors(self.selection)
-            row = await self._convert_row(event.row_for_event_type(event_type))
+            row = await self._convert_row_to_requested_version(
+                event.stored_object_for_event_type(event_type)
+            )
             return self._encode_object_event(event_type, row)
         before, after = [
-            None if entry is None else await self._convert_row_if_selected(entry.row)
+            None if entry is None else await self._convert_row_if_selectors_match(entry.row)
             for entry in (event.before, event.after)
         ]
         if after is not None:
@@ -281,11 +283,11 @@ class _WatchEncoder:
         row = msgspec.structs.replace(before, mod_revision=event.revision)
         return self._encode_object_event("DELETED", row)
 
-    async def _convert_row_if_selected(self, row: KeyValue) -> KeyValue | None:
-        row = await self._convert_row(row)
+    async def _convert_row_if_selectors_match(self, row: KeyValue) -> KeyValue | None:
+        row = await self._convert_row_to_requested_version(row)
         return row if self.selection.matches(row, decode_indexed_fields(row)) else None
 
-    async def _convert_row(self, row: KeyValue) -> KeyValue:
+    async def _convert_row_to_requested_version(self, row: KeyValue) -> KeyValue:
         converter = self._reads.listers.converter
         (converted,) = await convert_stored_objects(self._target.kind, [row], converter)
         return converted

@@ -72,7 +72,7 @@ class ScaleHandler:
         if content_type.startswith(APPLY_PATCH):
             return await self._server_side_apply_scale(target, sent, options)
 
-        custom, scale_kind = target.kind.custom, _scale_kind_of(target.kind)
+        custom, scale_kind = target.kind.custom, _scale_subresource_kind(target.kind)
         options.strict_errors += body.strict_errors
         patch = (
             patcher_for_content_type(scale_kind, sent, content_type)
@@ -117,7 +117,7 @@ def _scale_response(scale: Object) -> Response:
     return json_response(scale if scale["spec"]["replicas"] else {**scale, "spec": {}})
 
 
-def _scale_kind_of(parent: ResourceKind) -> ResourceKind:
+def _scale_subresource_kind(parent: ResourceKind) -> ResourceKind:
     """Return the kind `Scale` as the subresource of a kind."""
     return ResourceKind("autoscaling", "v1", parent.resource, "Scale", parent.is_namespaced, ())
 
@@ -130,5 +130,5 @@ def _parse_scale_replicas(target: ResourceRequest, scale: Any) -> int:  # noqa: 
     if replicas < 0:
         errors = FieldErrorList()
         errors.invalid("spec.replicas", replicas, NOT_NEGATIVE)
-        raise invalid(_scale_kind_of(target.kind), target.name, errors)
+        raise invalid(_scale_subresource_kind(target.kind), target.name, errors)
     return replicas

@@ -69,7 +69,7 @@ def custom_resource_schemas(kind: ResourceKind) -> dict[str, Any]:
     """Return the schemas of a custom kind and of its list, by name."""
     name = _schema_name(kind)
     list_name = name.removesuffix(kind.kind) + kind.list_kind
-    return {name: _custom_resource_schema(kind), list_name: _list_schema(kind)}
+    return {name: _custom_resource_schema(kind), list_name: _custom_resource_list_schema(kind)}
 
 
 def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any]:
@@ -91,25 +91,25 @@ def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any]:
 def _custom_resource_schema(kind: ResourceKind) -> dict[str, Any]:
     """Return the schema of a custom kind, like `buildKubeNative`."""
     source = msgspec.json.decode(kind.custom.schema_json) if kind.custom is not None else {}
-    _complete_embedded_resources(source)
+    _add_embedded_resource_properties(source)
     fields = {**(source.get("properties") or {}), **_TYPE_META, "metadata": _METADATA}
     extension = {"x-kubernetes-group-version-kind": [_group_version_kind(kind)]}
     return {**source, "type": "object", "properties": fields, **extension}
 
 
-def _complete_embedded_resources(schema: object) -> None:
+def _add_embedded_resource_properties(schema: object) -> None:
     """Add `apiVersion`, `kind` and `metadata` to embedded objects, like `addEmbeddedProperties`."""
     if not isinstance(schema, dict):
         return
     fields = schema.get("properties") or {}
     for child in (*fields.values(), schema.get("items"), schema.get("additionalProperties")):
-        _complete_embedded_resources(child)
+        _add_embedded_resource_properties(child)
     if schema.get("x-kubernetes-embedded-resource"):
         schema["properties"] = {**fields, **_TYPE_META, "metadata": _METADATA}
         schema["required"] = [*dict.fromkeys((*(schema.get("required") or ()), *_TYPE_META))]
 
 
-def _list_schema(kind: ResourceKind) -> dict[str, Any]:
+def _custom_resource_list_schema(kind: ResourceKind) -> dict[str, Any]:
     """Return the schema of a custom kind's list, like `buildListSchema`."""
     items = {"type": "array", "items": {"$ref": f"#/components/schemas/{_schema_name(kind)}"}}
     metadata = {"$ref": f"#/components/schemas/{_META_V1}ListMeta"}

@@ -47,7 +47,7 @@ _Fragment = tuple[bytes, ...]
 """The encoded and compressed members of each of `_SECTIONS`."""
 
 
-class _Format(NamedTuple):
+class _DocumentWireFormat(NamedTuple):
     """An OpenAPI v2 encoding (JSON or protobuf), whose parts are encoded separately and joined."""
 
     content_type: bytes
@@ -55,7 +55,7 @@ class _Format(NamedTuple):
     encode_document: Callable[[Mapping[str, Any], Mapping[str, Sequence[bytes]]], bytes]
 
 
-def _encode_json_members(_section: str, members: Mapping[str, Any]) -> bytes:
+def _encode_section_entries_as_json(_section: str, members: Mapping[str, Any]) -> bytes:
     return msgspec.json.encode(members)[1:-1]
 
 
@@ -69,15 +69,17 @@ def _encode_json_document(
     return msgspec.json.encode({**head, **joined})
 
 
-_JSON: Final = _Format(b"application/json", _encode_json_members, _encode_json_document)
-_PROTOBUF: Final = _Format(
+_JSON: Final = _DocumentWireFormat(
+    b"application/json", _encode_section_entries_as_json, _encode_json_document
+)
+_PROTOBUF: Final = _DocumentWireFormat(
     b"application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
     v2_protobuf.encode_members,
     v2_protobuf.encode_document,
 )
-_custom_fragments: Final[WeakKeyDictionary[CustomResourceVersion, dict[_Format, _Fragment]]] = (
-    WeakKeyDictionary()
-)
+_custom_fragments: Final[
+    WeakKeyDictionary[CustomResourceVersion, dict[_DocumentWireFormat, _Fragment]]
+] = WeakKeyDictionary()
 
 
 async def openapi_v2_response(
@@ -93,7 +95,7 @@ async def openapi_v2_response(
     served = tuple(kinds)
 
     def respond() -> Response:
-        fragments = _collect_fragments(wire_format, served, aggregated)
+        fragments = _collect_openapi_fragments(wire_format, served, aggregated)
         digest = hashlib.sha256(b"".join(part for fragment in fragments for part in fragment))
         tag = f'"{digest.hexdigest()}"'
         headers = [
@@ -103,7 +105,7 @@ async def openapi_v2_response(
         ]
         if tag in cached_tags:
             return Response(304, b"", wire_format.content_type, headers)
-        body = _assemble_document(wire_format, fragments)
+        body = _merge_fragments_into_document(wire_format, fragments)
         if may_compress:
             body = gzip.compress(body, _FASTEST_COMPRESSION)
             headers.append((b"content-encoding", b"gzip"))
@@ -114,25 +116,29 @@ async def openapi_v2_response(
 
 def openapi_v2_json(kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...] = ()) -> bytes:
     """Return the OpenAPI v2 document as JSON. Blocks the calling thread."""
-    return _assemble_document(_JSON, _collect_fragments(_JSON, kinds, aggregated))
+    return _merge_fragments_into_document(
+        _JSON, _collect_openapi_fragments(_JSON, kinds, aggregated)
+    )
 
 
-def _collect_fragments(
-    wire_format: _Format, kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...]
+def _collect_openapi_fragments(
+    wire_format: _DocumentWireFormat, kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...]
 ) -> list[_Fragment]:
-    fragments = [_built_in_fragment(wire_format)]
+    fragments = [_encode_built_in_kinds_openapi(wire_format)]
     for kind in kinds:
         if kind.custom is not None:
             cached = _custom_fragments.setdefault(kind.custom, {})
             if wire_format not in cached:
-                cached[wire_format] = _custom_fragment(wire_format, kind)
+                cached[wire_format] = _encode_custom_resource_openapi(wire_format, kind)
             fragments.append(cached[wire_format])
     if aggregated:
-        fragments += _aggregated_fragments(wire_format, aggregated)
+        fragments += _encode_extension_servers_openapi(wire_format, aggregated)
     return fragments
 
 
-def _assemble_document(wire_format: _Format, fragments: Sequence[_Fragment]) -> bytes:
+def _merge_fragments_into_document(
+    wire_format: _DocumentWireFormat, fragments: Sequence[_Fragment]
+) -> bytes:
     sections = {
         name: [zlib.decompress(fragment[index]) for fragment in fragments]
         for index, name in enumerate(_SECTIONS)
@@ -140,14 +146,16 @@ def _assemble_document(wire_format: _Format, fragments: Sequence[_Fragment]) -> 
     return wire_format.encode_document(_HEAD, sections)
 
 
-def _encode_fragment(wire_format: _Format, document: Mapping[str, Mapping[str, Any]]) -> _Fragment:
+def _encode_and_compress_sections(
+    wire_format: _DocumentWireFormat, document: Mapping[str, Mapping[str, Any]]
+) -> _Fragment:
     return tuple(
         zlib.compress(wire_format.encode_members(name, document.get(name, {})))
         for name in _SECTIONS
     )
 
 
-class _Definition(msgspec.Struct):
+class _DefinitionGroupVersionKinds(msgspec.Struct):
     kinds: tuple[dict[str, str], ...] = msgspec.field(
         name="x-kubernetes-group-version-kind", default=()
     )
@@ -160,22 +168,24 @@ def _read_built_in_definitions() -> dict[str, msgspec.Raw]:
 
 
 @cache
-def _built_in_fragment(wire_format: _Format) -> _Fragment:
+def _encode_built_in_kinds_openapi(wire_format: _DocumentWireFormat) -> _Fragment:
     definitions = _read_built_in_definitions()
     names = {
         (f"{kind['group']}/{kind['version']}".removeprefix("/"), kind["kind"]): name
         for name, definition in definitions.items()
-        for kind in msgspec.json.decode(definition, type=_Definition).kinds
+        for kind in msgspec.json.decode(definition, type=_DefinitionGroupVersionKinds).kinds
     }
     paths = {
         path: msgspec.Raw(msgspec.json.encode(item))
         for kind in built_in_kinds()
         for path, item in swagger_paths(kind, names)
     }
-    return _encode_fragment(wire_format, {"paths": paths, "definitions": definitions})
+    return _encode_and_compress_sections(wire_format, {"paths": paths, "definitions": definitions})
 
 
-def _custom_fragment(wire_format: _Format, kind: ResourceKind) -> _Fragment:
+def _encode_custom_resource_openapi(
+    wire_format: _DocumentWireFormat, kind: ResourceKind
+) -> _Fragment:
     schemas = custom_resource_schemas(kind)
     name, list_name = schemas
     names = {
@@ -185,17 +195,19 @@ def _custom_fragment(wire_format: _Format, kind: ResourceKind) -> _Fragment:
     }
     definitions = {name: kind_schema_to_v2(definition) for name, definition in schemas.items()}
     paths = dict(swagger_paths(kind, names))
-    return _encode_fragment(wire_format, {"paths": paths, "definitions": definitions})
+    return _encode_and_compress_sections(wire_format, {"paths": paths, "definitions": definitions})
 
 
-class _ForeignDocument(msgspec.Struct):
+class _ExtensionServerOpenApiDocument(msgspec.Struct):
     paths: dict[str, msgspec.Raw] = {}
     definitions: dict[str, msgspec.Raw] = {}
     parameters: dict[str, msgspec.Raw] = {}
 
 
 @lru_cache(maxsize=2)
-def _aggregated_fragments(wire_format: _Format, documents: tuple[bytes, ...]) -> list[_Fragment]:
+def _encode_extension_servers_openapi(
+    wire_format: _DocumentWireFormat, documents: tuple[bytes, ...]
+) -> list[_Fragment]:
     """Encode the OpenAPI paths and definitions of extension API servers, like `MergeSpecs`.
 
     Each repeats definitions such as `ObjectMeta`. The first member with a name wins.
@@ -205,7 +217,7 @@ def _aggregated_fragments(wire_format: _Format, documents: tuple[bytes, ...]) ->
     fragments = []
     for content in documents:
         try:
-            document = msgspec.json.decode(content, type=_ForeignDocument)
+            document = msgspec.json.decode(content, type=_ExtensionServerOpenApiDocument)
             document.paths = {
                 path: item
                 for path, item in document.paths.items()
@@ -217,7 +229,7 @@ def _aggregated_fragments(wire_format: _Format, documents: tuple[bytes, ...]) ->
                 }
                 for section, members in msgspec.structs.asdict(document).items()
             }
-            fragments.append(_encode_fragment(wire_format, added))
+            fragments.append(_encode_and_compress_sections(wire_format, added))
         except (ValueError, TypeError, AttributeError, RecursionError, struct.error) as error:
             _log.warning("the OpenAPI document of an APIService is invalid", error=str(error))
             continue

@@ -49,7 +49,7 @@ _PARAMETER_TYPES: Final = {
 """All others are strings."""
 
 
-class _Action(NamedTuple):
+class _OperationTemplate(NamedTuple):
     """An HTTP method with its `x-kubernetes-action`, `operationId` prefix and query parameters."""
 
     method: str
@@ -59,25 +59,27 @@ class _Action(NamedTuple):
 
 
 _OBJECT_ACTIONS: Final = {
-    "get": _Action("get", "get", "read"),
-    "update": _Action("put", "put", "replace", _WRITE),
-    "patch": _Action("patch", "patch", "patch", (*_WRITE, "force")),
-    "delete": _Action("delete", "delete", "delete", _DELETE),
+    "get": _OperationTemplate("get", "get", "read"),
+    "update": _OperationTemplate("put", "put", "replace", _WRITE),
+    "patch": _OperationTemplate("patch", "patch", "patch", (*_WRITE, "force")),
+    "delete": _OperationTemplate("delete", "delete", "delete", _DELETE),
 }
 _COLLECTION_ACTIONS: Final = {
-    "list": _Action("get", "list", "list", _LIST),
-    "create": _Action("post", "post", "create", _WRITE),
-    "deletecollection": _Action("delete", "deletecollection", "delete", (*_DELETE, *_SELECT)),
+    "list": _OperationTemplate("get", "list", "list", _LIST),
+    "create": _OperationTemplate("post", "post", "create", _WRITE),
+    "deletecollection": _OperationTemplate(
+        "delete", "deletecollection", "delete", (*_DELETE, *_SELECT)
+    ),
 }
-_WATCH: Final = _Action("get", "watch", "watch", _LIST)
-_WATCH_LIST: Final = _Action("get", "watchlist", "watch", _LIST)
+_WATCH: Final = _OperationTemplate("get", "watch", "watch", _LIST)
+_WATCH_LIST: Final = _OperationTemplate("get", "watchlist", "watch", _LIST)
 
 
-class _Route(NamedTuple):
+class _ResourceRoute(NamedTuple):
     """An operation on a path below the group version. `subject` is the `operationId` suffix."""
 
     path: str
-    action: _Action
+    action: _OperationTemplate
     subject: str
     subresource: Subresource | None = None
 
@@ -86,9 +88,9 @@ def swagger_paths(kind: ResourceKind, names: DefinitionNames) -> Iterator[tuple[
     """Yield each path of a kind with its operations."""
     root = f"/apis/{kind.api_version}" if kind.group else f"/api/{kind.version}"
     items: dict[str, dict[str, Any]] = {}
-    for route in _routes(kind):
+    for route in _routes_for_kind(kind):
         operations = items.setdefault(route.path, {})
-        operations[route.action.method] = _operation(kind, route, names)
+        operations[route.action.method] = _build_openapi_operation(kind, route, names)
     for path, operations in items.items():
         parameters = [
             {"name": name, "in": "path", "required": True, "type": "string"}
@@ -97,54 +99,64 @@ def swagger_paths(kind: ResourceKind, names: DefinitionNames) -> Iterator[tuple[
         yield root + path, {**operations, "parameters": parameters}
 
 
-def _routes(kind: ResourceKind) -> Iterator[_Route]:
+def _routes_for_kind(kind: ResourceKind) -> Iterator[_ResourceRoute]:
     scope = "/namespaces/{namespace}" if kind.is_namespaced else ""
     subject = f"Namespaced{kind.kind}" if kind.is_namespaced else kind.kind
     collection = f"{scope}/{kind.resource}"
     item = f"{collection}/{{name}}"
     for verb in kind.verbs:
         if verb in _OBJECT_ACTIONS:
-            yield _Route(item, _OBJECT_ACTIONS[verb], subject)
+            yield _ResourceRoute(item, _OBJECT_ACTIONS[verb], subject)
         elif verb in _COLLECTION_ACTIONS:
             prefix = "Collection" if verb == "deletecollection" else ""
-            yield _Route(collection, _COLLECTION_ACTIONS[verb], prefix + subject)
+            yield _ResourceRoute(collection, _COLLECTION_ACTIONS[verb], prefix + subject)
     everywhere = f"/{kind.resource}"
     if scope and "list" in kind.verbs:
-        yield _Route(everywhere, _COLLECTION_ACTIONS["list"], f"{kind.kind}ForAllNamespaces")
+        yield _ResourceRoute(
+            everywhere, _COLLECTION_ACTIONS["list"], f"{kind.kind}ForAllNamespaces"
+        )
     if "watch" in kind.verbs and kind.custom is None:
-        yield _Route(f"/watch{item}", _WATCH, subject)
-        yield _Route(f"/watch{collection}", _WATCH_LIST, f"{subject}List")
+        yield _ResourceRoute(f"/watch{item}", _WATCH, subject)
+        yield _ResourceRoute(f"/watch{collection}", _WATCH_LIST, f"{subject}List")
         if scope:
-            yield _Route(f"/watch{everywhere}", _WATCH_LIST, f"{kind.kind}ListForAllNamespaces")
+            yield _ResourceRoute(
+                f"/watch{everywhere}", _WATCH_LIST, f"{kind.kind}ListForAllNamespaces"
+            )
     for name, subresource in kind.subresources.items():
         yield from _subresource_routes(f"{item}/{name}", subject + name.title(), subresource)
 
 
-def _subresource_routes(path: str, subject: str, subresource: Subresource) -> Iterator[_Route]:
+def _subresource_routes(
+    path: str, subject: str, subresource: Subresource
+) -> Iterator[_ResourceRoute]:
     parameters = _STREAM_PARAMETERS.get(subresource.name)
     if parameters is None:
         for verb in subresource.verbs:
             action = _OBJECT_ACTIONS.get(verb) or _COLLECTION_ACTIONS[verb]
-            yield _Route(path, action, subject, subresource)
+            yield _ResourceRoute(path, action, subject, subresource)
     elif subresource.name == "log":
-        yield _Route(path, _Action("get", "get", "read", parameters), subject, subresource)
+        yield _ResourceRoute(
+            path, _OperationTemplate("get", "get", "read", parameters), subject, subresource
+        )
     else:
         is_proxy = subresource.name == "proxy"
         others = ("delete", "head", "options", "patch", "put") if is_proxy else ()
         for method in ("get", "post", *others):
-            action = _Action(method, "connect", "connect", parameters)
+            action = _OperationTemplate(method, "connect", "connect", parameters)
             name = method.title() + subject
-            yield _Route(path, action, name, subresource)
+            yield _ResourceRoute(path, action, name, subresource)
             if is_proxy:
-                yield _Route(f"{path}/{{path}}", action, f"{name}WithPath", subresource)
+                yield _ResourceRoute(f"{path}/{{path}}", action, f"{name}WithPath", subresource)
 
 
-def _operation(kind: ResourceKind, route: _Route, names: DefinitionNames) -> dict[str, Any]:
+def _build_openapi_operation(
+    kind: ResourceKind, route: _ResourceRoute, names: DefinitionNames
+) -> dict[str, Any]:
     action, target = route.action, route.subresource or kind
     group, _, version = target.api_version.rpartition("/")
     words = re.split(r"[.-]", kind.group.removesuffix(".k8s.io") or "core")
     group_name = "".join(word[:1].upper() + word[1:] for word in words)
-    request, response = _body_schemas(kind, route, names)
+    request, response = _request_and_response_schemas(kind, route, names)
     parameters: list[dict[str, Any]] = [
         {"name": name, "in": "query", "type": _PARAMETER_TYPES.get(name, "string")}
         for name in action.parameters
@@ -178,26 +190,26 @@ def _operation(kind: ResourceKind, route: _Route, names: DefinitionNames) -> dic
     }
 
 
-def _body_schemas(
-    kind: ResourceKind, route: _Route, names: DefinitionNames
+def _request_and_response_schemas(
+    kind: ResourceKind, route: _ResourceRoute, names: DefinitionNames
 ) -> tuple[dict[str, str] | None, dict[str, str]]:
     """Return the schemas of the request, if it has a body, and of the response."""
     target = route.subresource or kind
     if route.subresource and route.subresource.name in _STREAM_PARAMETERS:
         return None, {"type": "string"}
-    item = _reference(names[target.api_version, target.kind])
+    item = _definition_ref(names[target.api_version, target.kind])
     match route.action.name:
         case "list":
-            return None, _reference(names[kind.api_version, kind.list_kind])
+            return None, _definition_ref(names[kind.api_version, kind.list_kind])
         case "watch" | "watchlist":
-            return None, _reference(f"{_META_V1}WatchEvent")
+            return None, _definition_ref(f"{_META_V1}WatchEvent")
         case "delete" | "deletecollection":
-            return _reference(f"{_META_V1}DeleteOptions"), _reference(f"{_META_V1}Status")
+            return _definition_ref(f"{_META_V1}DeleteOptions"), _definition_ref(f"{_META_V1}Status")
         case "patch":
-            return _reference(f"{_META_V1}Patch"), item
+            return _definition_ref(f"{_META_V1}Patch"), item
         case name:
             return None if name == "get" else item, item
 
 
-def _reference(name: str) -> dict[str, str]:
+def _definition_ref(name: str) -> dict[str, str]:
     return {"$ref": f"#/definitions/{name}"}

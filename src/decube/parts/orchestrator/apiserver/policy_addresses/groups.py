@@ -66,7 +66,7 @@ class NetworkPolicyPeerIpSubscription:
         for group_id, elements in self._pending.items():
             update.added[group_id] = []  # Older agents read only the groups that are listed here.
             for element, is_added in elements.items():
-                removed, added = update.removed_and_added(ip_family_of(element))
+                removed, added = update.removed_and_added_ips(ip_family_of(element))
                 (added if is_added else removed).setdefault(group_id, []).append(element)
         self._dropped.clear()
         self._pending.clear()

@@ -82,9 +82,9 @@ class AgentConnection:
 
     async def read(self) -> bytes:
         """Return the next bytes from the agent, b"" at the end of the stream."""
-        return await (self._read_from_frame() if self._is_framed else self._read_raw())
+        return await (self._read_frame_payload() if self._is_framed else self._read_raw())
 
-    async def _read_from_frame(self) -> bytes:
+    async def _read_frame_payload(self) -> bytes:
         if not self._frame_bytes_left:
             start = b""
             while len(start) < _FRAME_LENGTH_BYTES:

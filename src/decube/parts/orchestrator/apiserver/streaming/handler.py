@@ -18,7 +18,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
 )
 from decube.parts.orchestrator.apiserver.http.websockets import (
     select_log_subprotocol,
-    wrap_send_for_log,
+    wrap_send_for_websocket_log,
 )
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
     pod_identity_fields,
@@ -26,7 +26,7 @@ from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
 )
 from decube.parts.orchestrator.apiserver.streaming.proxy import (
     ProxyHandler,
-    proxied_path,
+    path_after_proxy_subresource,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import NODES
@@ -117,7 +117,7 @@ class PodStreamHandler:
         if target.subresource == "log":
             return HijackedResponse(
                 lambda scope, send: relay_agent_response_to_client(
-                    link, scope, wrap_send_for_log(request, send)
+                    link, scope, wrap_send_for_websocket_log(request, send)
                 )
             )
         return HijackedResponse(partial(relay_agent_response_to_client, link))
@@ -162,7 +162,7 @@ def _connect_options_for_admission(target: ResourceRequest, request: ApiRequest)
     query = request.query
     options: Object = {name: True for name in _STREAM_OPTIONS if query.get_bool(name)}
     if target.subresource == "proxy":
-        options = {"path": proxied_path(target, request) or "/"}
+        options = {"path": path_after_proxy_subresource(target, request) or "/"}
     elif query.get("container"):
         options["container"] = query["container"]
     if target.subresource == "exec":

@@ -96,7 +96,7 @@ class LinkRewriter(NamedTuple):
         return b"".join([*parts, page[copied:]])
 
 
-class RewritingSender:
+class LinkRewritingAsgiSender:
     """An ASGI `send` that rewrites `Location` and HTML, and removes the backend's CORS headers."""
 
     def __init__(self, send: Send, rewriter: LinkRewriter) -> None:
@@ -109,9 +109,9 @@ class RewritingSender:
     async def send(self, message: dict[str, Any]) -> None:
         """Forward an ASGI message, or buffer it if it is part of an HTML page to rewrite."""
         if message["type"] == "http.response.start":
-            headers = self._rewrite_headers(message["headers"])
+            headers = self._rewrite_location_and_strip_cors(message["headers"])
             message = {**message, "headers": headers}
-            if _is_whole_html(message["status"], dict(headers)):
+            if _is_complete_html_response(message["status"], dict(headers)):
                 self._html_start = message
                 return
         elif (start := self._html_start) is not None:
@@ -121,34 +121,38 @@ class RewritingSender:
             body, self._html_start = bytes(self._html), None
             self._html.clear()
             if body and not message.get("more_body"):
-                start["headers"], body = await self._rewrite_page(start["headers"], body)
+                start["headers"], body = await self._rewrite_links_in_html_body(
+                    start["headers"], body
+                )
             await self._send(start)
             message = {**message, "body": body}
         await self._send(message)
 
-    def _rewrite_headers(self, headers: Headers) -> Headers:
+    def _rewrite_location_and_strip_cors(self, headers: Headers) -> Headers:
         return [
             (name, self._rewriter.rewrite_url(value) if name == b"location" else value)
             for field, value in headers
             if (name := field.lower()) not in _CORS_HEADERS
         ]
 
-    async def _rewrite_page(self, headers: Headers, body: bytes) -> tuple[Headers, bytes]:
+    async def _rewrite_links_in_html_body(
+        self, headers: Headers, body: bytes
+    ) -> tuple[Headers, bytes]:
         """Return a rewritten page without compression, or the original if it cannot be read."""
         encoding = dict(headers).get(b"content-encoding", b"").lower()
-        page = _decompress(body, encoding) if encoding else body
+        page = _decompress_response_body(body, encoding) if encoding else body
         if page is None:
             return headers, body
         kept = [field for field in headers if field[0] not in _ENCODING_HEADERS]
         return kept, await offload(len(page) // _BYTES_PER_TAG, self._rewriter.rewrite_html, page)
 
 
-def _is_whole_html(status: int, headers: Mapping[bytes, bytes]) -> bool:
+def _is_complete_html_response(status: int, headers: Mapping[bytes, bytes]) -> bool:
     media_type = headers.get(b"content-type", b"").partition(b";")[0].strip().lower()
     return media_type == b"text/html" and status not in (101, 206)
 
 
-def _decompress(body: bytes, encoding: bytes) -> bytes | None:
+def _decompress_response_body(body: bytes, encoding: bytes) -> bytes | None:
     """Decompress a body; None for an unknown encoding, corrupt data, or over `HTML_BYTES_MAX`."""
     if encoding not in _WINDOW_BITS:
         return None

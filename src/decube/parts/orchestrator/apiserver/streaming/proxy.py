@@ -62,7 +62,7 @@ class _ProxySchemeNamePort(NamedTuple):
     port: str
 
 
-class _Backend(NamedTuple):
+class _ProxyTarget(NamedTuple):
     """The target of a proxied request: a node, and the fields of the task sent to its agent."""
 
     node: str
@@ -84,8 +84,11 @@ class ProxyHandler:
     ) -> Response | HijackedResponse:
         """Forward a request through the agent of a node. Raises `StatusError`."""
         address = _parse_scheme_name_port(target.name)
-        backend = await self._resolve_backend(target, address)
-        path, query = proxied_path(target, request), request.scope["query_string"].decode("latin-1")
+        backend = await self._resolve_proxy_target(target, address)
+        path, query = (
+            path_after_proxy_subresource(target, request),
+            request.scope["query_string"].decode("latin-1"),
+        )
         if not path and request.method in ("GET", "HEAD") and not request.upgrade:
             # Relative links in the page need the slash.
             location = f"{request.original_path}/{query and '?'}{query}".encode("latin-1")
@@ -109,11 +112,11 @@ class ProxyHandler:
             await link.write(body)
         return _relay_with_rewritten_links(link, backend, request.original_path.removesuffix(path))
 
-    async def _resolve_backend(
+    async def _resolve_proxy_target(
         self, target: ResourceRequest, address: _ProxySchemeNamePort
-    ) -> _Backend:
+    ) -> _ProxyTarget:
         if target.kind is NODES:
-            return await self._resolve_node_backend(address)
+            return await self._resolve_node_proxy_target(address)
         if target.kind is PODS:
             pod = await self._registry.get(PODS, target.namespace, address.name)
             port = _parse_port(address.port or _first_container_port_or_80(pod))
@@ -122,9 +125,9 @@ class ProxyHandler:
         if not (node := pod["spec"].get("nodeName", "")):
             raise StatusError("ServiceUnavailable", f"pod {name_of(pod)} does not run")
         ip = pod.get("status", {}).get("podIP", "")
-        return _Backend(node, "proxy", pod_identity_fields(pod), port, ip)
+        return _ProxyTarget(node, "proxy", pod_identity_fields(pod), port, ip)
 
-    async def _resolve_node_backend(self, address: _ProxySchemeNamePort) -> _Backend:
+    async def _resolve_node_proxy_target(self, address: _ProxySchemeNamePort) -> _ProxyTarget:
         name = address.name
         node = await self._registry.get(NODES, "", name)
         if is_simulated(node):
@@ -135,7 +138,7 @@ class ProxyHandler:
             raise StatusError("ServiceUnavailable", message)
         port = _parse_port(address.port or str(kubelet_port))
         kind = "kubelet" if port in (kubelet_port, KUBELET_PORT) else "node"
-        return _Backend(name, kind, {"namespace": "", "name": name, "uid": ""}, port)
+        return _ProxyTarget(name, kind, {"namespace": "", "name": name, "uid": ""}, port)
 
     async def _pick_service_pod_and_port(
         self, namespace: str, address: _ProxySchemeNamePort
@@ -176,7 +179,7 @@ class ProxyHandler:
             return {}
 
 
-def proxied_path(target: ResourceRequest, request: ApiRequest) -> str:
+def path_after_proxy_subresource(target: ResourceRequest, request: ApiRequest) -> str:
     """Return the `/PATH` of `/api/v1/[namespaces/NAMESPACE/]KIND/NAME/proxy/PATH`, or ""."""
     slashes = 8 if target.namespace else 6
     return "".join(f"/{path}" for path in request.path.split("/", slashes)[slashes:])
@@ -199,18 +202,18 @@ def _forwarded_headers(request: ApiRequest, body_bytes: int) -> dict[str, list[s
 
 
 def _relay_with_rewritten_links(
-    link: AgentConnection, backend: _Backend, prefix: str
+    link: AgentConnection, backend: _ProxyTarget, prefix: str
 ) -> HijackedResponse:
     from decube.parts.orchestrator.apiserver.streaming.link_rewriting import (  # noqa: PLC0415 - few servers proxy
         LinkRewriter,
-        RewritingSender,
+        LinkRewritingAsgiSender,
     )
 
     hosts = (str(Address(host, backend.port)) for host in (backend.identity["name"], backend.ip))
     rewriter = LinkRewriter(prefix.encode("latin-1"), frozenset(map(str.encode, hosts)))
     return HijackedResponse(
         lambda scope, send: relay_agent_response_to_client(
-            link, scope, RewritingSender(send, rewriter).send
+            link, scope, LinkRewritingAsgiSender(send, rewriter).send
         )
     )
 

@@ -95,12 +95,12 @@ def container_name_and_image_columns(path: str) -> tuple[Column, Column]:
     """Return the wide columns Containers and Images, for the pod spec at a dotted path."""
     read = field_cell_renderer(f"{path}.containers", ())
 
-    def joined_container_field_cell(field: str) -> Cell:
+    def joined_container_field_renderer(field: str) -> Cell:
         return lambda obj, now: ",".join(container.get(field, "") for container in read(obj, now))
 
     return (
-        Column("Containers", joined_container_field_cell("name"), is_wide=True),
-        Column("Images", joined_container_field_cell("image"), is_wide=True),
+        Column("Containers", joined_container_field_renderer("name"), is_wide=True),
+        Column("Images", joined_container_field_renderer("image"), is_wide=True),
     )
 
 

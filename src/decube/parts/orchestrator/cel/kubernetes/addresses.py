@@ -9,15 +9,18 @@ from functools import partial
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.kubernetes.parsing import declare_parser, quote
+from decube.parts.orchestrator.cel.kubernetes.parsing import (
+    declare_string_parsing_functions,
+    quote_like_go,
+)
 from decube.parts.orchestrator.cel.language.costs import (
     TRAVERSAL_FACTOR,
-    Estimate,
-    scale,
-    traversal_cost,
+    CallCostEstimate,
+    multiply_by_cost_factor,
+    string_traversal_cost,
 )
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, Type
 from decube.parts.orchestrator.cel.language.values import (
     NO_SUCH_OVERLOAD,
@@ -29,7 +32,7 @@ from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
 
 IP: Final = Type("opaque", "net.IP")
 CIDR: Final = Type("opaque", "net.CIDR")
@@ -55,64 +58,64 @@ class CidrValue(OpaqueValue):
     address: IPv4Address | IPv6Address
     prefix_length: int
 
-    def prefix_of(self, address: IPv4Address | IPv6Address) -> int:
+    def mask_host_bits(self, address: IPv4Address | IPv6Address) -> int:
         """Return an IP address as an integer, with the host bits of this CIDR set to zero."""
         host_bits = address.max_prefixlen - self.prefix_length
         return int(address) >> host_bits << host_bits
 
 
-def _parse_address(text: str) -> IPv4Address | IPv6Address:
+def _parse_ip_address(text: str) -> IPv4Address | IPv6Address:
     """Parse an address, like `netip.ParseAddr`. Raises `ValueError`."""
     try:
         return ip_address(text)
     except ValueError:
         has_family = "." in text or ":" in text
         problem = "invalid IP address" if has_family else "unable to parse IP"
-        raise ValueError(f"ParseAddr({quote(text)}): {problem}") from None
+        raise ValueError(f"ParseAddr({quote_like_go(text)}): {problem}") from None
 
 
 def _parse_ip(text: str) -> IpValue:
     try:
-        address = _parse_address(text)
+        address = _parse_ip_address(text)
     except ValueError as error:
         problem = f"parse error during conversion from string: {error}"
-        raise EvaluationError(f"IP Address {quote(text)} {problem}") from None
+        raise EvaluationError(f"IP Address {quote_like_go(text)} {problem}") from None
     if "%" in text:
-        raise EvaluationError(f"IP address {quote(text)} with zone value is not allowed")
+        raise EvaluationError(f"IP address {quote_like_go(text)} with zone value is not allowed")
     if isinstance(address, IPv6Address) and address.ipv4_mapped:
-        raise EvaluationError(f"IPv4-mapped IPv6 address {quote(text)} is not allowed")
+        raise EvaluationError(f"IPv4-mapped IPv6 address {quote_like_go(text)} is not allowed")
     return IpValue(address)
 
 
 def _parse_cidr(text: str) -> CidrValue:
     try:
-        cidr = _parse_prefix(text)
+        cidr = _parse_network_prefix(text)
     except ValueError as error:
-        problem = f"netip.ParsePrefix({quote(text)}): {error}"
+        problem = f"netip.ParsePrefix({quote_like_go(text)}): {error}"
         raise EvaluationError(f"{_CIDR_ERROR}: {_CIDR_ERROR}: {problem}") from None
     if isinstance(cidr.address, IPv6Address) and cidr.address.ipv4_mapped:
-        problem = f"IPv4-mapped IPv6 address {quote(text)} is not allowed"
+        problem = f"IPv4-mapped IPv6 address {quote_like_go(text)} is not allowed"
         raise EvaluationError(f"{_CIDR_ERROR}: {problem}")
     return cidr
 
 
-def _parse_prefix(text: str) -> CidrValue:
+def _parse_network_prefix(text: str) -> CidrValue:
     """Parse a CIDR, like `netip.ParsePrefix`. Raises `ValueError`."""
     address_text, slash, length = text.rpartition("/")
     if not slash:
         raise ValueError("no '/'")
-    address = _parse_address(address_text)
+    address = _parse_ip_address(address_text)
     if "%" in address_text:
         raise ValueError("IPv6 zones cannot be present in a prefix")
     if not _PREFIX_LENGTH.fullmatch(length):
-        raise ValueError(f"bad bits after slash: {quote(length)}")
+        raise ValueError(f"bad bits after slash: {quote_like_go(length)}")
     if int(length) > address.max_prefixlen:
         raise ValueError("prefix length out of range")
     return CidrValue(address, int(length))
 
 
 def _format_ip(value: IpValue | CidrValue) -> str:
-    spend(PARSING_STEPS)
+    spend_steps(PARSING_STEPS)
     return str(value.address)
 
 
@@ -129,13 +132,13 @@ def _is_global_unicast(address: IPv4Address | IPv6Address) -> bool:
 
 
 def _contains_ip(cidr: CidrValue, operand: IpValue | CidrValue | str) -> bool:
-    spend(2 * PARSING_STEPS)
+    spend_steps(2 * PARSING_STEPS)
     try:
         address = (_parse_ip(operand) if isinstance(operand, str) else operand).address
     except EvaluationError:
         raise EvaluationError(NO_SUCH_OVERLOAD) from None
     is_same_family = address.version == cidr.address.version
-    return is_same_family and cidr.prefix_of(address) == cidr.prefix_of(cidr.address)
+    return is_same_family and cidr.mask_host_bits(address) == cidr.mask_host_bits(cidr.address)
 
 
 def _contains_cidr(cidr: CidrValue, operand: CidrValue | str) -> bool:
@@ -143,22 +146,24 @@ def _contains_cidr(cidr: CidrValue, operand: CidrValue | str) -> bool:
     return _contains_ip(cidr, other) and cidr.prefix_length <= other.prefix_length
 
 
-def _mask(cidr: CidrValue) -> CidrValue:
-    return CidrValue(type(cidr.address)(cidr.prefix_of(cidr.address)), cidr.prefix_length)
+def _mask_cidr_host_bits(cidr: CidrValue) -> CidrValue:
+    return CidrValue(type(cidr.address)(cidr.mask_host_bits(cidr.address)), cidr.prefix_length)
 
 
-def _containment(function: str, test: Callable[..., bool], operand: Type) -> Iterator[Overload]:
-    def cost_of_comparing(prefix_bytes: int) -> int:
-        masking_cost = traversal_cost(prefix_bytes) + 1 if operand == CIDR else 0
-        return traversal_cost(2 * prefix_bytes) + masking_cost
+def _declare_cidr_contains(
+    function: str, test: Callable[..., bool], operand: Type
+) -> Iterator[FunctionOverload]:
+    def prefix_comparison_cost(prefix_bytes: int) -> int:
+        masking_cost = string_traversal_cost(prefix_bytes) + 1 if operand == CIDR else 0
+        return string_traversal_cost(2 * prefix_bytes) + masking_cost
 
     def cost(cidr: CidrValue, other: object) -> int:
-        parsing_cost = traversal_cost(len(other)) if isinstance(other, str) else 0
-        return cost_of_comparing(math.ceil(cidr.prefix_length / 8)) + parsing_cost
+        parsing_cost = string_traversal_cost(len(other)) if isinstance(other, str) else 0
+        return prefix_comparison_cost(math.ceil(cidr.prefix_length / 8)) + parsing_cost
 
-    def estimate(is_text: int, operands: Sequence[Operand]) -> Estimate:
-        parsing_cost = is_text * traversal_cost(operands[1].size.max)
-        return Estimate(cost_of_comparing(_ADDRESS_BYTES_MAX) + parsing_cost)
+    def estimate(is_text: int, operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+        parsing_cost = is_text * string_traversal_cost(operands[1].size.max)
+        return CallCostEstimate(prefix_comparison_cost(_ADDRESS_BYTES_MAX) + parsing_cost)
 
     for other in (STRING, operand):
         yield MemberOverload(
@@ -172,7 +177,9 @@ def _containment(function: str, test: Callable[..., bool], operand: Type) -> Ite
         )
 
 
-def _address_test(function: str, test: Callable[[IPv4Address | IPv6Address], bool]) -> Overload:
+def _declare_ip_predicate(
+    function: str, test: Callable[[IPv4Address | IPv6Address], bool]
+) -> FunctionOverload:
     return MemberOverload(function, [IP], BOOL, lambda ip: test(ip.address))
 
 
@@ -184,23 +191,27 @@ _ADDRESS_TESTS: Final[Mapping[str, Callable[[IPv4Address | IPv6Address], bool]]]
     "isGlobalUnicast": _is_global_unicast,
 }
 OVERLOADS: Final = (
-    *declare_parser("ip", "isIP", IP, _parse_ip),
-    *declare_parser("cidr", "isCIDR", CIDR, _parse_cidr),
-    Overload(
+    *declare_string_parsing_functions("ip", "isIP", IP, _parse_ip),
+    *declare_string_parsing_functions("cidr", "isCIDR", CIDR, _parse_cidr),
+    FunctionOverload(
         "ip.isCanonical",
         [STRING],
         BOOL,
         lambda text: _format_ip(_parse_ip(text)) == text,
-        cost=lambda text: scale(len(text), 2 * TRAVERSAL_FACTOR),
-        estimate=lambda operands: Estimate(scale(operands[0].size.max, 2 * TRAVERSAL_FACTOR)),
+        cost=lambda text: multiply_by_cost_factor(len(text), 2 * TRAVERSAL_FACTOR),
+        estimate=lambda operands: CallCostEstimate(
+            multiply_by_cost_factor(operands[0].size.max, 2 * TRAVERSAL_FACTOR)
+        ),
     ),
-    Overload("string", [IP], STRING, _format_ip),
-    Overload("string", [CIDR], STRING, lambda cidr: f"{_format_ip(cidr)}/{cidr.prefix_length}"),
+    FunctionOverload("string", [IP], STRING, _format_ip),
+    FunctionOverload(
+        "string", [CIDR], STRING, lambda cidr: f"{_format_ip(cidr)}/{cidr.prefix_length}"
+    ),
     MemberOverload("family", [IP], INT, lambda ip: ip.address.version),
-    *(_address_test(function, test) for function, test in _ADDRESS_TESTS.items()),
+    *(_declare_ip_predicate(function, test) for function, test in _ADDRESS_TESTS.items()),
     MemberOverload("ip", [CIDR], IP, lambda cidr: IpValue(cidr.address)),
     MemberOverload("prefixLength", [CIDR], INT, lambda cidr: cidr.prefix_length),
-    MemberOverload("masked", [CIDR], CIDR, _mask),
-    *_containment("containsIP", _contains_ip, IP),
-    *_containment("containsCIDR", _contains_cidr, CIDR),
+    MemberOverload("masked", [CIDR], CIDR, _mask_cidr_host_bits),
+    *_declare_cidr_contains("containsIP", _contains_ip, IP),
+    *_declare_cidr_contains("containsCIDR", _contains_cidr, CIDR),
 )

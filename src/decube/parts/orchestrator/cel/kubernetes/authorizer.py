@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.cel.language.costs import (
     LITERAL_COSTS,
-    Estimate,
-    scale,
-    traversal_cost,
+    CallCostEstimate,
+    multiply_by_cost_factor,
+    string_traversal_cost,
 )
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
 from decube.parts.orchestrator.cel.language.types import BOOL, STRING, Type, struct
 from decube.parts.orchestrator.cel.language.values import EvaluationError, OpaqueValue
 from decube.parts.orchestrator.validation import formats
@@ -32,7 +32,7 @@ _DECISION: Final = struct("kubernetes.authorization.Decision")
 _CHECK_COST: Final = 350_000
 
 
-class AccessQuestion(NamedTuple):
+class AuthorizationQuery(NamedTuple):
     """The attributes of an authorization check that a CEL expression makes with `authorizer`."""
 
     service_account: tuple[str, str] | None = None
@@ -46,70 +46,80 @@ class AccessQuestion(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class _Check(OpaqueValue):
-    is_allowed: Callable[[AccessQuestion], bool]
-    question: AccessQuestion
+class _AuthorizationCheck(OpaqueValue):
+    is_allowed: Callable[[AuthorizationQuery], bool]
+    question: AuthorizationQuery
 
 
-class Authorizer(_Check):
+class Authorizer(_AuthorizationCheck):
     """The CEL variable `authorizer`, with which admission policies check permissions."""
 
     cel_type = AUTHORIZER
 
 
-class ResourceCheck(_Check):
+class ResourceCheck(_AuthorizationCheck):
     """An authorization check on a resource, such as CEL's `authorizer.requestResource`."""
 
     cel_type = RESOURCE_CHECK
 
 
-class _PathCheck(_Check):
+class _NonResourcePathCheck(_AuthorizationCheck):
     cel_type = _PATH_CHECK
 
 
-class _GroupCheck(_Check):
+class _ApiGroupCheck(_AuthorizationCheck):
     cel_type = _GROUP_CHECK
 
 
 @dataclass(frozen=True, slots=True)
-class _Decision(OpaqueValue):
+class _AuthorizationDecision(OpaqueValue):
     cel_type = _DECISION
     is_allowed: bool
 
 
-def _setter(attribute: str, receiver: Type, result: type[_Check]) -> Overload:
-    def set_attribute(check: _Check, value: str) -> _Check:
+def _declare_check_attribute_setter(
+    attribute: str, receiver: Type, result: type[_AuthorizationCheck]
+) -> FunctionOverload:
+    def set_check_attribute(check: _AuthorizationCheck, value: str) -> _AuthorizationCheck:
         if attribute in ("path", "resource") and (not value or value.isspace()):
             raise EvaluationError(f"{attribute} must not be empty")
         return result(check.is_allowed, check.question._replace(**{attribute: value}))  # type: ignore[arg-type]
 
-    return MemberOverload(attribute, [receiver, STRING], result.cel_type, set_attribute)
+    return MemberOverload(attribute, [receiver, STRING], result.cel_type, set_check_attribute)
 
 
-def _as_service_account(authorizer: Authorizer, namespace: str, name: str) -> Authorizer:
+def _authorizer_for_service_account(
+    authorizer: Authorizer, namespace: str, name: str
+) -> Authorizer:
     if len(name) > formats.SUBDOMAIN_MAX or formats.subdomain(name):
         raise EvaluationError("Invalid service account name")
     if len(namespace) > formats.LABEL_MAX or formats.dns_label_error(namespace):
         raise EvaluationError("Invalid service account namespace")
-    return Authorizer(authorizer.is_allowed, AccessQuestion(service_account=(namespace, name)))
+    return Authorizer(authorizer.is_allowed, AuthorizationQuery(service_account=(namespace, name)))
 
 
-def _decide(check: _Check, verb: str) -> _Decision:
-    return _Decision(check.is_allowed(check.question._replace(verb=verb)))
+def _authorize_verb(check: _AuthorizationCheck, verb: str) -> _AuthorizationDecision:
+    return _AuthorizationDecision(check.is_allowed(check.question._replace(verb=verb)))
 
 
-def _cost_of_selector(length: int) -> int:
+def _selector_parsing_cost(length: int) -> int:
     requirement_cost = LITERAL_COSTS["list"] + LITERAL_COSTS["struct"]
-    return LITERAL_COSTS["list"] + traversal_cost(length) + scale(length, 0.5) * requirement_cost
+    return (
+        LITERAL_COSTS["list"]
+        + string_traversal_cost(length)
+        + multiply_by_cost_factor(length, 0.5) * requirement_cost
+    )
 
 
 OVERLOADS: Final = (
-    MemberOverload("serviceAccount", [AUTHORIZER, STRING, STRING], AUTHORIZER, _as_service_account),
-    _setter("path", AUTHORIZER, _PathCheck),
-    _setter("group", AUTHORIZER, _GroupCheck),
-    _setter("resource", _GROUP_CHECK, ResourceCheck),
+    MemberOverload(
+        "serviceAccount", [AUTHORIZER, STRING, STRING], AUTHORIZER, _authorizer_for_service_account
+    ),
+    _declare_check_attribute_setter("path", AUTHORIZER, _NonResourcePathCheck),
+    _declare_check_attribute_setter("group", AUTHORIZER, _ApiGroupCheck),
+    _declare_check_attribute_setter("resource", _GROUP_CHECK, ResourceCheck),
     *(
-        _setter(name, RESOURCE_CHECK, ResourceCheck)
+        _declare_check_attribute_setter(name, RESOURCE_CHECK, ResourceCheck)
         for name in ("subresource", "namespace", "name")
     ),
     # RBAC does not look at selectors.
@@ -119,8 +129,10 @@ OVERLOADS: Final = (
             [RESOURCE_CHECK, STRING],
             RESOURCE_CHECK,
             lambda check, _: check,
-            cost=lambda _, selector: _cost_of_selector(len(selector)),
-            estimate=lambda operands: Estimate(_cost_of_selector(operands[1].size.max)),
+            cost=lambda _, selector: _selector_parsing_cost(len(selector)),
+            estimate=lambda operands: CallCostEstimate(
+                _selector_parsing_cost(operands[1].size.max)
+            ),
         )
         for function in ("fieldSelector", "labelSelector")
     ),
@@ -129,9 +141,9 @@ OVERLOADS: Final = (
             "check",
             [receiver, STRING],
             _DECISION,
-            _decide,
+            _authorize_verb,
             cost=lambda *_: _CHECK_COST,
-            estimate=lambda _: Estimate(_CHECK_COST),
+            estimate=lambda _: CallCostEstimate(_CHECK_COST),
             is_always_charged=True,
         )
         for receiver in (_PATH_CHECK, RESOURCE_CHECK)

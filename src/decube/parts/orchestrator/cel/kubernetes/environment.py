@@ -17,9 +17,9 @@ from decube.parts.orchestrator.cel.kubernetes import (
 from decube.parts.orchestrator.cel.kubernetes import lists as kubernetes_lists
 from decube.parts.orchestrator.cel.language import syntax, types
 from decube.parts.orchestrator.cel.language.costs import (
-    Estimate,
-    cost_of_reading_first,
-    traversal_cost,
+    CallCostEstimate,
+    first_operand_traversal_cost,
+    string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import Environment, MemberOverload
 from decube.parts.orchestrator.cel.libraries import (
@@ -36,7 +36,7 @@ from decube.parts.orchestrator.cel.libraries import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
 
 CALL_COST_MAX: Final = 1_000_000
 """The limit for one evaluation of one expression: `PerCallLimit`."""
@@ -59,25 +59,27 @@ _EQUALITY_COSTS: Final = {
 }
 
 
-def usable_message(value: object) -> str:
+def message_expression_result_or_empty(value: object) -> str:
     """Return the result of a `messageExpression` if it is one short line, and else ""."""
     message = value.strip() if isinstance(value, str) else ""
     return "" if "\n" in message or len(message.encode()) > _MESSAGE_BYTES_MAX else message
 
 
-def _estimate_equality(operands: Sequence[Operand]) -> Estimate:
+def _estimate_equality_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     left, right = operands
     if left.node.type == right.node.type == urls.URL:
-        return Estimate(1 if right.known_size is None else traversal_cost(right.size.max))
+        return CallCostEstimate(
+            1 if right.known_size is None else string_traversal_cost(right.size.max)
+        )
     if left.node.type == right.node.type and left.node.type in _EQUALITY_COSTS:
-        return Estimate(_EQUALITY_COSTS[left.node.type])
-    return standard.estimate_comparison(operands)
+        return CallCostEstimate(_EQUALITY_COSTS[left.node.type])
+    return standard.estimate_comparison_cost(operands)
 
 
 BASE_ENVIRONMENT: Final = (
     Environment()
     .with_functions(
-        replace(overload, estimate=_estimate_equality)
+        replace(overload, estimate=_estimate_equality_cost)
         if overload.function == syntax.EQUALS
         else overload
         for overload in chain.from_iterable(library.OVERLOADS for library in _LIBRARIES)
@@ -93,7 +95,7 @@ UNTYPED_ENVIRONMENT: Final = replace(BASE_ENVIRONMENT, checks_literals=False).wi
             [types.STRING],
             types.STRING,
             lambda text: text[::-1],
-            cost=cost_of_reading_first,
+            cost=first_operand_traversal_cost,
         ),
     ]
 )

@@ -7,12 +7,12 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language.costs import (
-    Estimate,
-    estimate_reading_first,
-    traversal_cost,
+    CallCostEstimate,
+    estimate_string_traversal_cost,
+    string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -23,7 +23,7 @@ from decube.parts.orchestrator.cel.language.types import (
     STRING,
     UINT,
     A,
-    list_of,
+    list_type_of,
 )
 from decube.parts.orchestrator.cel.language.values import (
     NO_SUCH_OVERLOAD,
@@ -34,20 +34,20 @@ from decube.parts.orchestrator.cel.language.values import (
     equals,
     type_of,
 )
-from decube.parts.orchestrator.cel.libraries.standard import checked_int, checked_uint
-from decube.parts.orchestrator.cel.libraries.strings import cost_of_search
+from decube.parts.orchestrator.cel.libraries.standard import check_int_overflow, check_uint_overflow
+from decube.parts.orchestrator.cel.libraries.strings import string_search_cost
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
     from decube.parts.orchestrator.cel.language.values import Value
 
 _ZEROS: Final = {INT: 0, UINT: Uint(0), DOUBLE: 0.0, DURATION: Duration(0)}
 _STEPS_PER_ITEM: Final = 5
 
 
-def _require_comparable(function: str, items: list[Value]) -> list[Value]:
+def _require_comparable_items(function: str, items: list[Value]) -> list[Value]:
     classes = set(map(type, items))
     if items and type_of(items[0]) not in ORDERED:
         raise EvaluationError(f"{NO_SUCH_OVERLOAD}: {function}(list)")
@@ -57,16 +57,18 @@ def _require_comparable(function: str, items: list[Value]) -> list[Value]:
 
 
 def _is_sorted(items: list[Value]) -> bool:
-    return not any(left > right for left, right in pairwise(_require_comparable("isSorted", items)))
+    return not any(
+        left > right for left, right in pairwise(_require_comparable_items("isSorted", items))
+    )
 
 
-def _extreme(choose: Callable[[list[Value]], Value], items: list[Value]) -> Value:
+def _min_or_max_item(choose: Callable[[list[Value]], Value], items: list[Value]) -> Value:
     if not items:
         raise EvaluationError(f"{choose.__name__} called on empty list")
-    return choose(_require_comparable(choose.__name__, items))
+    return choose(_require_comparable_items(choose.__name__, items))
 
 
-def _sum(zero: Value, items: list[Value]) -> Value:
+def _sum_items(zero: Value, items: list[Value]) -> Value:
     if not items:
         return zero
     if (item_type := type_of(items[0])) not in _ZEROS:
@@ -74,44 +76,60 @@ def _sum(zero: Value, items: list[Value]) -> Value:
     if len(set(map(type, items))) > 1:
         raise EvaluationError(NO_SUCH_OVERLOAD)
     if item_type == DURATION:
-        return Duration(checked_int(sum(item.nanoseconds for item in items)))
+        return Duration(check_int_overflow(sum(item.nanoseconds for item in items)))
     if item_type == DOUBLE:
         return sum(items)
-    return checked_int(sum(items)) if item_type == INT else checked_uint(sum(items))
+    return check_int_overflow(sum(items)) if item_type == INT else check_uint_overflow(sum(items))
 
 
-def _find_index(order: Callable[[range], Iterable[int]], items: list[Value], value: Value) -> int:
+def _find_item_index(
+    order: Callable[[range], Iterable[int]], items: list[Value], value: Value
+) -> int:
     return next((index for index in order(range(len(items))) if equals(items[index], value)), -1)
 
 
-def _cost_of_traversal(value: Value, *_: Value) -> int:
+def _value_traversal_cost(value: Value, *_: Value) -> int:
     """Return the CEL cost of traversing a value recursively, like `traversalCost`."""
     if isinstance(value, (str, bytes)):
-        spend(cost := cost_of_search(value))
+        spend_steps(cost := string_search_cost(value))
         return cost
     if not isinstance(value, (list, dict)):
         return 1
-    spend(_STEPS_PER_ITEM * len(value))
-    cost = sum(map(_cost_of_traversal, value))
-    return cost + sum(_cost_of_traversal(value[key]) for key in value if isinstance(value, dict))
+    spend_steps(_STEPS_PER_ITEM * len(value))
+    cost = sum(map(_value_traversal_cost, value))
+    return cost + sum(_value_traversal_cost(value[key]) for key in value if isinstance(value, dict))
 
 
-def _estimate_traversal(operands: Sequence[Operand]) -> Estimate:
+def _estimate_list_traversal_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     items = operands[0]
     if not items.node.type.parameters:
-        return estimate_reading_first(operands)
+        return estimate_string_traversal_cost(operands)
     has_text = items.node.type.parameters[0] in (STRING, BYTES)
-    return Estimate(items.size.max * (1 + has_text * traversal_cost(items.item_size().max)))
+    return CallCostEstimate(
+        items.size.max * (1 + has_text * string_traversal_cost(items.item_size().max))
+    )
 
 
 _declare: Final = partial(
-    MemberOverload, cost=_cost_of_traversal, estimate=_estimate_traversal, is_always_charged=True
+    MemberOverload,
+    cost=_value_traversal_cost,
+    estimate=_estimate_list_traversal_cost,
+    is_always_charged=True,
 )
 OVERLOADS: Final = (
-    *(_declare("isSorted", [list_of(item)], BOOL, _is_sorted) for item in ORDERED),
-    *(_declare("sum", [list_of(item)], item, partial(_sum, zero)) for item, zero in _ZEROS.items()),
-    *(_declare("min", [list_of(item)], item, partial(_extreme, min)) for item in ORDERED),
-    *(_declare("max", [list_of(item)], item, partial(_extreme, max)) for item in ORDERED),
-    _declare("indexOf", [list_of(A), A], INT, partial(_find_index, iter)),
-    _declare("lastIndexOf", [list_of(A), A], INT, partial(_find_index, reversed)),
+    *(_declare("isSorted", [list_type_of(item)], BOOL, _is_sorted) for item in ORDERED),
+    *(
+        _declare("sum", [list_type_of(item)], item, partial(_sum_items, zero))
+        for item, zero in _ZEROS.items()
+    ),
+    *(
+        _declare("min", [list_type_of(item)], item, partial(_min_or_max_item, min))
+        for item in ORDERED
+    ),
+    *(
+        _declare("max", [list_type_of(item)], item, partial(_min_or_max_item, max))
+        for item in ORDERED
+    ),
+    _declare("indexOf", [list_type_of(A), A], INT, partial(_find_item_index, iter)),
+    _declare("lastIndexOf", [list_type_of(A), A], INT, partial(_find_item_index, reversed)),
 )

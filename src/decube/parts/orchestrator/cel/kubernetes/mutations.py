@@ -8,11 +8,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language.costs import (
-    cost_of_reading_first,
-    estimate_copying_first,
+    estimate_string_copy_cost,
+    first_operand_traversal_cost,
 )
-from decube.parts.orchestrator.cel.language.declarations import Environment, Overload
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.declarations import Environment, FunctionOverload
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.types import DYN, STRING, Type, struct
 from decube.parts.orchestrator.cel.language.values import (
     Duration,
@@ -43,34 +43,36 @@ _ENCODERS: Final[Mapping[type, Callable[[Value], JsonValue]]] = {
     Timestamp: format_timestamp,
     Uint: int,
 }
-_ESCAPE_KEY: Final = Overload(
+_ESCAPE_KEY: Final = FunctionOverload(
     "jsonpatch.escapeKey",
     [STRING],
     STRING,
     lambda key: key.replace("~", "~0").replace("/", "~1"),
-    cost=cost_of_reading_first,
-    estimate=estimate_copying_first,
+    cost=first_operand_traversal_cost,
+    estimate=estimate_string_copy_cost,
 )
 
 
-def with_patch_types(environment: Environment) -> Environment:
+def add_mutation_types_to_environment(environment: Environment) -> Environment:
     """Return a CEL environment extended with `Object`, `JSONPatch` and `jsonpatch.escapeKey`."""
-    return replace(environment.with_functions([_ESCAPE_KEY]), find_struct=_find_struct)
+    return replace(
+        environment.with_functions([_ESCAPE_KEY]), find_struct=_find_object_or_json_patch_type
+    )
 
 
-def _find_struct(name: str) -> Type | None:
+def _find_object_or_json_patch_type(name: str) -> Type | None:
     if name.partition(".")[0] == OBJECT.name:
         return struct(name, OBJECT.find_field)
     return JSON_PATCH if name == JSON_PATCH.name else None
 
 
-def to_json(value: Value, type_name: str = "") -> JsonValue:
+def mutation_result_to_json(value: Value, type_name: str = "") -> JsonValue:
     """Convert the result of a mutation to JSON. Raises `EvaluationError`.
 
     Inside an `Object{…}`, the name of each literal must be its path: `Object.spec` for the field
     `spec`, and `Object.spec.containers` for the items of the list in that.
     """
-    spend(_STEPS_PER_VALUE)
+    spend_steps(_STEPS_PER_VALUE)
     if isinstance(value, StructValue):
         name = value.cel_type.name
         if type_name and name != type_name:
@@ -79,14 +81,20 @@ def to_json(value: Value, type_name: str = "") -> JsonValue:
                 "matches field name path from root Object type"
             )
         is_patch = value.cel_type == JSON_PATCH
-        return {key: to_json(value[key], "" if is_patch else f"{name}.{key}") for key in value}
+        return {
+            key: mutation_result_to_json(value[key], "" if is_patch else f"{name}.{key}")
+            for key in value
+        }
     if isinstance(value, dict):
         if any(type(key) is not str for key in value):
             raise EvaluationError("the keys of a map in an object must be strings")
-        return {to_json(key): to_json(value[key], type_name) for key in value}
+        return {
+            mutation_result_to_json(key): mutation_result_to_json(value[key], type_name)
+            for key in value
+        }
     if isinstance(value, list):
-        return [to_json(item, type_name) for item in value]
-    spend(_STEPS_PER_CHARACTER * len(value) if type(value) in (str, bytes) else 0)
+        return [mutation_result_to_json(item, type_name) for item in value]
+    spend_steps(_STEPS_PER_CHARACTER * len(value) if type(value) in (str, bytes) else 0)
     if type(value) is float and math.isfinite(value):
         return int(value) if value.is_integer() else value
     if value is None or type(value) in (str, int, bool):

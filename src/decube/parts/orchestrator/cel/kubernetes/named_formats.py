@@ -6,10 +6,19 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.kubernetes.urls import request_uri_error
-from decube.parts.orchestrator.cel.language.costs import Estimate, pattern_cost, traversal_cost
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
-from decube.parts.orchestrator.cel.language.types import STRING, list_of, optional_of, struct
+from decube.parts.orchestrator.cel.kubernetes.urls import request_uri_parse_error
+from decube.parts.orchestrator.cel.language.costs import (
+    CallCostEstimate,
+    regex_match_cost,
+    string_traversal_cost,
+)
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
+from decube.parts.orchestrator.cel.language.types import (
+    STRING,
+    list_type_of,
+    optional_type_of,
+    struct,
+)
 from decube.parts.orchestrator.cel.language.values import NONE, OpaqueValue, OptionalValue
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.string_formats import FORMAT_CHECKS
@@ -30,16 +39,16 @@ class NamedFormat(OpaqueValue):
     pattern_length: int
 
 
-def _prefix_error(find_error: Callable[[str], str], prefix: str) -> str:
+def _validate_generate_name_prefix(find_error: Callable[[str], str], prefix: str) -> str:
     """Validate a `generateName` prefix, which may end in a dash."""
     return find_error(f"{prefix[:-2]}a" if len(prefix) > 1 and prefix.endswith("-") else prefix)
 
 
-def _schema_format_error(name: str, message: str, text: str) -> str:
+def _validate_openapi_string_format(name: str, message: str, text: str) -> str:
     return "" if FORMAT_CHECKS[name](text) else message
 
 
-def _validate(named: NamedFormat, text: str) -> OptionalValue:
+def _validate_against_named_format(named: NamedFormat, text: str) -> OptionalValue:
     return OptionalValue([error]) if (error := named.find_error(text)) else NONE
 
 
@@ -47,35 +56,46 @@ _FORMATS: Final = {
     "dns1123Label": NamedFormat(formats.dns_label_error, 30),
     "dns1123Subdomain": NamedFormat(formats.subdomain, 60),
     "dns1035Label": NamedFormat(formats.dns_1035_label, 30),
-    "dns1123LabelPrefix": NamedFormat(partial(_prefix_error, formats.dns_label_error), 30),
-    "dns1123SubdomainPrefix": NamedFormat(partial(_prefix_error, formats.subdomain), 60),
-    "dns1035LabelPrefix": NamedFormat(partial(_prefix_error, formats.dns_1035_label), 30),
+    "dns1123LabelPrefix": NamedFormat(
+        partial(_validate_generate_name_prefix, formats.dns_label_error), 30
+    ),
+    "dns1123SubdomainPrefix": NamedFormat(
+        partial(_validate_generate_name_prefix, formats.subdomain), 60
+    ),
+    "dns1035LabelPrefix": NamedFormat(
+        partial(_validate_generate_name_prefix, formats.dns_1035_label), 30
+    ),
     "qualifiedName": NamedFormat(formats.qualified_name_error, 60),
     "labelValue": NamedFormat(formats.label_value, 40),
-    "uri": NamedFormat(request_uri_error, 1103),
+    "uri": NamedFormat(request_uri_parse_error, 1103),
     "uuid": NamedFormat(
-        partial(_schema_format_error, "uuid", "does not match the UUID format"), 70
+        partial(_validate_openapi_string_format, "uuid", "does not match the UUID format"), 70
     ),
-    "byte": NamedFormat(partial(_schema_format_error, "byte", "invalid base64"), 84),
-    "date": NamedFormat(partial(_schema_format_error, "date", "invalid date"), 71),
-    "datetime": NamedFormat(partial(_schema_format_error, "datetime", "invalid datetime"), 71),
+    "byte": NamedFormat(partial(_validate_openapi_string_format, "byte", "invalid base64"), 84),
+    "date": NamedFormat(partial(_validate_openapi_string_format, "date", "invalid date"), 71),
+    "datetime": NamedFormat(
+        partial(_validate_openapi_string_format, "datetime", "invalid datetime"), 71
+    ),
 }
 OVERLOADS: Final = (
-    *(Overload(f"format.{name}", [], FORMAT, partial(_FORMATS.get, name)) for name in _FORMATS),
-    Overload(
+    *(
+        FunctionOverload(f"format.{name}", [], FORMAT, partial(_FORMATS.get, name))
+        for name in _FORMATS
+    ),
+    FunctionOverload(
         "format.named",
         [STRING],
-        optional_of(FORMAT),
+        optional_type_of(FORMAT),
         lambda name: OptionalValue(_FORMATS[name]) if name in _FORMATS else NONE,
     ),
     MemberOverload(
         "validate",
         [FORMAT, STRING],
-        optional_of(list_of(STRING)),
-        _validate,
-        cost=lambda named, text: pattern_cost(len(text), named.pattern_length),
-        estimate=lambda operands: Estimate(
-            traversal_cost(operands[1].size.max) * _ESTIMATED_PATTERN_COST
+        optional_type_of(list_type_of(STRING)),
+        _validate_against_named_format,
+        cost=lambda named, text: regex_match_cost(len(text), named.pattern_length),
+        estimate=lambda operands: CallCostEstimate(
+            string_traversal_cost(operands[1].size.max) * _ESTIMATED_PATTERN_COST
         ),
     ),
 )

@@ -6,11 +6,11 @@ import json
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.cel.language.costs import (
-    cost_of_reading_first,
-    estimate_reading_first,
+    estimate_string_traversal_cost,
+    first_operand_traversal_cost,
 )
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, Type
 from decube.parts.orchestrator.cel.language.values import EvaluationError
 from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS
@@ -21,42 +21,44 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.cel.language.values import Value
 
 
-def quote(text: str) -> str:
+def quote_like_go(text: str) -> str:
     """Quote a string for an error message, like Go's `%q`."""
     return json.dumps(text, ensure_ascii=False)
 
 
-def declare_parser(
+def declare_string_parsing_functions(
     function: str, predicate: str, result: Type, parse: Callable[..., Value], *options: Type
-) -> Iterator[Overload]:
+) -> Iterator[FunctionOverload]:
     """Yield a type's CEL parsing and validation functions, such as `url` and `isURL`."""
 
-    def parse_metered(text: str, *arguments: Value) -> Value:
-        spend(2 * PARSING_STEPS + len(text))
+    def count_steps_and_parse(text: str, *arguments: Value) -> Value:
+        spend_steps(2 * PARSING_STEPS + len(text))
         return parse(text, *arguments)
 
-    def is_valid(text: str, *arguments: Value) -> bool:
+    def is_parsable(text: str, *arguments: Value) -> bool:
         try:
-            parse_metered(text, *arguments)
+            count_steps_and_parse(text, *arguments)
         except EvaluationError:
             return False
         return True
 
     for name, returned, implementation in (
-        (function, result, parse_metered),
-        (predicate, BOOL, is_valid),
+        (function, result, count_steps_and_parse),
+        (predicate, BOOL, is_parsable),
     ):
-        yield Overload(
+        yield FunctionOverload(
             name,
             [STRING, *options],
             returned,
             implementation,
-            cost=cost_of_reading_first,
-            estimate=estimate_reading_first,
+            cost=first_operand_traversal_cost,
+            estimate=estimate_string_traversal_cost,
         )
 
 
-def declare_comparisons(compared: Type, sort_key: Callable[[Value], Value]) -> Iterator[Overload]:
+def declare_comparison_functions(
+    compared: Type, sort_key: Callable[[Value], Value]
+) -> Iterator[FunctionOverload]:
     """Yield `compareTo`, `isGreaterThan` and `isLessThan` for a type."""
 
     def compare(left: Value, right: Value) -> int:

@@ -8,8 +8,11 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Final
 
-from decube.parts.orchestrator.cel.kubernetes.parsing import declare_comparisons, declare_parser
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
+from decube.parts.orchestrator.cel.kubernetes.parsing import (
+    declare_comparison_functions,
+    declare_string_parsing_functions,
+)
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
 from decube.parts.orchestrator.cel.language.types import BOOL, DOUBLE, INT, struct
 from decube.parts.orchestrator.cel.language.values import (
     INT_MAX,
@@ -41,7 +44,7 @@ class QuantityValue(OpaqueValue):
     scale: int | None = field(default=0, compare=False)
 
 
-def _parse(text: str) -> QuantityValue:
+def _parse_quantity_value(text: str) -> QuantityValue:
     """Parse a quantity, like `resource.ParseQuantity`, for which the digits are optional."""
     match = _PARTS.fullmatch(text) if 0 < len(text) <= _LENGTH_MAX else None
     sign, _, whole, fraction, suffix = match.groups("") if match else ("", "", "", "", "?")
@@ -61,30 +64,32 @@ def _parse(text: str) -> QuantityValue:
     return QuantityValue(nano, scale if is_short else None)
 
 
-def _is_integer(quantity: QuantityValue) -> bool:
+def _is_integer_quantity(quantity: QuantityValue) -> bool:
     is_whole = quantity.scale is not None and quantity.scale >= 0
     return is_whole and INT_MIN <= quantity.nano // _NANO <= INT_MAX
 
 
-def _as_integer(quantity: QuantityValue) -> int:
-    if not _is_integer(quantity):
+def _quantity_to_integer(quantity: QuantityValue) -> int:
+    if not _is_integer_quantity(quantity):
         raise EvaluationError("cannot convert value to integer")
     return quantity.nano // _NANO
 
 
-def _as_double(quantity: QuantityValue) -> float:
+def _quantity_to_double(quantity: QuantityValue) -> float:
     scale = _SCALE_MIN if quantity.scale is None else quantity.scale
     try:
         return float(quantity.nano // 10 ** (scale - _SCALE_MIN) * 10.0**scale)
     except OverflowError:
-        return _sign(quantity) * math.inf
+        return _quantity_sign(quantity) * math.inf
 
 
-def _sign(quantity: QuantityValue) -> int:
+def _quantity_sign(quantity: QuantityValue) -> int:
     return (quantity.nano > 0) - (quantity.nano < 0)
 
 
-def _add(sign: int, left: QuantityValue, operand: QuantityValue | int) -> QuantityValue:
+def _add_or_subtract_quantities(
+    sign: int, left: QuantityValue, operand: QuantityValue | int
+) -> QuantityValue:
     right = QuantityValue(operand * _NANO) if isinstance(operand, int) else operand
     nano = left.nano + sign * right.nano
     if left.scale is None or right.scale is None:
@@ -94,17 +99,19 @@ def _add(sign: int, left: QuantityValue, operand: QuantityValue | int) -> Quanti
 
 
 OVERLOADS: Final = (
-    *declare_parser("quantity", "isQuantity", QUANTITY, _parse),
-    *declare_comparisons(QUANTITY, lambda quantity: quantity.nano),
-    Overload("sign", [QUANTITY], INT, _sign),
-    MemberOverload("isInteger", [QUANTITY], BOOL, _is_integer),
-    MemberOverload("asInteger", [QUANTITY], INT, _as_integer),
-    MemberOverload("asApproximateFloat", [QUANTITY], DOUBLE, _as_double),
+    *declare_string_parsing_functions("quantity", "isQuantity", QUANTITY, _parse_quantity_value),
+    *declare_comparison_functions(QUANTITY, lambda quantity: quantity.nano),
+    FunctionOverload("sign", [QUANTITY], INT, _quantity_sign),
+    MemberOverload("isInteger", [QUANTITY], BOOL, _is_integer_quantity),
+    MemberOverload("asInteger", [QUANTITY], INT, _quantity_to_integer),
+    MemberOverload("asApproximateFloat", [QUANTITY], DOUBLE, _quantity_to_double),
     *(
-        MemberOverload(function, [QUANTITY, operand], QUANTITY, partial(_add, sign))
+        MemberOverload(
+            function, [QUANTITY, operand], QUANTITY, partial(_add_or_subtract_quantities, sign)
+        )
         for function, sign in (("add", 1), ("sub", -1))
         for operand in (QUANTITY, INT)
     ),
 )
-SIGN_AS_MEMBER: Final = MemberOverload("sign", [QUANTITY], INT, _sign)
+SIGN_AS_MEMBER: Final = MemberOverload("sign", [QUANTITY], INT, _quantity_sign)
 """Kubernetes documents `quantity.sign()`, but only has `sign(quantity)`."""

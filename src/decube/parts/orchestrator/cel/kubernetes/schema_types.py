@@ -9,8 +9,8 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language import types
-from decube.parts.orchestrator.cel.language.costs import Size
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.costs import SizeRange
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.parser import RESERVED_WORDS
 
 if TYPE_CHECKING:
@@ -53,13 +53,13 @@ def unescape_field_name(name: str) -> str:
     """Return the name of the property that a CEL identifier stands for."""
     if "__" not in name:
         return name
-    spend(len(name))
+    spend_steps(len(name))
     if name == f"__{name[2:-2]}__" and name[2:-2] in RESERVED_WORDS:
         return name[2:-2]
     return _ESCAPED.sub(lambda match: _UNESCAPES.get(match[0], match[0]), name)
 
 
-class SchemaNode:
+class CelSchemaNode:
     """A node of a CRD's OpenAPI schema, with its CEL type. `name` names an object's CEL type."""
 
     __slots__ = (
@@ -74,7 +74,7 @@ class SchemaNode:
     )
 
     def __init__(self, source: Object, name: str = "selfType", *, is_root: bool = False) -> None:
-        spend(_STEPS_PER_NODE)
+        spend_steps(_STEPS_PER_NODE)
         self.source, self.name = source, name
         self.properties: Object = source.get("properties") or {}
         if is_root or source.get("x-kubernetes-embedded-resource"):
@@ -83,18 +83,18 @@ class SchemaNode:
         self._scalar = _SCALARS.get((schema_type, source.get("format", ""))) or _SCALARS.get(
             (schema_type, "")
         )
-        self._fields: dict[str, SchemaNode] = {}
+        self._fields: dict[str, CelSchemaNode] = {}
         self._min_bytes = 0
         is_list = schema_type == "array"
         element = source.get("items" if is_list else "additionalProperties")
         self.element = None
         """The schema of a list's items or of a map's values."""
         if isinstance(element, dict) and self._scalar is None:
-            self.element = SchemaNode(element, f"{name}.@idx" if is_list else f"{name}.@elem")
-        self.type = self._derive_type()
+            self.element = CelSchemaNode(element, f"{name}.@idx" if is_list else f"{name}.@elem")
+        self.type = self._derive_cel_type()
         """None for a value without a `type`, and for lists and maps of such values."""
 
-    def _derive_type(self) -> types.Type | None:
+    def _derive_cel_type(self) -> types.Type | None:
         if self.source.get("x-kubernetes-int-or-string"):
             return types.DYN
         if self._scalar is not None:
@@ -105,46 +105,50 @@ class SchemaNode:
         if (element := self.element.type) is None:
             return None
         is_list = self.source.get("type") == "array"
-        return types.list_of(element) if is_list else types.map_of(types.STRING, element)
+        return types.list_type_of(element) if is_list else types.map_type_of(types.STRING, element)
 
-    def find_property(self, name: str) -> SchemaNode | None:
+    def find_property_schema(self, name: str) -> CelSchemaNode | None:
         """Return the schema of a property by its name in JSON."""
         if name not in self._fields and name in self.properties:
-            self._fields[name] = SchemaNode(
+            self._fields[name] = CelSchemaNode(
                 self.properties[name], f"{self.name}.{escape_field_name(name)}"
             )
         return self._fields.get(name)
 
     def find_field_type(self, identifier: str) -> types.Type | None:
         """Return the CEL type of a field. A keyword such as `namespace` needs no escaping."""
-        field = self._find_field(
+        field = self._find_property_by_cel_identifier(
             f"__{identifier}__" if identifier in RESERVED_WORDS else identifier
         )
         return None if field is None else field.type
 
-    def _find_field(self, identifier: str) -> SchemaNode | None:
+    def _find_property_by_cel_identifier(self, identifier: str) -> CelSchemaNode | None:
         name = unescape_field_name(identifier)
-        return self.find_property(name) if escape_field_name(name) == identifier else None
+        return self.find_property_schema(name) if escape_field_name(name) == identifier else None
 
-    def size_of_path(self, path: Sequence[str]) -> Size | None:
+    def size_range_at_field_path(self, path: Sequence[str]) -> SizeRange | None:
         """Return the size range of the field at a path below this schema, for cost estimation."""
         node = self
         for position, step in enumerate(path[1:], 2):
             if step == "@keys":
                 is_map = node.type is not None and node.type.kind == "map"
-                return Size(0, 0) if is_map and position == len(path) else None
-            child = node.element if step in ("@items", "@values") else node._find_field(step)
+                return SizeRange(0, 0) if is_map and position == len(path) else None
+            child = (
+                node.element
+                if step in ("@items", "@values")
+                else node._find_property_by_cel_identifier(step)
+            )
             if child is None or child.type is None:
                 return None
             node = child
-        return Size(0, node.size_max())
+        return SizeRange(0, node.max_elements())
 
-    def size_max(self) -> int:
+    def max_elements(self) -> int:
         """Return the largest number of bytes, items or entries: `MaxElements`."""
         source = self.source
         if self.element is not None:
             is_list = source.get("type") == "array"
-            entry_bytes = self.element.min_bytes() + (1 if is_list else len('"a":,') + 1)
+            entry_bytes = self.element.min_serialized_size() + (1 if is_list else len('"a":,') + 1)
             limit = source.get("maxItems" if is_list else "maxProperties")
             return (REQUEST_BYTES_MAX - 2) // entry_bytes if limit is None else max(0, int(limit))
         if self.type not in (types.STRING, types.BYTES, types.DYN):
@@ -152,20 +156,20 @@ class SchemaNode:
         if (length := source.get("maxLength")) is not None:
             return max(0, int(length)) * (1 if self.type == types.BYTES else _UTF8_BYTES_MAX)
         if self.type == types.STRING and (choices := source.get("enum")):
-            spend(len(choices))
+            spend_steps(len(choices))
             return max(len(choice.encode()) if isinstance(choice, str) else 0 for choice in choices)
         return REQUEST_BYTES_MAX - 2
 
-    def min_bytes(self) -> int:
+    def min_serialized_size(self) -> int:
         """Return the length of the shortest JSON for this schema: `MinSerializedSize`."""
         if self.type == types.DYN:
             return 1
         if self._scalar is not None:
             return self._scalar[1]
         self._min_bytes = self._min_bytes or len("{}") + sum(
-            len(name) + field.min_bytes() + len('"":,')
+            len(name) + field.min_serialized_size() + len('"":,')
             for name in set(self.source.get("required") or ())
-            if (field := self.find_property(name))
+            if (field := self.find_property_schema(name))
             and field.type
             and field.source.get("default") is None
         )

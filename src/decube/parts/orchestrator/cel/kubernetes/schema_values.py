@@ -12,22 +12,22 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.documents.go_base64 import decode_base64
 from decube.parts.orchestrator.cel.kubernetes.schema_types import (
-    SchemaNode,
+    CelSchemaNode,
     escape_field_name,
     unescape_field_name,
 )
 from decube.parts.orchestrator.cel.language import types
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.values import (
     KEY_CLASSES,
     MISSING,
-    CustomList,
-    CustomMap,
     Duration,
     EvaluationError,
-    describe_value,
+    ListWithCustomOperators,
+    MapWithCustomOperators,
     equals,
-    find_entry,
+    find_map_value,
+    format_value_for_error,
     list_contains,
 )
 from decube.parts.orchestrator.cel.libraries.times import (
@@ -65,7 +65,7 @@ _UNIT_PREFIXES: Final = {
 }  # fmt: skip
 
 
-def to_cel_value(value: JsonValue, schema: SchemaNode, *, shows_unknown: bool = False) -> Value:
+def to_cel_value(value: JsonValue, schema: CelSchemaNode, *, shows_unknown: bool = False) -> Value:
     """Convert a JSON value to a CEL value. Raises `EvaluationError` if it violates the schema.
 
     With `shows_unknown`, the fields that `x-kubernetes-preserve-unknown-fields` keeps are visible.
@@ -77,18 +77,22 @@ def to_cel_value(value: JsonValue, schema: SchemaNode, *, shows_unknown: bool = 
     if type(value) not in classes:
         raise EvaluationError(f"invalid data, expected {expected.format(_GO_TYPES[type(value)])}")
     if type(value) is str:
-        return value if schema.type is types.STRING else _parse_formatted(value, source["format"])
+        return (
+            value
+            if schema.type is types.STRING
+            else _parse_string_by_schema_format(value, source["format"])
+        )
     if schema.element is not None:
-        return _to_collection(value, schema, schema.element, shows_unknown=shows_unknown)
+        return _to_cel_list_or_map(value, schema, schema.element, shows_unknown=shows_unknown)
     if type(value) is dict:
         return _ObjectValue(value, schema, shows_unknown=shows_unknown)
     return float(value) if schema.type is types.DOUBLE else value
 
 
-def _to_collection(
-    value: JsonValue, schema: SchemaNode, element: SchemaNode, *, shows_unknown: bool
+def _to_cel_list_or_map(
+    value: JsonValue, schema: CelSchemaNode, element: CelSchemaNode, *, shows_unknown: bool
 ) -> Value:
-    spend(_STEPS_PER_VALUE * len(value))
+    spend_steps(_STEPS_PER_VALUE * len(value))
     if isinstance(value, dict):
         return {
             key: to_cel_value(item, element, shows_unknown=shows_unknown)
@@ -97,25 +101,25 @@ def _to_collection(
     items = [to_cel_value(item, element, shows_unknown=shows_unknown) for item in value]
     list_type = schema.source.get("x-kubernetes-list-type")
     if list_type == "map":
-        return _MapList(items, schema.source.get("x-kubernetes-list-map-keys") or [])
-    return _SetList(items) if list_type == "set" else items
+        return _ListTypeMapValue(items, schema.source.get("x-kubernetes-list-map-keys") or [])
+    return _ListTypeSetValue(items) if list_type == "set" else items
 
 
-def _parse_formatted(text: str, format_name: str) -> Value:
+def _parse_string_by_schema_format(text: str, format_name: str) -> Value:
     try:
         return _FORMAT_PARSERS[format_name](text)
     except (EvaluationError, ValueError) as error:
-        problem = f"{format_name} formatted string {describe_value(text)}: {error}"
+        problem = f"{format_name} formatted string {format_value_for_error(text)}: {error}"
         raise EvaluationError(f"Invalid {problem}") from None
 
 
-def _parse_wordy_duration(text: str) -> Duration:
+def _parse_duration_with_unit_names(text: str) -> Duration:
     """Parse a Go duration, or one such as `1d` or `3 weeks`, like `strfmt.ParseDuration`."""
     try:
         return parse_duration(text)
     except EvaluationError:
         terms = [
-            (int(count), _unit_nanoseconds(unit.lower()))
+            (int(count), _nanoseconds_per_unit(unit.lower()))
             for count, unit in _WORDY_TERM.findall(text)
         ]
         if not any(unit for _, unit in terms):
@@ -123,30 +127,30 @@ def _parse_wordy_duration(text: str) -> Duration:
         return Duration(sum(count * unit for count, unit in terms))
 
 
-def _unit_nanoseconds(unit: str) -> int:
+def _nanoseconds_per_unit(unit: str) -> int:
     short = next((short for word, short in _UNIT_PREFIXES.items() if unit.startswith(word)), unit)
     return _SHORT_UNITS.get(short, 0)
 
 
-def _decode_bytes(text: str) -> bytes:
-    spend(len(text) // _STEPS_PER_VALUE)
+def _decode_base64_bytes(text: str) -> bytes:
+    spend_steps(len(text) // _STEPS_PER_VALUE)
     return decode_base64(text)
 
 
 _FORMAT_PARSERS: Final[Mapping[str, Callable[[str], Value]]] = {
-    "byte": _decode_bytes,
+    "byte": _decode_base64_bytes,
     "date": lambda text: parse_timestamp(f"{text}T00:00:00Z"),
     "date-time": lambda text: parse_timestamp(text.upper()),
-    "duration": _parse_wordy_duration,
+    "duration": _parse_duration_with_unit_names,
 }
 
 
-class _ObjectValue(CustomMap):
+class _ObjectValue(MapWithCustomOperators):
     """A JSON object with a schema as a CEL value. Fields are converted lazily, and cached."""
 
     __slots__ = ("_schema", "_shows_unknown", "json")
 
-    def __init__(self, fields: Object, schema: SchemaNode, *, shows_unknown: bool) -> None:
+    def __init__(self, fields: Object, schema: CelSchemaNode, *, shows_unknown: bool) -> None:
         self.json = fields
         self._schema = schema
         self._shows_unknown = shows_unknown
@@ -162,15 +166,15 @@ class _ObjectValue(CustomMap):
         return len(self.json)
 
     def __iter__(self) -> Iterator[str]:
-        spend(_STEPS_PER_VALUE * len(self.json))
+        spend_steps(_STEPS_PER_VALUE * len(self.json))
         for name, value in self.json.items():
             if name in self._schema.properties and value is not None:
                 yield escape_field_name(name)
-            elif self._is_visible_without_schema and value is not None:
+            elif self._exposes_unknown_fields and value is not None:
                 yield name
 
     @property
-    def _is_visible_without_schema(self) -> bool:
+    def _exposes_unknown_fields(self) -> bool:
         source = self._schema.source
         keeps_unknown = source.get("x-kubernetes-preserve-unknown-fields") or source.get(
             "additionalProperties"
@@ -182,15 +186,15 @@ class _ObjectValue(CustomMap):
         value = self.json.get(name)
         if value is None:
             return MISSING
-        if (schema := self._schema.find_property(name)) is not None:
+        if (schema := self._schema.find_property_schema(name)) is not None:
             return to_cel_value(value, schema, shows_unknown=self._shows_unknown)
-        return value if self._is_visible_without_schema else MISSING
+        return value if self._exposes_unknown_fields else MISSING
 
     def equals(self, other: dict[Value, Value]) -> bool:
         """Compare the known fields as CEL values, and the unknown ones as JSON."""
         if not isinstance(other, _ObjectValue):
             return super().equals(other)
-        spend(_STEPS_PER_VALUE * len(self))
+        spend_steps(_STEPS_PER_VALUE * len(self))
         return all(
             equals(self.field(name), other.field(name))
             if name in self._schema.properties
@@ -199,33 +203,33 @@ class _ObjectValue(CustomMap):
         )
 
 
-class _SetList(CustomList):
+class _ListTypeSetValue(ListWithCustomOperators):
     """A list with `x-kubernetes-list-type: set`. `+` is the union."""
 
     __slots__ = ()
 
     def equals(self, other: list[Value]) -> bool:
         """Compare the items in any order."""
-        if _are_hashable(self, other):
+        if _are_all_items_hashable(self, other):
             return set(self) == set(other)
         return all(list_contains(other, item) for item in self)
 
     def concatenate(self, other: list[Value]) -> list[Value]:
         """Append the items that this list does not have."""
-        if _are_hashable(self, other):
-            return _SetList(dict.fromkeys([*self, *other]))
-        union = _SetList(self)
+        if _are_all_items_hashable(self, other):
+            return _ListTypeSetValue(dict.fromkeys([*self, *other]))
+        union = _ListTypeSetValue(self)
         for item in other:
             if not list_contains(union, item):
                 union.append(item)
         return union
 
 
-def _are_hashable(*lists: list[Value]) -> bool:
+def _are_all_items_hashable(*lists: list[Value]) -> bool:
     return all(type(item) in KEY_CLASSES for items in lists for item in items)
 
 
-class _MapList(CustomList):
+class _ListTypeMapValue(ListWithCustomOperators):
     """A list with `x-kubernetes-list-type: map`. `+` replaces the items with the same keys."""
 
     __slots__ = ("_keys",)
@@ -234,21 +238,25 @@ class _MapList(CustomList):
         super().__init__(items)
         self._keys = keys
 
-    def _index(self, items: list[Value]) -> dict[tuple[Value, ...], Value]:
-        spend(_STEPS_PER_VALUE * len(items) * len(self._keys))
+    def _index_items_by_map_keys(self, items: list[Value]) -> dict[tuple[Value, ...], Value]:
+        spend_steps(_STEPS_PER_VALUE * len(items) * len(self._keys))
         names = [escape_field_name(key) for key in self._keys]
-        return {tuple(_scalar_field(item, name) for name in names): item for item in items}
+        return {
+            tuple(_get_scalar_field_value(item, name) for name in names): item for item in items
+        }
 
     def equals(self, other: list[Value]) -> bool:
         """Compare the items that have the same keys."""
-        own, others = self._index(self), self._index(other)
+        own, others = self._index_items_by_map_keys(self), self._index_items_by_map_keys(other)
         return own.keys() == others.keys() and all(equals(own[key], others[key]) for key in own)
 
     def concatenate(self, other: list[Value]) -> list[Value]:
         """Merge the lists by their keys."""
-        return _MapList(list(self._index([*self, *other]).values()), self._keys)
+        return _ListTypeMapValue(
+            list(self._index_items_by_map_keys([*self, *other]).values()), self._keys
+        )
 
 
-def _scalar_field(item: Value, name: str) -> Value:
-    value = find_entry(item, name) if isinstance(item, dict) else MISSING
+def _get_scalar_field_value(item: Value, name: str) -> Value:
+    value = find_map_value(item, name) if isinstance(item, dict) else MISSING
     return MISSING if isinstance(value, (list, dict)) else value

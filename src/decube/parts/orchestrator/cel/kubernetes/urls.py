@@ -7,11 +7,14 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 from urllib.parse import quote_from_bytes, unquote, unquote_plus, unquote_to_bytes
 
-from decube.parts.orchestrator.cel.kubernetes.parsing import declare_parser, quote
-from decube.parts.orchestrator.cel.language.costs import estimate_copying_first
+from decube.parts.orchestrator.cel.kubernetes.parsing import (
+    declare_string_parsing_functions,
+    quote_like_go,
+)
+from decube.parts.orchestrator.cel.language.costs import estimate_string_copy_cost
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.types import STRING, list_of, map_of, struct
+from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.types import STRING, list_type_of, map_type_of, struct
 from decube.parts.orchestrator.cel.language.values import EvaluationError, OpaqueValue
 
 URL: Final = struct("kubernetes.URL")
@@ -37,28 +40,28 @@ class UrlValue(OpaqueValue):
     query: str = field(default="", compare=False)
 
 
-def request_uri_error(text: str) -> str:
+def request_uri_parse_error(text: str) -> str:
     """Return the error of Go's `url.ParseRequestURI`, or ""."""
     try:
-        _split(text)
+        _split_url(text)
     except ValueError as error:
-        return f"parse {quote(text)}: {error}"
+        return f"parse {quote_like_go(text)}: {error}"
     return ""
 
 
-def _parse(text: str) -> UrlValue:
-    if problem := request_uri_error(text):
+def _parse_url(text: str) -> UrlValue:
+    if problem := request_uri_parse_error(text):
         raise EvaluationError(f"URL parse error during conversion from string: {problem}")
     without_fragment, mark, fragment = text.partition("#")
     try:
-        url = _split(without_fragment, may_omit_scheme=True)
+        url = _split_url(without_fragment, may_omit_scheme=True)
         return replace(url, rest=f"{url.rest}{mark}{fragment}" if fragment else url.rest)
     except ValueError as error:
-        problem = f"parse {quote(without_fragment)}: {error}"
+        problem = f"parse {quote_like_go(without_fragment)}: {error}"
         raise EvaluationError(f"URL parse error during conversion from string: {problem}") from None
 
 
-def _split(text: str, *, may_omit_scheme: bool = False) -> UrlValue:
+def _split_url(text: str, *, may_omit_scheme: bool = False) -> UrlValue:
     """Split an absolute URL or path. With `may_omit_scheme`, `//a/b` has a host."""
     if _CONTROL_CHARACTER.search(text):
         raise ValueError("net/url: invalid control character in URL")
@@ -74,7 +77,7 @@ def _split(text: str, *, may_omit_scheme: bool = False) -> UrlValue:
     if path.startswith("//") and (scheme or (may_omit_scheme and not path.startswith("///"))):
         authority, slash, path = path[2:].partition("/")
         host, path = _parse_authority(authority), slash + path
-    _require_valid_escapes(path)
+    _require_valid_percent_escapes(path)
     return UrlValue(scheme, rest, host, path, query)
 
 
@@ -85,25 +88,25 @@ def _parse_authority(authority: str) -> str:
         raise ValueError("missing ']' in host")
     port = host[host.rfind(":") :] if ":" in host else ""
     if not _PORT.fullmatch(port := host.rpartition("]")[2] if host.startswith("[") else port):
-        raise ValueError(f"invalid port {quote(port)} after host")
-    _require_valid_escapes(host)
+        raise ValueError(f"invalid port {quote_like_go(port)} after host")
+    _require_valid_percent_escapes(host)
     if match := _ESCAPED_ASCII.search(host):
-        raise ValueError(f"invalid URL escape {quote(match[0])}")
+        raise ValueError(f"invalid URL escape {quote_like_go(match[0])}")
     if match := _BAD_HOST_CHARACTER.search(host):
-        raise ValueError(f"invalid character {quote(match[0])} in host name")
+        raise ValueError(f"invalid character {quote_like_go(match[0])} in host name")
     if not _USER.fullmatch(user):
         raise ValueError("net/url: invalid userinfo")
-    _require_valid_escapes(user)
+    _require_valid_percent_escapes(user)
     return unquote(host)
 
 
-def _require_valid_escapes(text: str) -> None:
+def _require_valid_percent_escapes(text: str) -> None:
     if match := _BAD_ESCAPE.search(text):
-        raise ValueError(f"invalid URL escape {quote(match[0])}")
+        raise ValueError(f"invalid URL escape {quote_like_go(match[0])}")
 
 
 def _hostname_and_port(url: UrlValue) -> tuple[str, str]:
-    spend(len(url.host))
+    spend_steps(len(url.host))
     hostname, colon, port = url.host.rpartition(":")
     if not colon or not _PORT.fullmatch(f":{port}"):
         hostname, port = url.host, ""
@@ -111,14 +114,14 @@ def _hostname_and_port(url: UrlValue) -> tuple[str, str]:
 
 
 def _escaped_path(url: UrlValue) -> str:
-    spend(len(url.path))
+    spend_steps(len(url.path))
     if _ESCAPED_PATH.fullmatch(url.path):
         return url.path
     return quote_from_bytes(unquote_to_bytes(url.path), safe="$&+,/:;=@")
 
 
 def _parse_query(url: UrlValue) -> dict[str, list[str]]:
-    spend(5 * len(url.query))
+    spend_steps(5 * len(url.query))
     values: dict[str, list[str]] = {}
     for pair in url.query.split("&"):
         if pair and ";" not in pair and not _BAD_ESCAPE.search(pair):
@@ -127,14 +130,14 @@ def _parse_query(url: UrlValue) -> dict[str, list[str]]:
     return values
 
 
-_URL, _IS_URL = declare_parser("url", "isURL", URL, _parse)
+_URL, _IS_URL = declare_string_parsing_functions("url", "isURL", URL, _parse_url)
 OVERLOADS: Final = (
-    replace(_URL, estimate=estimate_copying_first),
+    replace(_URL, estimate=estimate_string_copy_cost),
     replace(_IS_URL, cost=None, estimate=None),
     MemberOverload("getScheme", [URL], STRING, lambda url: url.scheme),
     MemberOverload("getHost", [URL], STRING, lambda url: url.host),
     MemberOverload("getHostname", [URL], STRING, lambda url: _hostname_and_port(url)[0]),
     MemberOverload("getPort", [URL], STRING, lambda url: _hostname_and_port(url)[1]),
     MemberOverload("getEscapedPath", [URL], STRING, _escaped_path),
-    MemberOverload("getQuery", [URL], map_of(STRING, list_of(STRING)), _parse_query),
+    MemberOverload("getQuery", [URL], map_type_of(STRING, list_type_of(STRING)), _parse_query),
 )

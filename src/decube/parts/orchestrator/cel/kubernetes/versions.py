@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from typing import Final
 
 from decube.parts.orchestrator.cel.kubernetes.parsing import (
-    declare_comparisons,
-    declare_parser,
-    quote,
+    declare_comparison_functions,
+    declare_string_parsing_functions,
+    quote_like_go,
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, struct
 from decube.parts.orchestrator.cel.language.values import INT_MAX, EvaluationError, OpaqueValue
 
@@ -32,10 +32,10 @@ class SemverValue(OpaqueValue):
     prerelease: tuple[tuple[int, int, str], ...]
 
 
-def _parse(text: str, should_normalize: bool = False) -> SemverValue:  # noqa: FBT001, FBT002 - an operand
+def _parse_semver(text: str, should_normalize: bool = False) -> SemverValue:  # noqa: FBT001, FBT002 - an operand
     """Parse a semantic version like `blang/semver`. Normalization turns `v1.02` into `1.2.0`."""
     if should_normalize:
-        text = _normalize(text)
+        text = _normalize_semver(text)
     if not text:
         raise EvaluationError("Version string empty")
     parts = text.split(".", 2)
@@ -43,23 +43,23 @@ def _parse(text: str, should_normalize: bool = False) -> SemverValue:  # noqa: F
         raise EvaluationError("No Major.Minor.Patch elements found")
     rest, plus, build = parts[2].partition("+")
     parts[2], dash, prerelease = rest.partition("-")
-    numbers = tuple(map(_parse_number, _NUMBER_NAMES, parts))
-    identifiers = tuple(map(_parse_identifier, prerelease.split(".") if dash else ()))
+    numbers = tuple(map(_parse_version_number, _NUMBER_NAMES, parts))
+    identifiers = tuple(map(_parse_prerelease_identifier, prerelease.split(".") if dash else ()))
     for part in build.split(".") if plus else ():
         if not _IDENTIFIER.fullmatch(part):
-            problem = f"Invalid character(s) found in build meta data {quote(part)}"
+            problem = f"Invalid character(s) found in build meta data {quote_like_go(part)}"
             raise EvaluationError(problem if part else "Build meta data is empty")
     return SemverValue(numbers, identifiers)
 
 
-def _normalize(text: str) -> str:
-    parts = [_trim_zeros(part) for part in text.removeprefix("v").split(".", 2)]
+def _normalize_semver(text: str) -> str:
+    parts = [_trim_leading_zeros(part) for part in text.removeprefix("v").split(".", 2)]
     if len(parts) < len(_NUMBER_NAMES) and ("+" in parts[-1] or "-" in parts[-1]):
         raise EvaluationError("short version cannot contain PreRelease/Build meta data")
     return ".".join([*parts, "0", "0"][:3])
 
 
-def _trim_zeros(part: str) -> str:
+def _trim_leading_zeros(part: str) -> str:
     """Strip a version part's leading zeros. As upstream, prepend `0` if no digit is left first."""
     if len(part.encode()) <= 1:
         return part
@@ -67,41 +67,41 @@ def _trim_zeros(part: str) -> str:
     return trimmed if "1" <= trimmed[:1] <= "9" else f"0{trimmed}"
 
 
-def _parse_number(name: str, text: str) -> int:
+def _parse_version_number(name: str, text: str) -> int:
     if not _DIGITS.fullmatch(text):
-        raise EvaluationError(f"Invalid character(s) found in {name} number {quote(text)}")
+        raise EvaluationError(f"Invalid character(s) found in {name} number {quote_like_go(text)}")
     if _LEADING_ZEROS.match(text):
         raise EvaluationError(
-            f"{name.title()} number must not contain leading zeroes {quote(text)}"
+            f"{name.title()} number must not contain leading zeroes {quote_like_go(text)}"
         )
     if not text or len(text) > len(str(INT_MAX)) or int(text) > INT_MAX:
         problem = "value out of range" if text else "invalid syntax"
-        raise EvaluationError(f"strconv.ParseUint: parsing {quote(text)}: {problem}")
+        raise EvaluationError(f"strconv.ParseUint: parsing {quote_like_go(text)}: {problem}")
     return int(text)
 
 
-def _parse_identifier(text: str) -> tuple[int, int, str]:
+def _parse_prerelease_identifier(text: str) -> tuple[int, int, str]:
     if not _IDENTIFIER.fullmatch(text):
-        problem = f"Invalid character(s) found in prerelease {quote(text)}"
+        problem = f"Invalid character(s) found in prerelease {quote_like_go(text)}"
         raise EvaluationError(problem if text else "Prerelease is empty")
     if not text.isdigit():
         return 1, 0, text
     if _LEADING_ZEROS.match(text):
         raise EvaluationError(
-            f"Numeric PreRelease version must not contain leading zeroes {quote(text)}"
+            f"Numeric PreRelease version must not contain leading zeroes {quote_like_go(text)}"
         )
-    return 0, _parse_number("prerelease", text), ""
+    return 0, _parse_version_number("prerelease", text), ""
 
 
-def _sort_key(version: SemverValue) -> tuple[object, ...]:
-    spend(len(version.prerelease))
+def _semver_sort_key(version: SemverValue) -> tuple[object, ...]:
+    spend_steps(len(version.prerelease))
     return version.numbers, not version.prerelease, version.prerelease
 
 
 OVERLOADS: Final = (
-    *declare_parser("semver", "isSemver", SEMVER, _parse),
-    *declare_parser("semver", "isSemver", SEMVER, _parse, BOOL),
-    *declare_comparisons(SEMVER, _sort_key),
+    *declare_string_parsing_functions("semver", "isSemver", SEMVER, _parse_semver),
+    *declare_string_parsing_functions("semver", "isSemver", SEMVER, _parse_semver, BOOL),
+    *declare_comparison_functions(SEMVER, _semver_sort_key),
     MemberOverload("major", [SEMVER], INT, lambda version: version.numbers[0]),
     MemberOverload("minor", [SEMVER], INT, lambda version: version.numbers[1]),
     MemberOverload("patch", [SEMVER], INT, lambda version: version.numbers[2]),

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.plans import Frame, Plan
+from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.plans import CompiledExpression, EvaluationState
 from decube.parts.orchestrator.cel.language.values import (
     KEY_CLASSES,
     MISSING,
@@ -13,8 +13,8 @@ from decube.parts.orchestrator.cel.language.values import (
     NUMBER_CLASSES,
     EvaluationError,
     OptionalValue,
-    describe_value,
-    find_entry,
+    find_map_value,
+    format_value_for_error,
     type_of,
 )
 
@@ -22,96 +22,106 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.cel.language.values import Value
 
 
-def plan_variable(name: str) -> Plan:
+def compile_variable_lookup(name: str) -> CompiledExpression:
     """Compile a read of a top-level CEL variable, such as `self`."""
 
-    def run(frame: Frame) -> Value:
+    def run(frame: EvaluationState) -> Value:
         try:
             return frame.variables[name]
         except KeyError:
             raise EvaluationError(f"no such attribute(s): {name}") from None
 
-    return Plan(run, 1, root_cost=1)
+    return CompiledExpression(run, 1, root_cost=1)
 
 
-def plan_loop_variable(slot: int) -> Plan:
+def compile_loop_variable_lookup(slot: int) -> CompiledExpression:
     """Compile a read of a comprehension's loop variable."""
-    return Plan(lambda frame: frame.locals[slot], 1, root_cost=1)
+    return CompiledExpression(lambda frame: frame.locals[slot], 1, root_cost=1)
 
 
-def plan_bound_variable(slot: int, value: Plan, steps: int) -> Plan:
+def compile_bound_variable_lookup(
+    slot: int, value: CompiledExpression, steps: int
+) -> CompiledExpression:
     """Compile a read of a `cel.bind` variable, which is evaluated lazily on its first read."""
 
-    def run(frame: Frame) -> Value:
+    def run(frame: EvaluationState) -> Value:
         if frame.locals[slot] is MISSING:
-            spend(steps)
-            frame.charge(value.cost)
+            spend_steps(steps)
+            frame.add_cost_and_check_limit(value.cost)
             frame.locals[slot] = value.run(frame)
         return frame.locals[slot]
 
-    return Plan(run, 1, root_cost=1)
+    return CompiledExpression(run, 1, root_cost=1)
 
 
-def plan_index(operand: Plan, index: Plan) -> Plan:
+def compile_index_access(
+    operand: CompiledExpression, index: CompiledExpression
+) -> CompiledExpression:
     """Compile `operand[index]`, or `operand.field` as an index with a constant string."""
-    operand = _as_attribute(operand)
+    operand = _add_attribute_access_cost(operand)
     run_operand, run_index, name = operand.run, index.run, index.constant
 
-    def run_selection(frame: Frame) -> Value:
+    def evaluate_field_selection(frame: EvaluationState) -> Value:
         container = run_operand(frame)
         if isinstance(container, dict):
             try:
                 return container[name]
             except KeyError:
                 raise _missing_key_error(container, name) from None
-        return _get(container, name)
+        return _get_element_or_raise(container, name)
 
-    def run(frame: Frame) -> Value:
-        return _get(run_operand(frame), run_index(frame))
+    def run(frame: EvaluationState) -> Value:
+        return _get_element_or_raise(run_operand(frame), run_index(frame))
 
-    cost = operand.cost + 1 + index.nested_cost
-    return Plan(run_selection if type(name) is str else run, cost, operand.root_cost)
+    cost = operand.cost + 1 + index.cost_as_index_or_branch
+    return CompiledExpression(
+        evaluate_field_selection if type(name) is str else run, cost, operand.root_cost
+    )
 
 
-def plan_optional_index(operand: Plan, index: Plan) -> Plan:
+def compile_optional_index_access(
+    operand: CompiledExpression, index: CompiledExpression
+) -> CompiledExpression:
     """Compile `operand[?index]`, or any index on an optional. A missing value adds no cost."""
-    operand = _as_attribute(operand)
-    run_operand, run_index, index_cost = operand.run, index.run, index.nested_cost
+    operand = _add_attribute_access_cost(operand)
+    run_operand, run_index, index_cost = operand.run, index.run, index.cost_as_index_or_branch
 
-    def run(frame: Frame) -> Value:
+    def run(frame: EvaluationState) -> Value:
         container = run_operand(frame)
         if container is NONE:
             return NONE
         frame.cost += index_cost
-        value = _find(container, run_index(frame))
+        value = _find_element_by_key_or_index(container, run_index(frame))
         if value is MISSING:
             return NONE
         frame.cost += 1
         return OptionalValue(value)
 
-    return Plan(run, operand.cost, operand.root_cost)
+    return CompiledExpression(run, operand.cost, operand.root_cost)
 
 
-def plan_presence_test(operand: Plan, name: str) -> Plan:
+def compile_field_presence_test(operand: CompiledExpression, name: str) -> CompiledExpression:
     """Compile the field presence test `has(operand.name)`."""
     run_operand = operand.run
 
-    def run(frame: Frame) -> bool:
+    def run(frame: EvaluationState) -> bool:
         container = run_operand(frame)
         if container is NONE:
             frame.cost -= 1
             return False
-        return _find(container, name) is not MISSING
+        return _find_element_by_key_or_index(container, name) is not MISSING
 
-    return Plan(run, _as_attribute(operand).cost, root_cost=0)
-
-
-def _as_attribute(plan: Plan) -> Plan:
-    return Plan(plan.run, plan.cost + 1, root_cost=1) if plan.root_cost is None else plan
+    return CompiledExpression(run, _add_attribute_access_cost(operand).cost, root_cost=0)
 
 
-def _get(container: Value, key: Value) -> Value:
-    value = _find(container, key)
+def _add_attribute_access_cost(plan: CompiledExpression) -> CompiledExpression:
+    return (
+        CompiledExpression(plan.run, plan.cost + 1, root_cost=1) if plan.root_cost is None else plan
+    )
+
+
+def _get_element_or_raise(container: Value, key: Value) -> Value:
+    value = _find_element_by_key_or_index(container, key)
     if type(container) is OptionalValue:
         return NONE if value is MISSING else OptionalValue(value)
     if value is MISSING:
@@ -119,14 +129,14 @@ def _get(container: Value, key: Value) -> Value:
     return value
 
 
-def _find(container: Value, key: Value) -> Value:
+def _find_element_by_key_or_index(container: Value, key: Value) -> Value:
     """Return the value of a key or index, or `MISSING`, like `refQualify`."""
     if type(container) is OptionalValue:
         container = container.value
     if type(key) not in KEY_CLASSES:
         raise EvaluationError(f"invalid qualifier type: {type_of(key).name}")
     if isinstance(container, dict):
-        return find_entry(container, key)
+        return find_map_value(container, key)
     if not isinstance(container, list):
         return MISSING
     if type(key) not in NUMBER_CLASSES:
@@ -138,4 +148,4 @@ def _find(container: Value, key: Value) -> Value:
 
 def _missing_key_error(container: Value, key: Value) -> EvaluationError:
     problem = "index out of bounds" if isinstance(container, list) else "no such key"
-    return EvaluationError(f"{problem}: {describe_value(key)}")
+    return EvaluationError(f"{problem}: {format_value_for_error(key)}")

@@ -26,79 +26,81 @@ TRAVERSAL_FACTOR: Final = 0.1
 _PATTERN_FACTOR: Final = 0.25
 
 
-class Size(NamedTuple):
+class SizeRange(NamedTuple):
     """The minimum and maximum length of a string, list or map, for cost estimation."""
 
     min: int
     max: int
 
-    def plus(self, other: Size) -> Size:
+    def plus(self, other: SizeRange) -> SizeRange:
         """Return the size range of two concatenated values."""
-        return Size(min(self.min + other.min, UNBOUNDED), min(self.max + other.max, UNBOUNDED))
+        return SizeRange(min(self.min + other.min, UNBOUNDED), min(self.max + other.max, UNBOUNDED))
 
-    def times(self, other: Size) -> Size:
+    def times(self, other: SizeRange) -> SizeRange:
         """Return the product of two size ranges."""
-        return Size(min(self.min * other.min, UNBOUNDED), min(self.max * other.max, UNBOUNDED))
+        return SizeRange(min(self.min * other.min, UNBOUNDED), min(self.max * other.max, UNBOUNDED))
 
-    def union(self, other: Size) -> Size:
+    def union(self, other: SizeRange) -> SizeRange:
         """Return the smallest size range that covers both ranges."""
-        return Size(min(self.min, other.min), max(self.max, other.max))
+        return SizeRange(min(self.min, other.min), max(self.max, other.max))
 
 
-UNKNOWN_SIZE: Final = Size(0, UNBOUNDED)
+UNKNOWN_SIZE: Final = SizeRange(0, UNBOUNDED)
 
 
-class Operand(NamedTuple):
+class OperandSizeInfo(NamedTuple):
     """A function argument's syntax node and size range, for cost estimation."""
 
     node: Node
-    known_size: Size | None
-    item_size: Callable[[], Size]
+    known_size: SizeRange | None
+    item_size: Callable[[], SizeRange]
 
     @property
-    def size(self) -> Size:
+    def size(self) -> SizeRange:
         """The size of the operand, unbounded if it is unknown."""
         return self.known_size or UNKNOWN_SIZE
 
-    def constant_or(self, default: int, if_negative: int = 0) -> int:
+    def integer_literal_or_default(self, default: int, if_negative: int = 0) -> int:
         """Return the operand if it is an integer literal, and else a default."""
         if not isinstance(self.node, Constant) or type(self.node.value) is not int:
             return default
         return self.node.value if self.node.value >= 0 else if_negative
 
 
-class Estimate(NamedTuple):
+class CallCostEstimate(NamedTuple):
     """A call's worst-case cost, excluding its arguments, and its result's size if known."""
 
     cost: int
-    size: Size | None = None
+    size: SizeRange | None = None
 
 
-def scale(size: int, factor: float) -> int:
+def multiply_by_cost_factor(size: int, factor: float) -> int:
     """Multiply a size by a factor and round up, like `MultiplyByCostFactor`."""
     return min(math.ceil(size * factor), UNBOUNDED)
 
 
-def traversal_cost(length: int) -> int:
+def string_traversal_cost(length: int) -> int:
     """Return the CEL cost of scanning a string of the given length."""
     return math.ceil(length * TRAVERSAL_FACTOR)
 
 
-def pattern_cost(text_length: int, pattern_length: int) -> int:
+def regex_match_cost(text_length: int, pattern_length: int) -> int:
     """Return the cost of matching a string with a regular expression."""
-    return traversal_cost(text_length + 1) * scale(pattern_length, _PATTERN_FACTOR)
+    return string_traversal_cost(text_length + 1) * multiply_by_cost_factor(
+        pattern_length, _PATTERN_FACTOR
+    )
 
 
-def cost_of_reading_first(text: Value, *_: Value) -> int:
+def first_operand_traversal_cost(text: Value, *_: Value) -> int:
     """Return the runtime cost of a function that scans its first argument once."""
-    return traversal_cost(len(text))
+    return string_traversal_cost(len(text))
 
 
-def estimate_reading_first(operands: Sequence[Operand]) -> Estimate:
+def estimate_string_traversal_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     """Estimate the cost of a function that scans its first argument once."""
-    return Estimate(traversal_cost(operands[0].size.max))
+    return CallCostEstimate(string_traversal_cost(operands[0].size.max))
 
 
-def estimate_copying_first(operands: Sequence[Operand]) -> Estimate:
+def estimate_string_copy_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     """Estimate the cost of a function that scans its first argument and returns no more data."""
-    return Estimate(traversal_cost(operands[0].size.max), operands[0].size)
+    return CallCostEstimate(string_traversal_cost(operands[0].size.max), operands[0].size)

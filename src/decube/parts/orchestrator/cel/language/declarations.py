@@ -8,18 +8,18 @@ from typing import TYPE_CHECKING, ClassVar, Literal
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import Estimate, Operand
-    from decube.parts.orchestrator.cel.language.syntax import Call, Issue
+    from decube.parts.orchestrator.cel.language.costs import CallCostEstimate, OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue
     from decube.parts.orchestrator.cel.language.types import Type
     from decube.parts.orchestrator.cel.language.values import Value
 
 
-def _planned_separately(*_: Value) -> Value:
+def _placeholder_implementation(*_: Value) -> Value:
     raise AssertionError("the planner implements this operator")
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Overload:
+class FunctionOverload:
     """One signature of a global function or an operator, with its implementation and cost.
 
     The implementation gets values of the declared types, but must check the items of lists. It
@@ -30,14 +30,14 @@ class Overload:
     function: str
     parameters: Sequence[Type]
     result: Type
-    implementation: Callable[..., Value] = _planned_separately
+    implementation: Callable[..., Value] = _placeholder_implementation
     _: KW_ONLY
     cost: Callable[..., int] | None = None
     """Returns the actual cost for the operands. Without it, a call costs 1."""
     is_always_charged: bool = False
     """Whether `cost` also applies if `dyn` operands leave the choice of the overload open."""
-    estimate: Callable[[Sequence[Operand]], Estimate] | None = None
-    check_literals: Callable[[Call], Issue | None] | None = None
+    estimate: Callable[[Sequence[OperandSizeInfo]], CallCostEstimate] | None = None
+    check_literals: Callable[[Call], CompileIssue | None] | None = None
     """Finds an error in literal operands, such as in `duration('1 day')`."""
     compile_pattern: Callable[[str], object] | None = None
     """Compiles the second operand, which is done with the expression if it is a constant."""
@@ -45,7 +45,7 @@ class Overload:
     """What the error "no such overload" names, as in cel-go."""
 
 
-class MemberOverload(Overload):
+class MemberOverload(FunctionOverload):
     """An overload that is called as `receiver.function(…)`. The receiver is its first parameter."""
 
     __slots__ = ()
@@ -56,7 +56,7 @@ class MemberOverload(Overload):
 class Environment:
     """The variables, functions and types available to a CEL expression, like `cel.Env`."""
 
-    functions: Mapping[str, tuple[Overload, ...]] = field(default_factory=dict)
+    functions: Mapping[str, tuple[FunctionOverload, ...]] = field(default_factory=dict)
     variables: Mapping[str, Type] = field(default_factory=dict)
     type_names: Mapping[str, Type] = field(default_factory=dict)
     find_struct: Callable[[str], Type | None] = lambda _: None
@@ -64,7 +64,7 @@ class Environment:
     checks_literals: bool = True
     """Whether lists of mixed types and invalid literal operands are errors."""
 
-    def with_functions(self, overloads: Iterable[Overload]) -> Environment:
+    def with_functions(self, overloads: Iterable[FunctionOverload]) -> Environment:
         """Return this environment with more overloads."""
         functions = dict(self.functions)
         for overload in overloads:
@@ -79,6 +79,6 @@ class Environment:
         """Return this environment with more variables."""
         return replace(self, variables={**self.variables, **variables})
 
-    def candidates_of(self, call: Call) -> list[Overload]:
+    def candidate_overloads_for_call(self, call: Call) -> list[FunctionOverload]:
         """Return the overloads that match a call according to the type checker."""
         return [self.functions[call.function][position] for position in call.candidates]

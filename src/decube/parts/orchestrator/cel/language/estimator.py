@@ -18,38 +18,38 @@ from decube.parts.orchestrator.cel.language.costs import (
     LITERAL_COSTS,
     UNBOUNDED,
     UNKNOWN_SIZE,
-    Estimate,
-    Operand,
-    Size,
+    CallCostEstimate,
+    OperandSizeInfo,
+    SizeRange,
 )
 from decube.parts.orchestrator.cel.language.syntax import (
-    Aggregate,
-    Bind,
     Call,
+    CollectionLiteral,
     Comprehension,
     Constant,
+    FieldSelection,
     Node,
-    Select,
+    VariableBinding,
 )
 from decube.parts.orchestrator.cel.language.types import SCALARS
-from decube.parts.orchestrator.cel.language.values import size_of
+from decube.parts.orchestrator.cel.language.values import value_size_for_cost
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.parts.orchestrator.cel.language.declarations import Environment, Overload
+    from decube.parts.orchestrator.cel.language.declarations import Environment, FunctionOverload
 
-    SizeOfPath = Callable[[Sequence[str]], Size | None]
+    SizeOfPath = Callable[[Sequence[str]], SizeRange | None]
 
-_ONE: Final = Size(1, 1)
+_ONE: Final = SizeRange(1, 1)
 
 
 def estimate_cost(root: Node, environment: Environment, size_of_path: SizeOfPath) -> int:
     """Return the worst-case cost of a CEL expression, capped at `UNBOUNDED`."""
-    return min(_Estimator(environment, size_of_path).cost(root), UNBOUNDED)
+    return min(_CostEstimator(environment, size_of_path).cost(root), UNBOUNDED)
 
 
-class _Path(NamedTuple):
+class _FieldPath(NamedTuple):
     """A field path that emulates a Go slice: the first `length` names of a shared array.
 
     cel-go extends paths with `append`, so sibling paths overwrite each other when the array has
@@ -63,144 +63,155 @@ class _Path(NamedTuple):
     def names(self) -> list[str]:
         return self.array[: self.length]
 
-    def child(self, name: str) -> _Path:
+    def child(self, name: str) -> _FieldPath:
         array = self.array
         if self.length == len(array):
             array = array + [""] * max(1, len(array))
         array[self.length] = name
-        return _Path(array, self.length + 1)
+        return _FieldPath(array, self.length + 1)
 
 
-_NO_PATH: Final = _Path([], 0)
+_NO_PATH: Final = _FieldPath([], 0)
 
 
-class _EntrySizes(NamedTuple):
+class _KeyAndValueSizes(NamedTuple):
     """The sizes of the keys and values in a list or map that the expression builds."""
 
     kind: str
-    key: Size
-    value: Size
+    key: SizeRange
+    value: SizeRange
 
 
-class _Local(NamedTuple):
-    path: _Path
-    size: Size | None
-    entries: _EntrySizes | None = None
+class _LocalVariableSizes(NamedTuple):
+    path: _FieldPath
+    size: SizeRange | None
+    entries: _KeyAndValueSizes | None = None
 
 
-class _Estimator:
+class _CostEstimator:
     def __init__(self, environment: Environment, size_of_path: SizeOfPath) -> None:
         self._environment = environment
         self._size_of_path = size_of_path
-        self._locals: dict[str, _Local] = {}
-        self._paths: dict[Node, _Path] = {}
-        self._sizes: dict[Node, Size | None] = {}
-        self._entries: dict[Node, _EntrySizes | None] = {}
+        self._locals: dict[str, _LocalVariableSizes] = {}
+        self._paths: dict[Node, _FieldPath] = {}
+        self._sizes: dict[Node, SizeRange | None] = {}
+        self._entries: dict[Node, _KeyAndValueSizes | None] = {}
 
     def cost(self, node: Node) -> int:
         """Return the worst-case cost of a syntax node, and record its field path and size range."""
         if node.reference:
             local = self._locals.get(node.reference)
-            self._paths[node] = _Path([node.reference], 1) if local is None else local.path
+            self._paths[node] = _FieldPath([node.reference], 1) if local is None else local.path
             return 1
         cost = 0
         match node:
-            case Select():
-                cost = self._cost_of_select(node)
+            case FieldSelection():
+                cost = self._cost_of_field_selection(node)
             case Call():
                 cost = self._cost_of_call(node)
-            case Aggregate():
-                cost = self._cost_of_aggregate(node)
+            case CollectionLiteral():
+                cost = self._cost_of_collection_literal(node)
             case Comprehension():
                 cost = self._cost_of_comprehension(node)
-            case Bind():
+            case VariableBinding():
                 outer, cost = self._locals, LITERAL_COSTS["list"] + self.cost(node.value)
-                self._locals = {**outer, node.name: self._local_with_value(node.value)}
+                self._locals = {
+                    **outer,
+                    node.name: self._variable_sizes_from_initializer(node.value),
+                }
                 cost += self.cost(node.body)
                 self._locals = outer
-                self._copy_sizes(node, node.body)
+                self._copy_size_estimates(node, node.body)
         return cost
 
-    def _cost_of_select(self, node: Select) -> int:
+    def _cost_of_field_selection(self, node: FieldSelection) -> int:
         cost = self.cost(node.operand)
         if node.is_presence_test:
             return cost
-        self._paths[node] = self._path(node.operand).child(node.field)
+        self._paths[node] = self._field_path_of_node(node.operand).child(node.field)
         return cost + (node.operand.type.kind in ("map", "struct"))
 
     def _cost_of_call(self, call: Call) -> int:
         if call.function == "dyn":
             cost = 1 + self.cost(call.operands[0])
-            self._copy_sizes(call, call.operands[0])
+            self._copy_size_estimates(call, call.operands[0])
             return cost
         costs, known = {}, {}
         # The receiver comes last, which matters because paths overwrite each other.
         for node in (*call.operands[call.is_member :], *call.operands[: call.is_member]):
             costs[node] = self.cost(node)
-            known[node] = Operand(node, self._size(node), partial(self._item_size, node))
+            known[node] = OperandSizeInfo(
+                node, self._estimate_value_size(node), partial(self._estimate_list_item_size, node)
+            )
         operands = [known[node] for node in call.operands]
         if call.function in (syntax.AND, syntax.OR):
             return sum(costs.values())
         if call.function == syntax.CONDITIONAL:
             condition, if_true, if_false = call.operands
             self._sizes[call] = known[if_true].size.union(known[if_false].size)
-            self._entries[call] = self._union_of_entry_sizes(if_true, if_false)
+            self._entries[call] = self._merge_key_and_value_sizes(if_true, if_false)
             return costs[condition] + max(costs[if_true], costs[if_false])
-        return sum(costs.values()) + self._cost_of_overloads(call, operands)
+        return sum(costs.values()) + self._max_cost_of_overloads(call, operands)
 
-    def _cost_of_overloads(self, call: Call, operands: list[Operand]) -> int:
+    def _max_cost_of_overloads(self, call: Call, operands: list[OperandSizeInfo]) -> int:
         """Return the cost of a call's most expensive overload, and record its result's size."""
         cost, size = 0, None
-        for overload in self._environment.candidates_of(call):
-            estimate = Estimate(1) if overload.estimate is None else overload.estimate(operands)
+        for overload in self._environment.candidate_overloads_for_call(call):
+            estimate = (
+                CallCostEstimate(1) if overload.estimate is None else overload.estimate(operands)
+            )
             cost = max(cost, estimate.cost)
             if estimate.size is not None:
                 size = estimate.size.union(size or estimate.size)
             if call.function == syntax.ADD and estimate.size is not None:
-                self._entries[call] = self._union_of_entry_sizes(*call.operands)
+                self._entries[call] = self._merge_key_and_value_sizes(*call.operands)
             elif call.function == syntax.INDEX and not overload.parameters[0].is_optional:
-                size = self._record_index(call, overload)
-            size = size or self._size(call)
+                size = self._record_indexed_element_path(call, overload)
+            size = size or self._estimate_value_size(call)
         self._sizes[call] = size
         return cost
 
-    def _record_index(self, call: Call, overload: Overload) -> Size | None:
+    def _record_indexed_element_path(
+        self, call: Call, overload: FunctionOverload
+    ) -> SizeRange | None:
         step = "@items" if overload.parameters[0].kind == "list" else "@values"
-        self._paths[call] = self._path(call.operands[0]).child(step)
-        entries = self._entry_sizes(call.operands[0])
+        self._paths[call] = self._field_path_of_node(call.operands[0]).child(step)
+        entries = self._key_and_value_sizes(call.operands[0])
         return None if entries is None else entries.value
 
-    def _cost_of_aggregate(self, node: Aggregate) -> int:
+    def _cost_of_collection_literal(self, node: CollectionLiteral) -> int:
         cost = LITERAL_COSTS[node.kind]
-        keys = values = Size(UNBOUNDED if node.entries else 0, 0)
+        keys = values = SizeRange(UNBOUNDED if node.entries else 0, 0)
         for key, value, _ in node.entries:
             cost += (0 if key is None else self.cost(key)) + self.cost(value)
-            keys = keys.union(_ONE if key is None else self._size(key) or UNKNOWN_SIZE)
-            values = values.union(self._size(value) or UNKNOWN_SIZE)
+            keys = keys.union(
+                _ONE if key is None else self._estimate_value_size(key) or UNKNOWN_SIZE
+            )
+            values = values.union(self._estimate_value_size(value) or UNKNOWN_SIZE)
         if node.kind != "struct":
-            self._sizes[node] = Size(len(node.entries), len(node.entries))
-            self._entries[node] = _EntrySizes(
+            self._sizes[node] = SizeRange(len(node.entries), len(node.entries))
+            self._entries[node] = _KeyAndValueSizes(
                 node.kind, _ONE if node.kind == "list" else keys, values
             )
         return cost
 
     def _cost_of_comprehension(self, loop: Comprehension) -> int:
         outer, cost = self._locals, self.cost(loop.range) + self.cost(loop.initial)
-        accumulator = self._local_with_value(loop.initial)
-        variables = zip(loop.variables, self._loop_variables(loop), strict=True)
+        accumulator = self._variable_sizes_from_initializer(loop.initial)
+        variables = zip(loop.variables, self._loop_variable_sizes(loop), strict=True)
         self._locals = {**outer, syntax.ACCUMULATOR: accumulator, **dict(variables)}
         iteration_cost = min(self.cost(loop.condition) + self.cost(loop.step), UNBOUNDED)
         cost += self.cost(loop.result)
         self._locals = outer
-        count = self._size(loop.range) or UNKNOWN_SIZE
+        count = self._estimate_value_size(loop.range) or UNKNOWN_SIZE
         if isinstance(loop.initial, Constant):
             self._sizes[loop] = _ONE
         else:
-            self._sizes[loop], self._entries[loop] = count, self._entry_sizes(loop.step)
+            self._sizes[loop], self._entries[loop] = count, self._key_and_value_sizes(loop.step)
         return cost + count.max * iteration_cost
 
-    def _loop_variables(self, loop: Comprehension) -> list[_Local]:
-        entries, path = self._entry_sizes(loop.range), self._path(loop.range)
+    def _loop_variable_sizes(self, loop: Comprehension) -> list[_LocalVariableSizes]:
+        entries, path = self._key_and_value_sizes(loop.range), self._field_path_of_node(loop.range)
         is_list = (loop.range.type.kind if entries is None else entries.kind) == "list"
         key, value = (None, None) if entries is None else (entries.key, entries.value)
         steps = [("@indices", key), ("@items", value)]
@@ -208,24 +219,31 @@ class _Estimator:
             steps = [("@keys", key), ("@values", value)]
         if len(loop.variables) == 1:
             steps = [steps[is_list]]
-        return [_Local(path.child(step), size) for step, size in steps]
+        return [_LocalVariableSizes(path.child(step), size) for step, size in steps]
 
-    def _local_with_value(self, value: Node) -> _Local:
-        return _Local(self._path(value), self._size(value), self._entry_sizes(value))
+    def _variable_sizes_from_initializer(self, value: Node) -> _LocalVariableSizes:
+        return _LocalVariableSizes(
+            self._field_path_of_node(value),
+            self._estimate_value_size(value),
+            self._key_and_value_sizes(value),
+        )
 
-    def _copy_sizes(self, target: Node, source: Node) -> None:
-        self._sizes[target], self._entries[target] = self._size(source), self._entry_sizes(source)
+    def _copy_size_estimates(self, target: Node, source: Node) -> None:
+        self._sizes[target], self._entries[target] = (
+            self._estimate_value_size(source),
+            self._key_and_value_sizes(source),
+        )
 
-    def _path(self, node: Node) -> _Path:
+    def _field_path_of_node(self, node: Node) -> _FieldPath:
         return self._paths.get(node, _NO_PATH)
 
-    def _size(self, node: Node) -> Size | None:
+    def _estimate_value_size(self, node: Node) -> SizeRange | None:
         """Return the size of a value if it is known, like `computeSize`."""
         if (size := self._sizes.get(node)) is not None:
             return size
         if isinstance(node, Constant):
-            return Size(size_of(node.value), size_of(node.value))
-        if (names := self._path(node).names) and (size := self._size_of_path(names)):
+            return SizeRange(value_size_for_cost(node.value), value_size_for_cost(node.value))
+        if (names := self._field_path_of_node(node).names) and (size := self._size_of_path(names)):
             self._sizes[node] = size
             return size
         declared = node.type
@@ -236,16 +254,23 @@ class _Estimator:
         local = self._locals.get(node.reference)
         return None if local is None else local.size
 
-    def _item_size(self, node: Node) -> Size:
-        names = self._path(node).names
+    def _estimate_list_item_size(self, node: Node) -> SizeRange:
+        names = self._field_path_of_node(node).names
         return (self._size_of_path([*names, "@items"]) if names else None) or UNKNOWN_SIZE
 
-    def _entry_sizes(self, node: Node) -> _EntrySizes | None:
+    def _key_and_value_sizes(self, node: Node) -> _KeyAndValueSizes | None:
         local = self._locals.get(node.reference)
         return self._entries.get(node) if local is None else local.entries
 
-    def _union_of_entry_sizes(self, first_node: Node, second_node: Node) -> _EntrySizes | None:
-        first, second = self._entry_sizes(first_node), self._entry_sizes(second_node)
+    def _merge_key_and_value_sizes(
+        self, first_node: Node, second_node: Node
+    ) -> _KeyAndValueSizes | None:
+        first, second = (
+            self._key_and_value_sizes(first_node),
+            self._key_and_value_sizes(second_node),
+        )
         if first is None or second is None:
             return None
-        return _EntrySizes(first.kind, first.key.union(second.key), first.value.union(second.value))
+        return _KeyAndValueSizes(
+            first.kind, first.key.union(second.key), first.value.union(second.value)
+        )

@@ -6,7 +6,7 @@ import re
 import sys
 from typing import Final, NamedTuple
 
-from decube.parts.orchestrator.cel.language.syntax import CompileError, Issue
+from decube.parts.orchestrator.cel.language.syntax import CompileError, CompileIssue
 
 END: Final = "<EOF>"
 _ESCAPE: Final = (
@@ -55,7 +55,7 @@ def tokenize(source: str) -> list[Token]:
         kind, text = match.lastgroup or "", match[0]
         if kind == "invalid":
             message = f"Syntax error: token recognition error at: '{text}'"
-            raise CompileError(source, Issue(match.start(), message))
+            raise CompileError(source, CompileIssue(match.start(), message))
         if kind != "space":
             tokens.append(
                 Token(text if kind in ("symbol", "keyword") else kind, text, match.start())

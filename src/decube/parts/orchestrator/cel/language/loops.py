@@ -6,14 +6,18 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.cel.language.costs import LITERAL_COSTS
-from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, spend
-from decube.parts.orchestrator.cel.language.plans import Frame, Plan, plan_constant
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, spend_steps
+from decube.parts.orchestrator.cel.language.plans import (
+    CompiledExpression,
+    EvaluationState,
+    compile_constant,
+)
 from decube.parts.orchestrator.cel.language.values import (
     MISSING,
     NO_SUCH_OVERLOAD,
     EvaluationError,
-    describe_value,
-    require_key,
+    format_value_for_error,
+    require_valid_map_key,
     type_of,
 )
 
@@ -24,51 +28,53 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.cel.language.values import Value
 
 _STEPS_PER_BATCH: Final = 256
-_TRUE: Final = plan_constant(value=True)
+_TRUE: Final = compile_constant(value=True)
 
 
-class Loop(NamedTuple):
+class CompiledLoopParts(NamedTuple):
     """The compiled parts of a comprehension. `slots` locate its one or two loop variables."""
 
     kind: LoopKind
-    range: Plan
+    range: CompiledExpression
     slots: tuple[int, ...]
-    predicate: Plan | None
-    transform: Plan | None
+    predicate: CompiledExpression | None
+    transform: CompiledExpression | None
     steps_per_iteration: int
 
 
-def plan_loop(loop: Loop) -> Plan:
+def compile_comprehension_loop(loop: CompiledLoopParts) -> CompiledExpression:
     """Compile a CEL comprehension, such as `all` or `map`, to a Python loop."""
     if loop.kind in ("all", "exists"):
-        return Plan(_quantifier_closure(loop), loop.range.cost + 1)
+        return CompiledExpression(_all_or_exists_evaluator(loop), loop.range.cost + 1)
     if loop.kind == "exists_one":
-        count = _collector_closure(loop, _TRUE, 2)
-        return Plan(lambda frame: len(count(frame)) == 1, loop.range.cost + 2)
+        count = _filter_and_map_evaluator(loop, _TRUE, 2)
+        return CompiledExpression(lambda frame: len(count(frame)) == 1, loop.range.cost + 2)
     transform = loop.transform or _TRUE
     if loop.kind == "list":
         literal_cost = LITERAL_COSTS["list"] if transform.constant is MISSING else 0
-        return Plan(_collector_closure(loop, transform, 2 + literal_cost), loop.range.cost + 1)
+        return CompiledExpression(
+            _filter_and_map_evaluator(loop, transform, 2 + literal_cost), loop.range.cost + 1
+        )
     if loop.kind == "map":
         key_slot, run_value = loop.slots[0], transform.run
-        transform = Plan(
-            lambda frame: {require_key(frame.locals[key_slot]): run_value(frame)},
+        transform = CompiledExpression(
+            lambda frame: {require_valid_map_key(frame.locals[key_slot]): run_value(frame)},
             transform.cost + 1,
         )
-    collect = _collector_closure(loop, transform, 2)
-    return Plan(lambda frame: _merge_maps(collect(frame)), loop.range.cost + 1)
+    collect = _filter_and_map_evaluator(loop, transform, 2)
+    return CompiledExpression(lambda frame: _merge_maps(collect(frame)), loop.range.cost + 1)
 
 
-def _quantifier_closure(loop: Loop) -> Callable[[Frame], bool]:
+def _all_or_exists_evaluator(loop: CompiledLoopParts) -> Callable[[EvaluationState], bool]:
     """Return the evaluator of `all` or `exists`. An item that decides the result hides errors."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
     decisive = loop.kind == "exists"
     neutral, condition_cost = not decisive, 3 if decisive else 2
     run_predicate, iteration_cost = predicate.run, condition_cost + 1 + predicate.cost
 
-    def run(frame: Frame) -> bool:
+    def run(frame: EvaluationState) -> bool:
         failure, variables = None, frame.locals
-        items = iter(_iterate(loop, frame))
+        items = iter(_iterate_loop_range(loop, frame))
         for variables[slot] in items:
             frame.cost += iteration_cost
             if frame.cost > frame.cost_limit:
@@ -91,17 +97,17 @@ def _quantifier_closure(loop: Loop) -> Callable[[Frame], bool]:
     return run
 
 
-def _collector_closure(
-    loop: Loop, transform: Plan, step_cost: int
-) -> Callable[[Frame], list[Value]]:
+def _filter_and_map_evaluator(
+    loop: CompiledLoopParts, transform: CompiledExpression, step_cost: int
+) -> Callable[[EvaluationState], list[Value]]:
     """Return an evaluator that filters items by the loop's predicate and transforms them."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
     run_predicate, predicate_cost = predicate.run, predicate.cost
     run_transform, transform_cost = transform.run, step_cost + transform.cost
 
-    def run(frame: Frame) -> list[Value]:
+    def run(frame: EvaluationState) -> list[Value]:
         results, failure, variables = [], None, frame.locals
-        for variables[slot] in _iterate(loop, frame):
+        for variables[slot] in _iterate_loop_range(loop, frame):
             frame.cost += predicate_cost
             if frame.cost > frame.cost_limit:
                 raise CostLimitExceeded
@@ -123,22 +129,22 @@ def _collector_closure(
     return run
 
 
-def _iterate(loop: Loop, frame: Frame) -> Iterable[Value]:
+def _iterate_loop_range(loop: CompiledLoopParts, frame: EvaluationState) -> Iterable[Value]:
     """Iterate over a loop's list or map; with two loop variables, also bind each index or key."""
     container = loop.range.run(frame)
     if not isinstance(container, (list, dict)):
         raise EvaluationError(f"got '{type_of(container).name}', expected iterable type")
     items: Iterable[Value] = container
     if len(loop.slots) > 1:
-        items = _values_and_set_keys(container, frame.locals, loop.slots[0])
+        items = _iterate_values_and_bind_keys(container, frame.locals, loop.slots[0])
     steps = len(container) * loop.steps_per_iteration
     if steps > _STEPS_PER_BATCH:
-        return _metered(items, loop.steps_per_iteration)
-    spend(steps)
+        return _iterate_with_step_limit(items, loop.steps_per_iteration)
+    spend_steps(steps)
     return items
 
 
-def _values_and_set_keys(
+def _iterate_values_and_bind_keys(
     container: list[Value] | dict[Value, Value], variables: list[Value], key_slot: int
 ) -> Iterator[Value]:
     for key in range(len(container)) if isinstance(container, list) else container:
@@ -146,11 +152,11 @@ def _values_and_set_keys(
         yield container[key]
 
 
-def _metered(items: Iterable[Value], steps_per_item: int) -> Iterator[Value]:
+def _iterate_with_step_limit(items: Iterable[Value], steps_per_item: int) -> Iterator[Value]:
     """Yield items, and count them against the step limit in batches, as the loop may end early."""
     iterator, batch_size = iter(items), 1 + _STEPS_PER_BATCH // steps_per_item
     for first in iterator:
-        spend(batch_size * steps_per_item)
+        spend_steps(batch_size * steps_per_item)
         yield first
         yield from islice(iterator, batch_size - 1)
 
@@ -162,9 +168,11 @@ def _merge_maps(maps: list[Value]) -> dict[Value, Value]:
             raise EvaluationError(
                 f"{NO_SUCH_OVERLOAD}: cel.@mapInsert(map, {type_of(entries).name})"
             )
-        spend(len(entries))
+        spend_steps(len(entries))
         for key in entries:
             if key in merged:
-                raise EvaluationError(f"insert failed: key {describe_value(key)} already exists")
+                raise EvaluationError(
+                    f"insert failed: key {format_value_for_error(key)} already exists"
+                )
             merged[key] = entries[key]
     return merged

@@ -6,7 +6,7 @@ import copy
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.syntax import (
     ACCUMULATOR,
     ADD,
@@ -16,17 +16,17 @@ from decube.parts.orchestrator.cel.language.syntax import (
     MAP_INSERT,
     NOT_STRICTLY_FALSE,
     OR,
-    Aggregate,
-    Bind,
     Call,
+    CollectionLiteral,
+    CollectionLiteralEntry,
+    CompileIssue,
     Comprehension,
     Constant,
-    Entry,
-    Issue,
+    FieldSelection,
+    Identifier,
     LoopKind,
-    Name,
     Node,
-    Select,
+    VariableBinding,
     dotted_name,
 )
 
@@ -44,28 +44,30 @@ class MacroError(Exception):
 
     def __init__(self, argument: Node, message: str) -> None:
         super().__init__(message)
-        self.issue = Issue(argument.offset, message)
+        self.issue = CompileIssue(argument.offset, message)
 
 
 def expand_macro(call: Call) -> Node:
     """Return the expansion of a macro, or the call itself if it is none. Raises `MacroError`."""
     if not call.is_member:
-        return _expand_has(call) if (call.function, len(call.operands)) == ("has", 1) else call
+        return (
+            _expand_has_macro(call) if (call.function, len(call.operands)) == ("has", 1) else call
+        )
     expand = _MEMBER_MACROS.get((call.function, len(call.operands) - 1))
     return call if expand is None else expand(call)
 
 
-def _expand_has(call: Call) -> Node:
+def _expand_has_macro(call: Call) -> Node:
     (argument,) = call.operands
-    if not isinstance(argument, Select):
+    if not isinstance(argument, FieldSelection):
         raise MacroError(argument, "invalid argument to has() macro")
-    return Select(call.offset, argument.operand, argument.field, is_presence_test=True)
+    return FieldSelection(call.offset, argument.operand, argument.field, is_presence_test=True)
 
 
-def _variable_names(arguments: list[Node], message: str = _NOT_A_NAME) -> tuple[str, ...]:
+def _loop_variable_names(arguments: list[Node], message: str = _NOT_A_NAME) -> tuple[str, ...]:
     names: list[str] = []
     for argument in arguments:
-        if not isinstance(argument, Name):
+        if not isinstance(argument, Identifier):
             raise MacroError(argument, message)
         if argument.name in names:
             raise MacroError(argument, f"duplicate variable name: {argument.name}")
@@ -75,10 +77,10 @@ def _variable_names(arguments: list[Node], message: str = _NOT_A_NAME) -> tuple[
     return tuple(names)
 
 
-def _expand_quantifier(kind: LoopKind, call: Call) -> Node:
+def _expand_all_or_exists_macro(kind: LoopKind, call: Call) -> Node:
     """Expand `all`, `exists` or `exists_one`, with one or two variables."""
     at, (items, *variables, predicate) = call.offset, call.operands
-    accumulator = partial(Name, at, ACCUMULATOR)
+    accumulator = partial(Identifier, at, ACCUMULATOR)
     initial: bool | int
     condition: Node
     result: Node = accumulator()
@@ -93,75 +95,90 @@ def _expand_quantifier(kind: LoopKind, call: Call) -> Node:
         incremented = Call(at, ADD, [accumulator(), Constant(at, 1)])
         step = Call(at, CONDITIONAL, [predicate, incremented, accumulator()])
         result = Call(at, EQUALS, [accumulator(), Constant(at, 1)])
-    names = _variable_names(variables)
+    names = _loop_variable_names(variables)
     return Comprehension(
         at, kind, names, items, predicate, None, Constant(at, initial), condition, step, result
     )
 
 
-def _expand_transform(kind: LoopKind, variable_count: int, call: Call) -> Node:
+def _expand_map_or_transform_macro(kind: LoopKind, variable_count: int, call: Call) -> Node:
     """Expand the macros `map` and `transform…`, which take an optional filter predicate."""
     at, (items, *arguments, transform) = call.offset, call.operands
     message = "argument is not an identifier" if variable_count == 1 else _NOT_A_NAME
-    names = _variable_names(arguments[:variable_count], message)
+    names = _loop_variable_names(arguments[:variable_count], message)
     predicate = arguments[variable_count] if len(arguments) > variable_count else None
-    accumulator = partial(Name, at, ACCUMULATOR)
+    accumulator = partial(Identifier, at, ACCUMULATOR)
     if kind == "list":
-        step = Call(at, ADD, [accumulator(), Aggregate(at, "list", [Entry(None, transform)])])
+        step = Call(
+            at,
+            ADD,
+            [
+                accumulator(),
+                CollectionLiteral(at, "list", [CollectionLiteralEntry(None, transform)]),
+            ],
+        )
     elif kind == "map":
-        step = Call(at, MAP_INSERT, [accumulator(), Name(at, names[0]), transform])
+        step = Call(at, MAP_INSERT, [accumulator(), Identifier(at, names[0]), transform])
     else:
         step = Call(at, MAP_INSERT, [accumulator(), transform])
     if predicate is not None:
         step = Call(at, CONDITIONAL, [predicate, step, accumulator()])
-    initial = Aggregate(at, "list" if kind == "list" else "map", [])
+    initial = CollectionLiteral(at, "list" if kind == "list" else "map", [])
     condition = Constant(at, value=True)
     return Comprehension(
         at, kind, names, items, predicate, transform, initial, condition, step, accumulator()
     )
 
 
-def _expand_filter(call: Call) -> Node:
+def _expand_filter_macro(call: Call) -> Node:
     variable = call.operands[1]
-    return _expand_transform("list", 1, Call(call.offset, "map", [*call.operands, variable]))
+    return _expand_map_or_transform_macro(
+        "list", 1, Call(call.offset, "map", [*call.operands, variable])
+    )
 
 
-def _expand_sort_by(call: Call) -> Node:
+def _expand_sort_by_macro(call: Call) -> Node:
     at, (items, *arguments) = call.offset, call.operands
-    if isinstance(items, Constant) or (isinstance(items, Aggregate) and items.kind != "list"):
+    if isinstance(items, Constant) or (
+        isinstance(items, CollectionLiteral) and items.kind != "list"
+    ):
         message = (
             "sortBy can only be applied to a list, identifier, comprehension, call or select "
             "expression"
         )
         raise MacroError(items, message)
-    keys = _expand_transform("list", 1, Call(at, "map", [Name(at, _SORTED_LIST), *arguments]))
-    sort = Call(at, "@sortByAssociatedKeys", [Name(at, _SORTED_LIST), keys], is_member=True)
-    return Bind(at, _SORTED_LIST, items, sort)
+    keys = _expand_map_or_transform_macro(
+        "list", 1, Call(at, "map", [Identifier(at, _SORTED_LIST), *arguments])
+    )
+    sort = Call(at, "@sortByAssociatedKeys", [Identifier(at, _SORTED_LIST), keys], is_member=True)
+    return VariableBinding(at, _SORTED_LIST, items, sort)
 
 
-def _expand_optional_map(call: Call) -> Node:
+def _expand_opt_map_macro(call: Call) -> Node:
     """Expand `optMap` or `optFlatMap`, which evaluate their receiver twice."""
     at, (optional, variable, body) = call.offset, call.operands
     message = f"{call.function}() variable name must be a simple identifier"
-    (name,) = _variable_names([variable], message)
+    (name,) = _loop_variable_names([variable], message)
     node_count = sum(1 for _ in optional.descendants())
     if node_count > _COPIED_NODES_MAX:
         raise MacroError(optional, f"the receiver of {call.function}() is too large")
-    spend(node_count * _STEPS_PER_COPIED_NODE)
+    spend_steps(node_count * _STEPS_PER_COPIED_NODE)
     value = Call(at, "value", [copy.deepcopy(optional)], is_member=True)
-    mapped: Node = Bind(at, name, value, body)
+    mapped: Node = VariableBinding(at, name, value, body)
     if call.function == "optMap":
         mapped = Call(at, "optional.of", [mapped])
     has_value = Call(at, "hasValue", [optional], is_member=True)
     return Call(at, CONDITIONAL, [has_value, mapped, Call(at, "optional.none", [])])
 
 
-def _expand_bind(call: Call) -> Node:
+def _expand_bind_macro(call: Call) -> Node:
     namespace, variable, value, body = call.operands
     if dotted_name(namespace) != "cel":
         return call
-    (name,) = _variable_names([variable], "cel.bind() variable names must be simple identifiers")
-    return Bind(call.offset, name, value, body)
+    (name,) = _loop_variable_names(
+        [variable], "cel.bind() variable names must be simple identifiers"
+    )
+    return VariableBinding(call.offset, name, value, body)
 
 
 _QUANTIFIERS: Final[Mapping[str, LoopKind]] = {
@@ -178,19 +195,21 @@ _TRANSFORMS: Final[Mapping[str, tuple[LoopKind, int]]] = {
 }
 _MEMBER_MACROS: Final[Mapping[tuple[str, int], Callable[[Call], Node]]] = {
     **{
-        (name, variable_count + 1): partial(_expand_quantifier, kind)
+        (name, variable_count + 1): partial(_expand_all_or_exists_macro, kind)
         for name, kind in _QUANTIFIERS.items()
         for variable_count in (1, 2)
     },
     **{
-        (name, variable_count + expression_count): partial(_expand_transform, kind, variable_count)
+        (name, variable_count + expression_count): partial(
+            _expand_map_or_transform_macro, kind, variable_count
+        )
         for name, (kind, variable_count) in _TRANSFORMS.items()
         for expression_count in (1, 2)
     },
-    ("filter", 2): _expand_filter,
-    ("sortBy", 2): _expand_sort_by,
-    ("optMap", 2): _expand_optional_map,
-    ("optFlatMap", 2): _expand_optional_map,
-    ("bind", 3): _expand_bind,
+    ("filter", 2): _expand_filter_macro,
+    ("sortBy", 2): _expand_sort_by_macro,
+    ("optMap", 2): _expand_opt_map_macro,
+    ("optFlatMap", 2): _expand_opt_map_macro,
+    ("bind", 3): _expand_bind_macro,
 }
 """The macros by their name and number of arguments."""

@@ -2,7 +2,7 @@
 
 CEL's *cost* decides what Kubernetes accepts, but it does not limit time or memory: adding two lists
 costs 1, and comparing two objects costs the same however deep they are. So whatever does work in
-proportion to its input also calls `spend`, before it starts. The meter belongs to the thread,
+proportion to its input also calls `spend_steps`, before it starts. The meter belongs to the thread,
 because an evaluation never waits.
 """
 
@@ -24,24 +24,26 @@ class CostLimitExceeded(Exception):
         return "operation cancelled: actual cost limit exceeded"
 
 
-class _Meter(threading.local):
+class _RemainingStepCounter(threading.local):
     steps_left = sys.maxsize
     error: type[Exception] = CostLimitExceeded
 
 
-METER: Final = _Meter()
+METER: Final = _RemainingStepCounter()
 
 
-def spend(steps: int) -> None:
-    """Deduct steps from the CEL work budget. Raises the error of `limit_steps` once it runs out."""
+def spend_steps(steps: int) -> None:
+    """Deduct steps from the CEL work budget. Raises the budget's error once it runs out."""
     METER.steps_left = steps_left = METER.steps_left - steps
     if steps_left < 0:
         raise METER.error
 
 
 @contextmanager
-def limit_steps(steps: int, error: type[Exception] = CostLimitExceeded) -> Iterator[None]:
-    """Limit this thread's CEL work in a `with` block. `spend` raises `error` beyond the limit."""
+def limit_evaluation_steps(
+    steps: int, error: type[Exception] = CostLimitExceeded
+) -> Iterator[None]:
+    """Limit this thread's CEL work in a `with` block. Beyond it, `spend_steps` raises `error`."""
     previous = METER.steps_left, METER.error
     METER.steps_left, METER.error = steps, error
     try:

@@ -4,8 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.costs import traversal_cost
-from decube.parts.orchestrator.cel.language.plans import Frame, Plan, plan_constant
+from decube.parts.orchestrator.cel.language.costs import string_traversal_cost
+from decube.parts.orchestrator.cel.language.plans import (
+    CompiledExpression,
+    EvaluationState,
+    compile_constant,
+)
 from decube.parts.orchestrator.cel.language.values import (
     KEY_CLASSES,
     NO_SUCH_OVERLOAD,
@@ -13,7 +17,7 @@ from decube.parts.orchestrator.cel.language.values import (
     EvaluationError,
     OptionalValue,
     equals,
-    size_of,
+    value_size_for_cost,
 )
 
 if TYPE_CHECKING:
@@ -24,12 +28,14 @@ if TYPE_CHECKING:
 _FIXED_SIZE_CLASSES: Final = (int, bool, float)
 
 
-def plan_logical(operands: Sequence[Plan], *, decisive: bool) -> Plan:
+def compile_logical_and_or(
+    operands: Sequence[CompiledExpression], *, decisive: bool
+) -> CompiledExpression:
     """Compile `||` (`decisive` is true) or `&&`. An operand that decides it hides errors."""
     terms = [(operand.run, operand.cost) for operand in operands]
     neutral = not decisive
 
-    def run(frame: Frame) -> bool:
+    def run(frame: EvaluationState) -> bool:
         failure = None
         for run_term, cost in terms:
             frame.cost += cost
@@ -46,15 +52,17 @@ def plan_logical(operands: Sequence[Plan], *, decisive: bool) -> Plan:
             raise EvaluationError(failure)
         return neutral
 
-    return Plan(run, 0)
+    return CompiledExpression(run, 0)
 
 
-def plan_conditional(condition: Plan, if_true: Plan, if_false: Plan) -> Plan:
+def compile_ternary_conditional(
+    condition: CompiledExpression, if_true: CompiledExpression, if_false: CompiledExpression
+) -> CompiledExpression:
     """Compile `condition ? if_true : if_false`."""
     run_condition = condition.run
-    branches = [(branch.run, branch.nested_cost) for branch in (if_false, if_true)]
+    branches = [(branch.run, branch.cost_as_index_or_branch) for branch in (if_false, if_true)]
 
-    def run(frame: Frame) -> Value:
+    def run(frame: EvaluationState) -> Value:
         choice = run_condition(frame)
         if type(choice) is not bool:
             raise EvaluationError(NO_SUCH_OVERLOAD)
@@ -62,49 +70,57 @@ def plan_conditional(condition: Plan, if_true: Plan, if_false: Plan) -> Plan:
         frame.cost += cost
         return run_branch(frame)
 
-    return Plan(run, condition.cost, root_cost=0)
+    return CompiledExpression(run, condition.cost, root_cost=0)
 
 
-def plan_equality(left: Plan, right: Plan, *, is_negated: bool) -> Plan:
+def compile_equality_operator(
+    left: CompiledExpression, right: CompiledExpression, *, is_negated: bool
+) -> CompiledExpression:
     """Compile `==` or `!=`, whose cost depends on the size of the smaller operand."""
     run_left, run_right = left.run, right.run
 
-    def run(frame: Frame) -> bool:
+    def run(frame: EvaluationState) -> bool:
         first, second = run_left(frame), run_right(frame)
         first_class = type(first)
         if first_class is type(second):
             if first_class is str:
-                frame.cost += traversal_cost(min(len(first), len(second)))
+                frame.cost += string_traversal_cost(min(len(first), len(second)))
                 return (first == second) is not is_negated
             if first_class in _FIXED_SIZE_CLASSES:
                 frame.cost += 1
                 return (first == second) is not is_negated
-        frame.charge(traversal_cost(min(size_of(first), size_of(second))))
+        frame.add_cost_and_check_limit(
+            string_traversal_cost(min(value_size_for_cost(first), value_size_for_cost(second)))
+        )
         return equals(first, second) is not is_negated
 
-    return Plan(run, left.cost + right.cost)
+    return CompiledExpression(run, left.cost + right.cost)
 
 
-def plan_constant_membership(item: Plan, constants: list[Value]) -> Plan | None:
+def compile_in_constant_list(
+    item: CompiledExpression, constants: list[Value]
+) -> CompiledExpression | None:
     """Compile `item in [constants]` to a zero-cost lookup, if the constants allow it."""
     if not constants:
-        return plan_constant(value=False)
+        return compile_constant(value=False)
     if any(type(constant) not in KEY_CLASSES for constant in constants):
         return None
     # In Python, `True == 1`.
     members, run_item = {(type(value) is bool, value) for value in constants}, item.run
 
-    def run(frame: Frame) -> bool:
+    def run(frame: EvaluationState) -> bool:
         value = run_item(frame)
         return type(value) in KEY_CLASSES and (type(value) is bool, value) in members
 
-    return Plan(run, item.cost)
+    return CompiledExpression(run, item.cost)
 
 
-def plan_optional_default(optional: Plan, default: Plan, *, unwraps: bool) -> Plan:
+def compile_optional_or_default(
+    optional: CompiledExpression, default: CompiledExpression, *, unwraps: bool
+) -> CompiledExpression:
     """Compile `optional.orValue(default)` (`unwraps` is true) or `optional.or(default)`."""
 
-    def run(frame: Frame) -> Value:
+    def run(frame: EvaluationState) -> Value:
         value = optional.run(frame)
         if value is NONE:
             frame.cost += default.cost
@@ -113,4 +129,4 @@ def plan_optional_default(optional: Plan, default: Plan, *, unwraps: bool) -> Pl
             raise EvaluationError(NO_SUCH_OVERLOAD)
         return value.value if unwraps else value
 
-    return Plan(run, optional.cost)
+    return CompiledExpression(run, optional.cost)

@@ -5,26 +5,33 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language import attributes, operators, syntax
-from decube.parts.orchestrator.cel.language.calls import plan_call
+from decube.parts.orchestrator.cel.language.calls import compile_function_call
 from decube.parts.orchestrator.cel.language.costs import LITERAL_COSTS, UNBOUNDED
-from decube.parts.orchestrator.cel.language.loops import Loop, plan_loop
-from decube.parts.orchestrator.cel.language.plans import Frame, Plan, plan_constant
+from decube.parts.orchestrator.cel.language.loops import (
+    CompiledLoopParts,
+    compile_comprehension_loop,
+)
+from decube.parts.orchestrator.cel.language.plans import (
+    CompiledExpression,
+    EvaluationState,
+    compile_constant,
+)
 from decube.parts.orchestrator.cel.language.syntax import (
-    Aggregate,
-    Bind,
     Call,
+    CollectionLiteral,
     Comprehension,
     Constant,
+    FieldSelection,
     Node,
-    Select,
+    VariableBinding,
 )
 from decube.parts.orchestrator.cel.language.values import (
     MISSING,
     EvaluationError,
     OptionalValue,
     StructValue,
-    describe_value,
-    require_key,
+    format_value_for_error,
+    require_valid_map_key,
 )
 
 if TYPE_CHECKING:
@@ -36,90 +43,102 @@ if TYPE_CHECKING:
 _CONVERSIONS: Final = frozenset(
     {"bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"}
 )
-_OPERATORS: Final[Mapping[str, Callable[[list[Plan]], Plan]]] = {
-    syntax.AND: lambda operands: operators.plan_logical(operands, decisive=False),
-    syntax.OR: lambda operands: operators.plan_logical(operands, decisive=True),
-    syntax.CONDITIONAL: lambda operands: operators.plan_conditional(*operands),
-    syntax.EQUALS: lambda operands: operators.plan_equality(*operands, is_negated=False),
-    syntax.NOT_EQUALS: lambda operands: operators.plan_equality(*operands, is_negated=True),
-    syntax.OPTIONAL_SELECT: lambda operands: attributes.plan_optional_index(*operands),
-    syntax.OPTIONAL_INDEX: lambda operands: attributes.plan_optional_index(*operands),
-    "or": lambda operands: operators.plan_optional_default(*operands, unwraps=False),
-    "orValue": lambda operands: operators.plan_optional_default(*operands, unwraps=True),
+_OPERATORS: Final[Mapping[str, Callable[[list[CompiledExpression]], CompiledExpression]]] = {
+    syntax.AND: lambda operands: operators.compile_logical_and_or(operands, decisive=False),
+    syntax.OR: lambda operands: operators.compile_logical_and_or(operands, decisive=True),
+    syntax.CONDITIONAL: lambda operands: operators.compile_ternary_conditional(*operands),
+    syntax.EQUALS: lambda operands: operators.compile_equality_operator(
+        *operands, is_negated=False
+    ),
+    syntax.NOT_EQUALS: lambda operands: operators.compile_equality_operator(
+        *operands, is_negated=True
+    ),
+    syntax.OPTIONAL_SELECT: lambda operands: attributes.compile_optional_index_access(*operands),
+    syntax.OPTIONAL_INDEX: lambda operands: attributes.compile_optional_index_access(*operands),
+    "or": lambda operands: operators.compile_optional_or_default(*operands, unwraps=False),
+    "orValue": lambda operands: operators.compile_optional_or_default(*operands, unwraps=True),
 }
 
 
-class Planner:
+class ExpressionCompiler:
     """Compiles a type-checked syntax tree to closures, and counts its nodes and local variables."""
 
     def __init__(self, environment: Environment) -> None:
         self._environment = environment
-        self._locals: dict[str, Plan] = {}
+        self._locals: dict[str, CompiledExpression] = {}
         self.local_count = 0
         self.node_count = 0
         self.variables: set[str] = set()
         """The variables of the environment that the expression reads."""
 
-    def plan(self, node: Node) -> Plan:
+    def plan(self, node: Node) -> CompiledExpression:
         """Compile a syntax node. Raises `EvaluationError` if constant folding fails."""
         self.node_count += 1
         if node.reference:
-            return self._plan_reference(node.reference)
+            return self._compile_identifier(node.reference)
         match node:
             case Constant():
-                plan = plan_constant(node.value)
-            case Select(is_presence_test=True):
-                plan = attributes.plan_presence_test(self.plan(node.operand), node.field)
-            case Select():
-                plan = _plan_index(node.operand, self.plan(node.operand), plan_constant(node.field))
+                plan = compile_constant(node.value)
+            case FieldSelection(is_presence_test=True):
+                plan = attributes.compile_field_presence_test(self.plan(node.operand), node.field)
+            case FieldSelection():
+                plan = _compile_index_operator(
+                    node.operand, self.plan(node.operand), compile_constant(node.field)
+                )
             case Call():
-                plan = self._plan_call(node, list(map(self.plan, node.operands)))
-            case Aggregate():
-                plan = self._plan_aggregate(node)
+                plan = self._compile_call(node, list(map(self.plan, node.operands)))
+            case CollectionLiteral():
+                plan = self._compile_collection_literal(node)
             case Comprehension():
-                plan = self._plan_comprehension(node)
-            case Bind():
-                plan = self._plan_bind(node)
+                plan = self._compile_comprehension(node)
+            case VariableBinding():
+                plan = self._compile_variable_binding(node)
             case _:
                 raise AssertionError(f"the checker has not resolved {node}")
         return plan
 
-    def _plan_reference(self, reference: str) -> Plan:
+    def _compile_identifier(self, reference: str) -> CompiledExpression:
         if reference in self._locals:
             return self._locals[reference]
         name = reference.removeprefix(".")
         if name not in self._environment.variables:
-            return plan_constant(self._environment.type_names[name])
+            return compile_constant(self._environment.type_names[name])
         self.variables.add(name)
-        return attributes.plan_variable(name)
+        return attributes.compile_variable_lookup(name)
 
-    def _plan_call(self, call: Call, operands: list[Plan]) -> Plan:
+    def _compile_call(self, call: Call, operands: list[CompiledExpression]) -> CompiledExpression:
         if call.function in _OPERATORS:
             return _OPERATORS[call.function](operands)
         if call.function == syntax.INDEX:
-            return _plan_index(call.operands[0], *operands)
-        candidates = self._environment.candidates_of(call)
+            return _compile_index_operator(call.operands[0], *operands)
+        candidates = self._environment.candidate_overloads_for_call(call)
         if call.function == syntax.IN and len(candidates) == 1:
             item, items = operands
             if isinstance(items.constant, list) and (
-                lookup := operators.plan_constant_membership(item, items.constant)
+                lookup := operators.compile_in_constant_list(item, items.constant)
             ):
                 return lookup
-        plan = plan_call(candidates, self._environment.functions[call.function], operands)
+        plan = compile_function_call(
+            candidates, self._environment.functions[call.function], operands
+        )
         is_constant = call.function in _CONVERSIONS and operands[0].constant is not MISSING
-        return _fold(plan) if is_constant else plan
+        return _evaluate_at_compile_time(plan) if is_constant else plan
 
-    def _plan_aggregate(self, node: Aggregate) -> Plan:
+    def _compile_collection_literal(self, node: CollectionLiteral) -> CompiledExpression:
         entries = [
-            (plan_constant(index) if key is None else self.plan(key), self.plan(value), is_optional)
+            (
+                compile_constant(index) if key is None else self.plan(key),
+                self.plan(value),
+                is_optional,
+            )
             for index, (key, value, is_optional) in enumerate(node.entries)
         ]
         kind, declared = node.kind, node.type
 
-        def run(frame: Frame) -> Value:
+        def run(frame: EvaluationState) -> Value:
             fields: dict[Value, Value] = {}
             for key_plan, value_plan, is_optional in entries:
-                key, value = require_key(key_plan.run(frame)), value_plan.run(frame)
+                key, value = require_valid_map_key(key_plan.run(frame)), value_plan.run(frame)
                 fields[key] = _unwrap_optional_entry(value) if is_optional else value
                 if fields[key] is MISSING:
                     del fields[key]
@@ -128,51 +147,63 @@ class Planner:
             return fields if kind == "map" else StructValue(declared, fields)
 
         parts = [part for key, value, _ in entries for part in (key, value)]
-        plan = Plan(run, LITERAL_COSTS[kind] + sum(part.cost for part in parts))
+        plan = CompiledExpression(run, LITERAL_COSTS[kind] + sum(part.cost for part in parts))
         is_constant = kind != "struct" and all(part.constant is not MISSING for part in parts)
-        return _fold(plan) if is_constant else plan
+        return _evaluate_at_compile_time(plan) if is_constant else plan
 
-    def _plan_comprehension(self, node: Comprehension) -> Plan:
+    def _compile_comprehension(self, node: Comprehension) -> CompiledExpression:
         items, outer = self.plan(node.range), self._locals
-        slots = tuple(self._new_slot() for _ in node.variables)
-        variables = zip(node.variables, map(attributes.plan_loop_variable, slots), strict=True)
+        slots = tuple(self._allocate_local_variable_slot() for _ in node.variables)
+        variables = zip(
+            node.variables, map(attributes.compile_loop_variable_lookup, slots), strict=True
+        )
         self._locals, nodes_before = {**outer, **dict(variables)}, self.node_count
         predicate = None if node.predicate is None else self.plan(node.predicate)
         transform = None if node.transform is None else self.plan(node.transform)
         self._locals, steps = outer, 1 + self.node_count - nodes_before
-        return plan_loop(Loop(node.kind, items, slots, predicate, transform, steps))
+        return compile_comprehension_loop(
+            CompiledLoopParts(node.kind, items, slots, predicate, transform, steps)
+        )
 
-    def _plan_bind(self, node: Bind) -> Plan:
-        outer, slot, nodes_before = self._locals, self._new_slot(), self.node_count
+    def _compile_variable_binding(self, node: VariableBinding) -> CompiledExpression:
+        outer, slot, nodes_before = (
+            self._locals,
+            self._allocate_local_variable_slot(),
+            self.node_count,
+        )
         value = self.plan(node.value)
-        variable = attributes.plan_bound_variable(slot, value, self.node_count - nodes_before)
+        variable = attributes.compile_bound_variable_lookup(
+            slot, value, self.node_count - nodes_before
+        )
         self._locals = {**outer, node.name: variable}
         body = self.plan(node.body)
         self._locals = outer
 
-        def run(frame: Frame) -> Value:
+        def run(frame: EvaluationState) -> Value:
             frame.locals[slot] = MISSING
             return body.run(frame)
 
-        return Plan(run, body.cost)
+        return CompiledExpression(run, body.cost)
 
-    def _new_slot(self) -> int:
+    def _allocate_local_variable_slot(self) -> int:
         self.local_count += 1
         return self.local_count - 1
 
 
-def _plan_index(operand_node: Node, operand: Plan, index: Plan) -> Plan:
+def _compile_index_operator(
+    operand_node: Node, operand: CompiledExpression, index: CompiledExpression
+) -> CompiledExpression:
     if operand_node.type.is_optional:
-        return attributes.plan_optional_index(operand, index)
-    return attributes.plan_index(operand, index)
+        return attributes.compile_optional_index_access(operand, index)
+    return attributes.compile_index_access(operand, index)
 
 
-def _fold(plan: Plan) -> Plan:
-    return plan_constant(plan.run(Frame({}, 0, UNBOUNDED)))
+def _evaluate_at_compile_time(plan: CompiledExpression) -> CompiledExpression:
+    return compile_constant(plan.run(EvaluationState({}, 0, UNBOUNDED)))
 
 
 def _unwrap_optional_entry(value: Value) -> Value:
     if type(value) is not OptionalValue:
         message = "cannot initialize optional entry from non-optional value"
-        raise EvaluationError(f"{message} {describe_value(value)}")
+        raise EvaluationError(f"{message} {format_value_for_error(value)}")
     return value.value

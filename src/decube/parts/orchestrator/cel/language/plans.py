@@ -1,7 +1,7 @@
 """What the planner turns each node into: a closure, and the cost that running it always has.
 
-A closure does not count its own fixed cost. Whoever decides to run it adds `Plan.cost` to the
-frame, so that `a.b.c > 1` costs one addition instead of four.
+A closure does not count its own fixed cost. Whoever decides to run it adds
+`CompiledExpression.cost` to the frame, so that `a.b.c > 1` costs one addition instead of four.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.cel.language.values import Value
 
 
-class Frame:
+class EvaluationState:
     """The state of one CEL evaluation: its variables and its accumulated cost."""
 
     __slots__ = ("cost", "cost_limit", "locals", "variables")
@@ -28,17 +28,17 @@ class Frame:
         self.cost = 0
         self.cost_limit = cost_limit
 
-    def charge(self, cost: int) -> None:
+    def add_cost_and_check_limit(self, cost: int) -> None:
         """Add to the evaluation's accumulated cost. Raises `CostLimitExceeded` over the limit."""
         self.cost += cost
         if self.cost > self.cost_limit:
             raise CostLimitExceeded
 
 
-class Plan(NamedTuple):
+class CompiledExpression(NamedTuple):
     """A compiled CEL expression: a closure that evaluates it, and its fixed cost."""
 
-    run: Callable[[Frame], Value]
+    run: Callable[[EvaluationState], Value]
     cost: int
     root_cost: int | None = None
     """Set for what cel-go calls an *attribute*: a value with selections and indexes after it.
@@ -48,11 +48,11 @@ class Plan(NamedTuple):
     constant: Value = MISSING
 
     @property
-    def nested_cost(self) -> int:
+    def cost_as_index_or_branch(self) -> int:
         """The expression's fixed cost when it is used as an index or as a branch of `?:`."""
         return self.cost - (self.root_cost or 0)
 
 
-def plan_constant(value: Value) -> Plan:
+def compile_constant(value: Value) -> CompiledExpression:
     """Return a compiled expression that always evaluates to the given constant."""
-    return Plan(lambda _: value, 0, constant=value)
+    return CompiledExpression(lambda _: value, 0, constant=value)

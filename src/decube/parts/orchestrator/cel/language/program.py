@@ -1,8 +1,8 @@
 """Compiles and evaluates expressions.
 
-    checked = check_expression("self.all(x, x > 0)", environment)  # parser, checker
-    checked.estimate_cost(size_of_path)                            # estimator
-    Program(checked).evaluate({"self": [1, 2]}, cost_limit)        # planner
+    checked = parse_and_type_check("self.all(x, x > 0)", environment)  # parser, checker
+    checked.estimate_cost(size_of_path)                                # estimator
+    Program(checked).evaluate({"self": [1, 2]}, cost_limit)            # planner
 
 A program has no state, so threads can share it.
 """
@@ -13,11 +13,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.cel.language.checker import check_types
 from decube.parts.orchestrator.cel.language.estimator import estimate_cost
-from decube.parts.orchestrator.cel.language.meter import METER, CostLimitExceeded, spend
+from decube.parts.orchestrator.cel.language.meter import METER, CostLimitExceeded, spend_steps
 from decube.parts.orchestrator.cel.language.parser import parse
-from decube.parts.orchestrator.cel.language.planner import Planner
-from decube.parts.orchestrator.cel.language.plans import Frame
-from decube.parts.orchestrator.cel.language.syntax import CompileError, Issue
+from decube.parts.orchestrator.cel.language.planner import ExpressionCompiler
+from decube.parts.orchestrator.cel.language.plans import EvaluationState
+from decube.parts.orchestrator.cel.language.syntax import CompileError, CompileIssue
 from decube.parts.orchestrator.cel.language.types import TypeTooLarge
 from decube.parts.orchestrator.cel.language.values import EvaluationError
 
@@ -38,7 +38,7 @@ _STEPS_PER_COST: Final = 10
 _TOO_DEEP: Final = "max recursion depth exceeded"
 
 
-class CheckedExpression(NamedTuple):
+class TypeCheckedExpression(NamedTuple):
     """An expression without syntax and type errors."""
 
     root: Node
@@ -49,22 +49,26 @@ class CheckedExpression(NamedTuple):
         return estimate_cost(self.root, self.environment, size_of_path)
 
 
-def check_expression(source: str, environment: Environment) -> CheckedExpression:
-    """Parse and type-check an expression. Raises `CompileError`, and the errors of `spend`."""
-    spend(len(source) * _COMPILE_STEPS_PER_CHARACTER)
+def parse_and_type_check(source: str, environment: Environment) -> TypeCheckedExpression:
+    """Parse and type-check an expression. Raises `CompileError`, and like `spend_steps`."""
+    spend_steps(len(source) * _COMPILE_STEPS_PER_CHARACTER)
     try:
         root = parse(source)
-        issues = [Issue(-1, _TOO_DEEP)] if _is_too_deep(root) else check_types(root, environment)
+        issues = (
+            [CompileIssue(-1, _TOO_DEEP)]
+            if _is_nested_too_deeply(root)
+            else check_types(root, environment)
+        )
     except RecursionError:
-        issues = [Issue(-1, _TOO_DEEP)]
+        issues = [CompileIssue(-1, _TOO_DEEP)]
     except TypeTooLarge:
-        issues = [Issue(-1, "the expression builds a type with too many parts")]
+        issues = [CompileIssue(-1, "the expression builds a type with too many parts")]
     if issues:
         raise CompileError(source, *issues)
-    return CheckedExpression(root, environment)
+    return TypeCheckedExpression(root, environment)
 
 
-def _is_too_deep(root: Node) -> bool:
+def _is_nested_too_deeply(root: Node) -> bool:
     level = [root]
     for _ in range(_DEPTH_MAX):
         if not (level := [child for node in level for child in node.children()]):
@@ -72,7 +76,7 @@ def _is_too_deep(root: Node) -> bool:
     return True
 
 
-class Outcome(NamedTuple):
+class EvaluationResult(NamedTuple):
     """The result of an evaluation: a value or an error, and the actual cost."""
 
     value: Value
@@ -85,31 +89,31 @@ class Program:
 
     __slots__ = ("_local_count", "_plan", "_steps", "result_type", "variables")
 
-    def __init__(self, checked: CheckedExpression) -> None:
-        planner = Planner(checked.environment)
+    def __init__(self, checked: TypeCheckedExpression) -> None:
+        planner = ExpressionCompiler(checked.environment)
         self._plan = planner.plan(checked.root)
         self._local_count = planner.local_count
         self._steps = _STEPS_PER_EVALUATION + planner.node_count
         self.result_type = checked.root.type
         self.variables = frozenset(planner.variables)
 
-    def evaluate(self, variables: Mapping[str, Value], cost_limit: int) -> Outcome:
-        """Evaluate the expression. Raises only the error of an enclosing `limit_steps`."""
-        frame = Frame(variables, self._local_count, cost_limit)
+    def evaluate(self, variables: Mapping[str, Value], cost_limit: int) -> EvaluationResult:
+        """Evaluate the expression. Raises only like `spend_steps`, if a limit is active."""
+        frame = EvaluationState(variables, self._local_count, cost_limit)
         withheld_steps = max(0, METER.steps_left - cost_limit * _STEPS_PER_COST)
         METER.steps_left -= withheld_steps
         try:
-            spend(self._steps)
+            spend_steps(self._steps)
             frame.cost = self._plan.cost
             value = self._plan.run(frame)
-            frame.charge(0)
+            frame.add_cost_and_check_limit(0)
         except CostLimitExceeded:
-            return Outcome(None, CostLimitExceeded(), max(frame.cost, cost_limit + 1))
+            return EvaluationResult(None, CostLimitExceeded(), max(frame.cost, cost_limit + 1))
         except (EvaluationError, RecursionError) as error:
             message = _TOO_DEEP if isinstance(error, RecursionError) else str(error)
             is_over_limit = frame.cost > cost_limit
             failure = CostLimitExceeded() if is_over_limit else EvaluationError(message)
-            return Outcome(None, failure, frame.cost)
+            return EvaluationResult(None, failure, frame.cost)
         finally:
             METER.steps_left += withheld_steps
-        return Outcome(value, None, frame.cost)
+        return EvaluationResult(value, None, frame.cost)

@@ -35,7 +35,7 @@ class Node:
     offset: int
     type: Type = field(default=DYN, kw_only=True)
     reference: str = field(default="", kw_only=True)
-    """The variable or type that a `Name` or a dotted name refers to."""
+    """The variable or type that a `Identifier` or a dotted name refers to."""
 
     def children(self) -> Sequence[Node]:
         """Return the direct subexpressions."""
@@ -57,14 +57,14 @@ class Constant(Node):
 
 
 @dataclass(slots=True, eq=False)
-class Name(Node):
+class Identifier(Node):
     """An identifier."""
 
     name: str
 
 
 @dataclass(slots=True, eq=False)
-class Select(Node):
+class FieldSelection(Node):
     """`operand.field`, or `has(operand.field)`."""
 
     operand: Node
@@ -91,7 +91,7 @@ class Call(Node):
         return self.operands
 
 
-class Entry(NamedTuple):
+class CollectionLiteralEntry(NamedTuple):
     """An item of a list literal, or an entry of a map or struct literal, maybe marked with `?`."""
 
     key: Node | None
@@ -100,11 +100,11 @@ class Entry(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class Aggregate(Node):
+class CollectionLiteral(Node):
     """A list, map or struct literal. The keys of a struct are constants with its fields' names."""
 
     kind: Literal["list", "map", "struct"]
-    entries: list[Entry]
+    entries: list[CollectionLiteralEntry]
     struct_name: str = ""
 
     def children(self) -> Sequence[Node]:
@@ -113,7 +113,7 @@ class Aggregate(Node):
 
 
 @dataclass(slots=True, eq=False)
-class Bind(Node):
+class VariableBinding(Node):
     """`cel.bind(name, value, body)`. The value is evaluated when the body first needs it."""
 
     name: str
@@ -155,13 +155,13 @@ class Comprehension(Node):
 def dotted_name(node: Node) -> str:
     """Return the qualified name, such as `a.b.c`, that a syntax node spells, or ""."""
     fields = []
-    while isinstance(node, Select) and not node.is_presence_test:
+    while isinstance(node, FieldSelection) and not node.is_presence_test:
         fields.append(node.field)
         node = node.operand
-    return ".".join([node.name, *reversed(fields)]) if isinstance(node, Name) else ""
+    return ".".join([node.name, *reversed(fields)]) if isinstance(node, Identifier) else ""
 
 
-class Issue(NamedTuple):
+class CompileIssue(NamedTuple):
     """A syntax or type error at a source offset; -1 means the whole expression."""
 
     offset: int
@@ -171,15 +171,15 @@ class Issue(NamedTuple):
 class CompileError(Exception):
     """An expression has syntax or type errors. The text has cel-go's form, with the source."""
 
-    def __init__(self, source: str, *issues: Issue) -> None:
+    def __init__(self, source: str, *issues: CompileIssue) -> None:
         reported = sorted(issues[:_ISSUES_MAX], key=lambda issue: issue.offset)
-        lines = [_format_issue(source, issue) for issue in reported]
+        lines = [_format_error_with_source_line(source, issue) for issue in reported]
         if len(issues) > _ISSUES_MAX:
             lines.append(f"{len(issues) - _ISSUES_MAX} more errors were truncated")
         super().__init__("\n".join(lines))
 
 
-def _format_issue(source: str, issue: Issue) -> str:
+def _format_error_with_source_line(source: str, issue: CompileIssue) -> str:
     """Return an error with its line and a marker below it, like `Error.ToDisplayString`."""
     if issue.offset < 0:
         return f"ERROR: <input>:-1:0: {issue.message}"

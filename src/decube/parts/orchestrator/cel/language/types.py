@@ -74,17 +74,17 @@ class Type:
         return self.name == "optional_type"
 
 
-def list_of(item: Type) -> Type:
+def list_type_of(item: Type) -> Type:
     """Return the type `list(item)`."""
     return Type("list", "list", (item,))
 
 
-def map_of(key: Type, value: Type) -> Type:
+def map_type_of(key: Type, value: Type) -> Type:
     """Return the type `map(key, value)`."""
     return Type("map", "map", (key, value))
 
 
-def optional_of(value: Type) -> Type:
+def optional_type_of(value: Type) -> Type:
     """Return the type `optional_type(value)`."""
     return Type("opaque", "optional_type", (value,))
 
@@ -112,9 +112,9 @@ DYN: Final = Type("dyn", "dyn")
 ERROR: Final = Type("error", "!error!")
 """The type of an expression whose error is already reported. It matches every type."""
 TYPE: Final = Type("type", "type")
-LIST: Final = list_of(DYN)
-MAP: Final = map_of(DYN, DYN)
-OPTIONAL: Final = optional_of(DYN)
+LIST: Final = list_type_of(DYN)
+MAP: Final = map_type_of(DYN, DYN)
+OPTIONAL: Final = optional_type_of(DYN)
 A: Final = Type("variable", "A")
 B: Final = Type("variable", "B")
 """`A` and `B` are the type parameters in the declarations of functions."""

@@ -1,8 +1,8 @@
 """The values of CEL, and what all of them support: a type, a size, and equality.
 
 `bool`, `int`, `float`, `str`, `bytes`, `None`, `list` and `dict` stand for themselves, so JSON
-needs no conversion. Values never change. A map may compute its entries on demand (`CustomMap`), so
-code reads maps only with `len`, `for` and `[]`.
+needs no conversion. Values never change. A map may compute its entries on demand
+(`MapWithCustomOperators`), so code reads maps only with `len`, `for` and `[]`.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final, TypeAlias
 
 from decube.parts.orchestrator.cel.language import types
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.types import Type
 
 Value: TypeAlias = Any
@@ -72,7 +72,7 @@ class OptionalValue(OpaqueValue):
 NONE: Final = OptionalValue(MISSING)
 
 
-class CustomList(list[Value]):
+class ListWithCustomOperators(list[Value]):
     """The base class of CEL lists that override `==` and `+` when they are the left operand."""
 
     __slots__ = ()
@@ -86,7 +86,7 @@ class CustomList(list[Value]):
         raise NotImplementedError
 
 
-class CustomMap(dict[Value, Value]):
+class MapWithCustomOperators(dict[Value, Value]):
     """The base class of CEL maps with a custom type or equality, or with lazy entries."""
 
     __slots__ = ()
@@ -94,10 +94,10 @@ class CustomMap(dict[Value, Value]):
 
     def equals(self, other: dict[Value, Value]) -> bool:
         """Return whether a map of the same size is equal to this one."""
-        return type_of(other) == self.cel_type and _entries_equal(self, other)
+        return type_of(other) == self.cel_type and _map_entries_equal(self, other)
 
 
-class StructValue(CustomMap):
+class StructValue(MapWithCustomOperators):
     """The value of a struct literal, such as `Object.spec{replicas: 1}`."""
 
     def __init__(self, cel_type: Type, fields: dict[str, Value]) -> None:
@@ -127,11 +127,15 @@ def type_of(value: Value) -> Type:
     return _TYPES.get(type(value)) or value.cel_type
 
 
-def size_of(value: Value) -> int:
+def value_size_for_cost(value: Value) -> int:
     """Return the size of a value for CEL's cost calculation, like `actualSize`."""
     if isinstance(value, (str, bytes, list, dict)):
         return len(value)
-    return size_of(value.value) if type(value) is OptionalValue and value is not NONE else 1
+    return (
+        value_size_for_cost(value.value)
+        if type(value) is OptionalValue and value is not NONE
+        else 1
+    )
 
 
 def equals(left: Value, right: Value) -> bool:
@@ -140,32 +144,32 @@ def equals(left: Value, right: Value) -> bool:
     if left_class in NUMBER_CLASSES:
         return type(right) in NUMBER_CLASSES and bool(left == right)
     if isinstance(left, (list, dict)):
-        return _containers_equal(left, right)
+        return _lists_or_maps_equal(left, right)
     if left_class is not type(right):
         return False
     if left_class is OptionalValue:
         return equals(left.value, right.value)
     if left_class in (str, bytes) and len(left) > _COMPARED_CHARACTERS_PER_STEP:
-        spend(len(left) // _COMPARED_CHARACTERS_PER_STEP)
+        spend_steps(len(left) // _COMPARED_CHARACTERS_PER_STEP)
     return bool(left == right)
 
 
-def _containers_equal(left: list[Value] | dict[Value, Value], right: Value) -> bool:
+def _lists_or_maps_equal(left: list[Value] | dict[Value, Value], right: Value) -> bool:
     if not isinstance(right, list if isinstance(left, list) else dict) or len(left) != len(right):
         return False
-    spend(_STEPS_PER_COMPARISON * (1 + len(left)))
-    if isinstance(left, (CustomList, CustomMap)):
+    spend_steps(_STEPS_PER_COMPARISON * (1 + len(left)))
+    if isinstance(left, (ListWithCustomOperators, MapWithCustomOperators)):
         return left.equals(right)  # type: ignore[arg-type]
     if isinstance(left, list):
         return all(map(equals, left, right))
-    return _entries_equal(left, right)  # type: ignore[arg-type]
+    return _map_entries_equal(left, right)  # type: ignore[arg-type]
 
 
-def _entries_equal(left: dict[Value, Value], right: dict[Value, Value]) -> bool:
-    return all(equals(left[key], find_entry(right, key)) for key in left)
+def _map_entries_equal(left: dict[Value, Value], right: dict[Value, Value]) -> bool:
+    return all(equals(left[key], find_map_value(right, key)) for key in left)
 
 
-def find_entry(mapping: dict[Value, Value], key: Value) -> Value:
+def find_map_value(mapping: dict[Value, Value], key: Value) -> Value:
     """Return the value of a key in a map, or `MISSING`."""
     try:
         return mapping[key] if type(key) in KEY_CLASSES else MISSING
@@ -176,20 +180,20 @@ def find_entry(mapping: dict[Value, Value], key: Value) -> Value:
 def list_contains(items: list[Value], value: Value) -> bool:
     """Return whether a list contains a value, like CEL's `in` operator."""
     if type(value) is str:
-        spend(len(items) * (1 + len(value) // _COMPARED_CHARACTERS_PER_STEP) // 4)
+        spend_steps(len(items) * (1 + len(value) // _COMPARED_CHARACTERS_PER_STEP) // 4)
         return value in items
-    spend(_STEPS_PER_COMPARISON * len(items))
+    spend_steps(_STEPS_PER_COMPARISON * len(items))
     return any(equals(item, value) for item in items)
 
 
-def require_key(key: Value) -> Value:
+def require_valid_map_key(key: Value) -> Value:
     """Return the value if it is a valid map key, or else raise `EvaluationError`."""
     if type(key) not in KEY_CLASSES:
         raise EvaluationError(f"unsupported key type: {type_of(key).name}")
     return key
 
 
-def describe_value(value: Value) -> str:
+def format_value_for_error(value: Value) -> str:
     """Return a short text for a value in an error message."""
     if type(value) is bool:
         return "true" if value else "false"

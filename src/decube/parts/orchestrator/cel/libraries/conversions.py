@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language.costs import (
     UNBOUNDED,
-    Estimate,
-    Size,
-    cost_of_reading_first,
-    traversal_cost,
+    CallCostEstimate,
+    SizeRange,
+    first_operand_traversal_cost,
+    string_traversal_cost,
 )
-from decube.parts.orchestrator.cel.language.declarations import Overload
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -36,12 +36,12 @@ from decube.parts.orchestrator.cel.language.values import (
     Uint,
     type_of,
 )
-from decube.parts.orchestrator.cel.libraries.standard import checked_int, checked_uint
+from decube.parts.orchestrator.cel.libraries.standard import check_int_overflow, check_uint_overflow
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
     from decube.parts.orchestrator.cel.language.values import Value
 
 _INTEGER: Final = re.compile(r"([+-]?)0*([0-9]{1,20})")
@@ -59,14 +59,14 @@ PARSING_STEPS: Final = 50
 """What it takes to parse or format a short value, which costs only 1."""
 
 
-def conversion_error(target: Type) -> EvaluationError:
+def string_conversion_error(target: Type) -> EvaluationError:
     """Return the error for a string that cannot be converted to the target type."""
     return EvaluationError(f"type conversion error from 'string' to '{target.name}'")
 
 
 def format_double(number: float) -> str:
     """Format a number like Go's `%g`."""
-    spend(PARSING_STEPS)
+    spend_steps(PARSING_STEPS)
     if not math.isfinite(number):
         return {math.inf: "+Inf", -math.inf: "-Inf"}.get(number, "NaN")
     shortest = Decimal(repr(number)).normalize()
@@ -84,93 +84,95 @@ def decode_utf8(data: bytes) -> str:
 
 
 def _parse_int(text: str) -> int:
-    spend(len(text))
+    spend_steps(len(text))
     match = _INTEGER.fullmatch(text)
     if match is None or not INT_MIN <= (number := int(match[1] + match[2])) <= INT_MAX:
-        raise conversion_error(INT)
+        raise string_conversion_error(INT)
     return number
 
 
 def _parse_uint(text: str) -> Uint:
-    spend(len(text))
+    spend_steps(len(text))
     match = _INTEGER.fullmatch(text)
     if match is None or match[1] or int(match[2]) > UINT_MAX:
-        raise conversion_error(UINT)
+        raise string_conversion_error(UINT)
     return Uint(match[2])
 
 
 def _parse_double(text: str) -> float:
-    spend(len(text))
+    spend_steps(len(text))
     match = _DOUBLE.fullmatch(text)
     if match is None or not (match.lastindex or math.isfinite(float(text))):
-        raise conversion_error(DOUBLE)
+        raise string_conversion_error(DOUBLE)
     return float(text)
 
 
 def _parse_bool(text: str) -> bool:
     if text not in _BOOLS:
-        raise conversion_error(BOOL)
+        raise string_conversion_error(BOOL)
     return _BOOLS[text]
 
 
 def _double_to_int(number: float) -> int:
-    return checked_int(int(number) if INT_MIN < number < INT_MAX else INT_MAX + 1)
+    return check_int_overflow(int(number) if INT_MIN < number < INT_MAX else INT_MAX + 1)
 
 
 def _double_to_uint(number: float) -> Uint:
-    return checked_uint(int(number) if 0 <= number < UINT_MAX else -1)
+    return check_uint_overflow(int(number) if 0 <= number < UINT_MAX else -1)
 
 
 def _identity(value: Value) -> Value:
     return value
 
 
-def _estimate_encoding(operands: Sequence[Operand]) -> Estimate:
+def _estimate_string_to_bytes_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     size = operands[0].size
     encoded_max = min(size.max * _UTF8_BYTES_MAX, UNBOUNDED)
-    return Estimate(traversal_cost(size.max), Size(size.min, encoded_max))
+    return CallCostEstimate(string_traversal_cost(size.max), SizeRange(size.min, encoded_max))
 
 
-def _estimate_decoding(operands: Sequence[Operand]) -> Estimate:
+def _estimate_bytes_to_string_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     size = operands[0].size
-    return Estimate(traversal_cost(size.max), Size(size.min // _UTF8_BYTES_MAX, size.max))
+    return CallCostEstimate(
+        string_traversal_cost(size.max), SizeRange(size.min // _UTF8_BYTES_MAX, size.max)
+    )
 
 
 OVERLOADS: Final = (
-    Overload("type", [A], type_of_type(A), type_of),
-    Overload("dyn", [A], DYN, _identity),
+    FunctionOverload("type", [A], type_of_type(A), type_of),
+    FunctionOverload("dyn", [A], DYN, _identity),
     *(
-        Overload(same.name, [same], same, _identity)
+        FunctionOverload(same.name, [same], same, _identity)
         for same in (BOOL, BYTES, DOUBLE, INT, STRING, UINT)
     ),
-    Overload("bool", [STRING], BOOL, _parse_bool),
-    Overload(
+    FunctionOverload("bool", [STRING], BOOL, _parse_bool),
+    FunctionOverload(
         "bytes",
         [STRING],
         BYTES,
         str.encode,
-        cost=cost_of_reading_first,
-        estimate=_estimate_encoding,
+        cost=first_operand_traversal_cost,
+        estimate=_estimate_string_to_bytes_cost,
     ),
-    Overload("double", [INT], DOUBLE, float),
-    Overload("double", [STRING], DOUBLE, _parse_double),
-    Overload("double", [UINT], DOUBLE, float),
-    Overload("int", [DOUBLE], INT, _double_to_int),
-    Overload("int", [STRING], INT, _parse_int),
-    Overload("int", [UINT], INT, lambda number: checked_int(int(number))),
-    Overload("string", [BOOL], STRING, lambda value: "true" if value else "false"),
-    Overload(
+    FunctionOverload("double", [INT], DOUBLE, float),
+    FunctionOverload("double", [STRING], DOUBLE, _parse_double),
+    FunctionOverload("double", [UINT], DOUBLE, float),
+    FunctionOverload("int", [DOUBLE], INT, _double_to_int),
+    FunctionOverload("int", [STRING], INT, _parse_int),
+    FunctionOverload("int", [UINT], INT, lambda number: check_int_overflow(int(number))),
+    FunctionOverload("string", [BOOL], STRING, lambda value: "true" if value else "false"),
+    FunctionOverload(
         "string",
         [BYTES],
         STRING,
         decode_utf8,
-        cost=cost_of_reading_first,
-        estimate=_estimate_decoding,
+        cost=first_operand_traversal_cost,
+        estimate=_estimate_bytes_to_string_cost,
     ),
-    Overload("string", [DOUBLE], STRING, format_double),
-    Overload("string", [INT], STRING, str),
-    Overload("string", [UINT], STRING, str),
-    Overload("uint", [DOUBLE], UINT, _double_to_uint),
-    Overload("uint", [INT], UINT, checked_uint),
-    Overload("uint", [STRING], UINT, _parse_uint),
+    FunctionOverload("string", [DOUBLE], STRING, format_double),
+    FunctionOverload("string", [INT], STRING, str),
+    FunctionOverload("string", [UINT], STRING, str),
+    FunctionOverload("uint", [DOUBLE], UINT, _double_to_uint),
+    FunctionOverload("uint", [INT], UINT, check_uint_overflow),
+    FunctionOverload("uint", [STRING], UINT, _parse_uint),
 )

@@ -9,12 +9,18 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.cel.language import types
 from decube.parts.orchestrator.cel.language.costs import (
-    cost_of_reading_first,
-    estimate_reading_first,
+    estimate_string_traversal_cost,
+    first_operand_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.syntax import Aggregate, Call, Constant, Issue, Node
+from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.syntax import (
+    Call,
+    CollectionLiteral,
+    CompileIssue,
+    Constant,
+    Node,
+)
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -51,33 +57,33 @@ _SUPERSCRIPTS: Final = str.maketrans("-0123456789", "⁻⁰¹²³⁴⁵⁶⁷⁸
 _PRINTABLE: Final = (*types.ORDERED, types.LIST, types.MAP, types.TYPE, types.NULL)
 
 
-class _Verb(NamedTuple):
+class _FormatVerb(NamedTuple):
     """A format verb such as `%d`: its accepted types, its type error, and its formatter."""
 
     types: tuple[Type, ...]
     problem: str
     format: Callable[[Value, int], str]
 
-    def accepts(self, actual: Type) -> bool:
+    def accepts_type(self, actual: Type) -> bool:
         return actual == DYN or any(actual.name == allowed.name for allowed in self.types)
 
     def error_message(self, actual: Type) -> str:
         return f"error during formatting: {self.problem}, was given {actual.name}"
 
 
-class _Clause(NamedTuple):
+class _FormatSpecifier(NamedTuple):
     """A format specifier such as `%.2f`, with the index of its argument."""
 
-    verb: _Verb
+    verb: _FormatVerb
     precision: int
     argument: int
 
 
-def _parse_template(template: str, argument_count: int) -> Iterator[str | _Clause]:
+def _parse_format_string(template: str, argument_count: int) -> Iterator[str | _FormatSpecifier]:
     """Split a format string into literal text and `%` specifiers. Raises `EvaluationError`."""
     position, argument = 0, 0
     for match in _CLAUSE.finditer(template):
-        spend(PARSING_STEPS)
+        spend_steps(PARSING_STEPS)
         yield template[position : match.start()]
         position, (digits, letter) = match.end(), match.groups()
         if letter is None:
@@ -94,14 +100,14 @@ def _parse_template(template: str, argument_count: int) -> Iterator[str | _Claus
         if letter not in _VERBS:
             problem = f'unrecognized formatting clause "{letter}"'
             raise EvaluationError(f"could not parse formatting clause: {problem}")
-        yield _Clause(_VERBS[letter], int(digits or _DEFAULT_PRECISION), argument)
+        yield _FormatSpecifier(_VERBS[letter], int(digits or _DEFAULT_PRECISION), argument)
         argument += 1
     yield template[position:]
 
 
-def _format(template: str, arguments: list[Value]) -> str:
+def _render_format_string(template: str, arguments: list[Value]) -> str:
     pieces = []
-    for part in _parse_template(template, len(arguments)):
+    for part in _parse_format_string(template, len(arguments)):
         if isinstance(part, str):
             pieces.append(part)
             continue
@@ -110,18 +116,20 @@ def _format(template: str, arguments: list[Value]) -> str:
             if value not in _SPECIAL_DOUBLES:
                 raise EvaluationError(part.verb.error_message(STRING))
             value = _SPECIAL_DOUBLES[value]
-        if not part.verb.accepts(type_of(value)):
+        if not part.verb.accepts_type(type_of(value)):
             raise EvaluationError(part.verb.error_message(type_of(value)))
         pieces.append(part.verb.format(value, part.precision))
-        spend(len(pieces[-1]))
+        spend_steps(len(pieces[-1]))
     return "".join(pieces)
 
 
-def _format_string(value: Value, _: int = 0) -> str:
+def _format_value_as_string(value: Value, _: int = 0) -> str:
     if isinstance(value, list):
-        return f"[{', '.join(map(_format_item, value))}]"
+        return f"[{', '.join(map(_format_list_or_map_item, value))}]"
     if isinstance(value, dict):
-        entries = sorted((_format_item(key), _format_item(value[key])) for key in value)
+        entries = sorted(
+            (_format_list_or_map_item(key), _format_list_or_map_item(value[key])) for key in value
+        )
         return "{" + ", ".join(map(":".join, entries)) + "}"
     if value is None or type(value) is bool:
         return json.dumps(value)
@@ -136,22 +144,22 @@ def _format_bytes(data: bytes) -> str:
         raise EvaluationError(f"error during formatting: {problem}") from None
 
 
-def _format_item(value: Value) -> str:
+def _format_list_or_map_item(value: Value) -> str:
     """Format an element of a list or map in CEL's literal syntax."""
-    spend(PARSING_STEPS)
-    if not _VERBS["s"].accepts(actual := type_of(value)):
+    spend_steps(PARSING_STEPS)
+    if not _VERBS["s"].accepts_type(actual := type_of(value)):
         raise EvaluationError(f"error during formatting: no formatting function for {actual.name}")
     if type(value) is float:
         return f"{value:.6f}" if math.isfinite(value) else f'"{format_double(value)}"'
-    text = _format_string(value)
-    spend(len(text))
+    text = _format_value_as_string(value)
+    spend_steps(len(text))
     if type(value) in (Duration, Timestamp):
         return f'{actual}("{text}")'
     prefix = "b" if type(value) is bytes else ""
     return prefix + json.dumps(text, ensure_ascii=False) if type(value) in (str, bytes) else text
 
 
-def _format_fixed(number: float, precision: int) -> str:
+def _format_fixed_point(number: float, precision: int) -> str:
     if math.isfinite(number):
         return f"{number:,.{precision}f}"
     return {math.inf: "∞", -math.inf: "-∞"}.get(number, "NaN")
@@ -159,7 +167,7 @@ def _format_fixed(number: float, precision: int) -> str:
 
 def _format_scientific(number: float, width: int) -> str:
     if not math.isfinite(number):
-        return _format_fixed(number, 0)
+        return _format_fixed_point(number, 0)
     mantissa, _, exponent = f"{number:e}".partition("e")
     return f"{mantissa}\u00d710{exponent.translate(_SUPERSCRIPTS)}".rjust(width)
 
@@ -170,30 +178,32 @@ def _format_hexadecimal(value: int | str | bytes, _: int) -> str:
     return (value.encode() if isinstance(value, str) else value).hex()
 
 
-def _check_literal_call(call: Call) -> Issue | None:
+def _validate_literal_format_call(call: Call) -> CompileIssue | None:
     """Type-check a `format` call at compile time, if its string and argument list are literals."""
     template, arguments = call.operands
-    if not isinstance(template, Constant) or not isinstance(arguments, Aggregate):
+    if not isinstance(template, Constant) or not isinstance(arguments, CollectionLiteral):
         return None
     nodes, used_count = arguments.children(), 0
     try:
-        for part in _parse_template(template.value, len(nodes)):
-            if isinstance(part, _Clause):
+        for part in _parse_format_string(template.value, len(nodes)):
+            if isinstance(part, _FormatSpecifier):
                 used_count += 1
-                if wrong := _find_unformattable(part.verb, nodes[part.argument]):
-                    return Issue(wrong.offset, part.verb.error_message(wrong.type))
+                if wrong := _find_unformattable_argument(part.verb, nodes[part.argument]):
+                    return CompileIssue(wrong.offset, part.verb.error_message(wrong.type))
     except EvaluationError as error:
-        return Issue(call.offset, str(error))
+        return CompileIssue(call.offset, str(error))
     counts = f"expected {used_count}, got {len(nodes)}"
     message = f"too many arguments supplied to string.format ({counts})"
-    return Issue(call.offset, message) if used_count < len(nodes) else None
+    return CompileIssue(call.offset, message) if used_count < len(nodes) else None
 
 
-def _find_unformattable(verb: _Verb, node: Node) -> Node | None:
-    if not verb.accepts(node.type):
+def _find_unformattable_argument(verb: _FormatVerb, node: Node) -> Node | None:
+    if not verb.accepts_type(node.type):
         return node
-    children = node.children() if isinstance(node, Aggregate) else ()
-    return next(filter(None, (_find_unformattable(verb, child) for child in children)), None)
+    children = node.children() if isinstance(node, CollectionLiteral) else ()
+    return next(
+        filter(None, (_find_unformattable_argument(verb, child) for child in children)), None
+    )
 
 
 _SCALAR_FORMATS: Final[Mapping[type, Callable[[Value], str]]] = {
@@ -203,29 +213,33 @@ _SCALAR_FORMATS: Final[Mapping[type, Callable[[Value], str]]] = {
     Timestamp: format_timestamp,
     Type: lambda value: value.name,
 }
-_HEXADECIMAL: Final = _Verb(
+_HEXADECIMAL: Final = _FormatVerb(
     (INT, UINT, STRING, BYTES),
     "only integers, byte buffers, and strings can be formatted as hex",
     _format_hexadecimal,
 )
-_VERBS: Final[Mapping[str, _Verb]] = {
-    "s": _Verb(
+_VERBS: Final[Mapping[str, _FormatVerb]] = {
+    "s": _FormatVerb(
         _PRINTABLE,
         "string clause can only be used on strings, bools, bytes, ints, doubles, maps, lists, "
         "types, durations, and timestamps",
-        _format_string,
+        _format_value_as_string,
     ),
-    "d": _Verb((INT, UINT), "decimal clause can only be used on integers", _format_string),
-    "f": _Verb((DOUBLE, STRING), "fixed-point clause can only be used on doubles", _format_fixed),
-    "e": _Verb(
+    "d": _FormatVerb(
+        (INT, UINT), "decimal clause can only be used on integers", _format_value_as_string
+    ),
+    "f": _FormatVerb(
+        (DOUBLE, STRING), "fixed-point clause can only be used on doubles", _format_fixed_point
+    ),
+    "e": _FormatVerb(
         (DOUBLE, STRING), "scientific clause can only be used on doubles", _format_scientific
     ),
-    "b": _Verb(
+    "b": _FormatVerb(
         (INT, UINT, BOOL),
         "only integers and bools can be formatted as binary",
         lambda value, _: f"{value:b}",
     ),
-    "o": _Verb(
+    "o": _FormatVerb(
         (INT, UINT), "octal clause can only be used on integers", lambda value, _: f"{value:o}"
     ),
     "x": _HEXADECIMAL,
@@ -236,9 +250,9 @@ OVERLOADS: Final = (
         "format",
         [STRING, types.LIST],
         STRING,
-        _format,
-        cost=cost_of_reading_first,
-        estimate=estimate_reading_first,
-        check_literals=_check_literal_call,
+        _render_format_string,
+        cost=first_operand_traversal_cost,
+        estimate=estimate_string_traversal_cost,
+        check_literals=_validate_literal_format_call,
     ),
 )

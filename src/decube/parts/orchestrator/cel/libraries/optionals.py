@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language import syntax
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     DYN,
@@ -14,9 +14,9 @@ from decube.parts.orchestrator.cel.language.types import (
     STRING,
     A,
     B,
-    list_of,
-    map_of,
-    optional_of,
+    list_type_of,
+    map_type_of,
+    optional_type_of,
 )
 from decube.parts.orchestrator.cel.language.values import (
     NONE,
@@ -24,43 +24,45 @@ from decube.parts.orchestrator.cel.language.values import (
     EvaluationError,
     OptionalValue,
     Timestamp,
-    describe_value,
+    format_value_for_error,
 )
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.cel.language.values import Value
 
-_OPTIONAL: Final = optional_of(A)
-_LIST: Final = list_of(A)
-_MAP: Final = map_of(B, A)
+_OPTIONAL: Final = optional_type_of(A)
+_LIST: Final = list_type_of(A)
+_MAP: Final = map_type_of(B, A)
 _ZERO_TIMES: Final = (Duration(0), Timestamp(-62135596800 * 10**9))
 
 
-def _of_non_zero_value(value: Value) -> OptionalValue:
+def _wrap_in_optional_unless_zero(value: Value) -> OptionalValue:
     return OptionalValue(value) if value and value not in _ZERO_TIMES else NONE
 
 
-def _value(optional: OptionalValue) -> Value:
+def _optional_value_or_raise(optional: OptionalValue) -> Value:
     if optional is NONE:
         raise EvaluationError("optional.none() dereference")
     return optional.value
 
 
-def _unwrap(items: list[Value]) -> list[Value]:
-    spend(len(items))
+def _unwrap_present_optionals(items: list[Value]) -> list[Value]:
+    spend_steps(len(items))
     for item in items:
         if type(item) is not OptionalValue:
-            raise EvaluationError(f"value {describe_value(item)} is not optional")
+            raise EvaluationError(f"value {format_value_for_error(item)} is not optional")
     return [item.value for item in items if item is not NONE]
 
 
 OVERLOADS: Final = (
-    Overload("optional.of", [A], _OPTIONAL, OptionalValue),
-    Overload("optional.ofNonZeroValue", [A], _OPTIONAL, _of_non_zero_value),
-    Overload("optional.none", [], _OPTIONAL, lambda: NONE),
-    Overload("optional.unwrap", [list_of(_OPTIONAL)], _LIST, _unwrap),
-    MemberOverload("unwrapOpt", [list_of(_OPTIONAL)], _LIST, _unwrap),
-    MemberOverload("value", [_OPTIONAL], A, _value),
+    FunctionOverload("optional.of", [A], _OPTIONAL, OptionalValue),
+    FunctionOverload("optional.ofNonZeroValue", [A], _OPTIONAL, _wrap_in_optional_unless_zero),
+    FunctionOverload("optional.none", [], _OPTIONAL, lambda: NONE),
+    FunctionOverload(
+        "optional.unwrap", [list_type_of(_OPTIONAL)], _LIST, _unwrap_present_optionals
+    ),
+    MemberOverload("unwrapOpt", [list_type_of(_OPTIONAL)], _LIST, _unwrap_present_optionals),
+    MemberOverload("value", [_OPTIONAL], A, _optional_value_or_raise),
     MemberOverload("hasValue", [_OPTIONAL], BOOL, lambda optional: optional is not NONE),
     MemberOverload(
         "first", [_LIST], _OPTIONAL, lambda items: OptionalValue(items[0]) if items else NONE
@@ -70,11 +72,11 @@ OVERLOADS: Final = (
     ),
     MemberOverload("or", [_OPTIONAL, _OPTIONAL], _OPTIONAL),
     MemberOverload("orValue", [_OPTIONAL, A], A),
-    Overload(syntax.OPTIONAL_SELECT, [DYN, STRING], _OPTIONAL),
-    Overload(syntax.OPTIONAL_INDEX, [_LIST, INT], _OPTIONAL),
-    Overload(syntax.OPTIONAL_INDEX, [optional_of(_LIST), INT], _OPTIONAL),
-    Overload(syntax.OPTIONAL_INDEX, [_MAP, B], _OPTIONAL),
-    Overload(syntax.OPTIONAL_INDEX, [optional_of(_MAP), B], _OPTIONAL),
-    Overload(syntax.INDEX, [optional_of(_LIST), INT], _OPTIONAL),
-    Overload(syntax.INDEX, [optional_of(_MAP), B], _OPTIONAL),
+    FunctionOverload(syntax.OPTIONAL_SELECT, [DYN, STRING], _OPTIONAL),
+    FunctionOverload(syntax.OPTIONAL_INDEX, [_LIST, INT], _OPTIONAL),
+    FunctionOverload(syntax.OPTIONAL_INDEX, [optional_type_of(_LIST), INT], _OPTIONAL),
+    FunctionOverload(syntax.OPTIONAL_INDEX, [_MAP, B], _OPTIONAL),
+    FunctionOverload(syntax.OPTIONAL_INDEX, [optional_type_of(_MAP), B], _OPTIONAL),
+    FunctionOverload(syntax.INDEX, [optional_type_of(_LIST), INT], _OPTIONAL),
+    FunctionOverload(syntax.INDEX, [optional_type_of(_MAP), B], _OPTIONAL),
 )

@@ -6,17 +6,21 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.patterns import Pattern, compile_pattern
-from decube.parts.orchestrator.cel.language.costs import Estimate, Size, pattern_cost
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
-from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.syntax import Call, Constant, Issue
-from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, list_of
+from decube.parts.orchestrator.cel.language.costs import (
+    CallCostEstimate,
+    SizeRange,
+    regex_match_cost,
+)
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue, Constant
+from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, list_type_of
 from decube.parts.orchestrator.cel.language.values import EvaluationError
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
 
 _GO_PROBLEMS: Final = {
     "missing ]": "missing closing ]",
@@ -33,41 +37,41 @@ _TRANSITIONS_PER_STEP: Final = 200
 
 
 @lru_cache(256)
-def _compile(pattern: str) -> Pattern | str:
+def _compile_regex_or_error(pattern: str) -> Pattern | str:
     """Compile a regular expression, or return Go's error message for an invalid one."""
-    spend(len(pattern) * _STEPS_PER_INSTRUCTION)
+    spend_steps(len(pattern) * _STEPS_PER_INSTRUCTION)
     if len(pattern) > _PATTERN_LENGTH_MAX:
         raise EvaluationError("error parsing regexp: expression too large")
     try:
         compiled = compile_pattern(pattern)
     except ValueError as error:
         problem, _, part = str(error).partition(": ")
-        spend(_STEPS_PER_MATCH if part else _FAILED_COMPILATION_STEPS)
+        spend_steps(_STEPS_PER_MATCH if part else _FAILED_COMPILATION_STEPS)
         return f"error parsing regexp: {_GO_PROBLEMS.get(problem, problem)}: `{part}`"
-    spend(compiled.programsize * _STEPS_PER_INSTRUCTION)
+    spend_steps(compiled.programsize * _STEPS_PER_INSTRUCTION)
     return compiled
 
 
-def _require_pattern(pattern: str, text: str = "", error_prefix: str = "") -> Pattern:
+def _compile_regex_or_raise(pattern: str, text: str = "", error_prefix: str = "") -> Pattern:
     """Compile a regex, and count the steps of searching `text`. Raises `EvaluationError`."""
-    compiled = _compile(pattern)
+    compiled = _compile_regex_or_error(pattern)
     if isinstance(compiled, str):
         raise EvaluationError(error_prefix + compiled)
-    spend(_STEPS_PER_MATCH + len(text) * compiled.programsize // _TRANSITIONS_PER_STEP)
+    spend_steps(_STEPS_PER_MATCH + len(text) * compiled.programsize // _TRANSITIONS_PER_STEP)
     return compiled
 
 
-def _matches(text: str, pattern: str) -> bool:
-    return _require_pattern(pattern, text).search(text.encode()) is not None
+def _matches_regex(text: str, pattern: str) -> bool:
+    return _compile_regex_or_raise(pattern, text).search(text.encode()) is not None
 
 
-def _find_all(text: str, pattern: str, count_max: int = -1) -> list[str]:
+def _find_all_matches(text: str, pattern: str, count_max: int = -1) -> list[str]:
     matches: list[str] = []
     end = -1
-    for match in _require_pattern(pattern, text, "Illegal regex: ").finditer(text):
+    for match in _compile_regex_or_raise(pattern, text, "Illegal regex: ").finditer(text):
         if len(matches) == count_max:
             break
-        spend(_STEPS_PER_MATCH + (len(text) - end) // 1000)
+        spend_steps(_STEPS_PER_MATCH + (len(text) - end) // 1000)
         # Go skips an empty match directly after another match.
         if match.end() != end:
             matches.append(match.group())
@@ -75,26 +79,28 @@ def _find_all(text: str, pattern: str, count_max: int = -1) -> list[str]:
     return matches
 
 
-def _cost(text: str, pattern: str, _count_max: int = -1) -> int:
-    return pattern_cost(len(text), len(pattern))
+def _regex_call_cost(text: str, pattern: str, _count_max: int = -1) -> int:
+    return regex_match_cost(len(text), len(pattern))
 
 
-def _estimate_matches(operands: Sequence[Operand]) -> Estimate:
-    return Estimate(pattern_cost(operands[0].size.max, operands[1].size.max))
+def _estimate_regex_match_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+    return CallCostEstimate(regex_match_cost(operands[0].size.max, operands[1].size.max))
 
 
-def _estimate_find(operands: Sequence[Operand]) -> Estimate:
-    return Estimate(_estimate_matches(operands).cost, Size(0, operands[0].size.max))
+def _estimate_regex_find_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+    return CallCostEstimate(
+        _estimate_regex_match_cost(operands).cost, SizeRange(0, operands[0].size.max)
+    )
 
 
-def _check_literal_pattern(call: Call) -> Issue | None:
+def _validate_regex_literal(call: Call) -> CompileIssue | None:
     pattern = call.operands[1]
     if (
         call.is_member
         and isinstance(pattern, Constant)
-        and isinstance(_compile(pattern.value), str)
+        and isinstance(_compile_regex_or_error(pattern.value), str)
     ):
-        return Issue(pattern.offset, "invalid matches argument")
+        return CompileIssue(pattern.offset, "invalid matches argument")
     return None
 
 
@@ -104,33 +110,33 @@ OVERLOADS: Final = (
             "matches",
             [STRING, STRING],
             BOOL,
-            _matches,
-            cost=_cost,
-            estimate=_estimate_matches,
-            check_literals=_check_literal_pattern,
-            compile_pattern=_require_pattern,
+            _matches_regex,
+            cost=_regex_call_cost,
+            estimate=_estimate_regex_match_cost,
+            check_literals=_validate_regex_literal,
+            compile_pattern=_compile_regex_or_raise,
             mismatch="function",
         )
-        for declare in (Overload, MemberOverload)
+        for declare in (FunctionOverload, MemberOverload)
     ),
     MemberOverload(
         "find",
         [STRING, STRING],
         STRING,
-        lambda text, pattern: "".join(_find_all(text, pattern, 1)),
-        cost=_cost,
-        estimate=_estimate_find,
-        compile_pattern=_require_pattern,
+        lambda text, pattern: "".join(_find_all_matches(text, pattern, 1)),
+        cost=_regex_call_cost,
+        estimate=_estimate_regex_find_cost,
+        compile_pattern=_compile_regex_or_raise,
     ),
     *(
         MemberOverload(
             "findAll",
             parameters,
-            list_of(STRING),
-            _find_all,
-            cost=_cost,
-            estimate=_estimate_find,
-            compile_pattern=_require_pattern,
+            list_type_of(STRING),
+            _find_all_matches,
+            cost=_regex_call_cost,
+            estimate=_estimate_regex_find_cost,
+            compile_pattern=_compile_regex_or_raise,
         )
         for parameters in ([STRING, STRING], [STRING, STRING, INT])
     ),

@@ -9,9 +9,9 @@ from itertools import permutations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language import syntax
-from decube.parts.orchestrator.cel.language.costs import Estimate, traversal_cost
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.costs import CallCostEstimate, string_traversal_cost
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -22,46 +22,46 @@ from decube.parts.orchestrator.cel.language.types import (
     UINT,
     A,
     B,
-    list_of,
-    map_of,
+    list_type_of,
+    map_type_of,
 )
 from decube.parts.orchestrator.cel.language.values import (
     INT_MAX,
     INT_MIN,
     MISSING,
     UINT_MAX,
-    CustomList,
     EvaluationError,
+    ListWithCustomOperators,
     Uint,
-    find_entry,
+    find_map_value,
     list_contains,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence, Sized
 
-    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
     from decube.parts.orchestrator.cel.language.values import Value
 
-_LIST: Final = list_of(A)
-_MAP: Final = map_of(A, B)
+_LIST: Final = list_type_of(A)
+_MAP: Final = map_type_of(A, B)
 _COMPARISONS: Final = {
     "_<_": operator.lt,
     "_<=_": operator.le,
     "_>_": operator.gt,
     "_>=_": operator.ge,
 }
-declare_operator: Final = partial(Overload, mismatch="function")
+declare_operator: Final = partial(FunctionOverload, mismatch="function")
 
 
-def checked_int(number: int) -> int:
+def check_int_overflow(number: int) -> int:
     """Return the number, or raise `EvaluationError` if it overflows a 64-bit `int`."""
     if not INT_MIN <= number <= INT_MAX:
         raise EvaluationError("integer overflow")
     return number
 
 
-def checked_uint(number: int) -> Uint:
+def check_uint_overflow(number: int) -> Uint:
     """Return a number as `uint`. Raises `EvaluationError` if it does not fit."""
     if not 0 <= number <= UINT_MAX:
         raise EvaluationError("unsigned integer overflow")
@@ -75,7 +75,7 @@ def _divide_integers(dividend: int, divisor: int) -> int:
     return quotient if (dividend < 0) == (divisor < 0) else -quotient
 
 
-def _remainder(dividend: int, divisor: int) -> int:
+def _integer_remainder(dividend: int, divisor: int) -> int:
     if divisor == 0:
         raise EvaluationError("modulus by zero")
     if (dividend, divisor) == (INT_MIN, -1):
@@ -87,7 +87,7 @@ def _divide_doubles(dividend: float, divisor: float) -> float:
     return dividend / divisor if divisor else dividend * math.copysign(math.inf, divisor)
 
 
-def _then_check(
+def _wrap_with_overflow_check(
     compute: Callable[[int, int], int], check: Callable[[int], int]
 ) -> Callable[[int, int], int]:
     return lambda left, right: check(compute(left, right))
@@ -102,44 +102,51 @@ def _compare_with_double(
 
 
 def _concatenate_lists(left: list[Value], right: list[Value]) -> list[Value]:
-    spend(len(left) + len(right))
-    return left.concatenate(right) if isinstance(left, CustomList) else left + right
+    spend_steps(len(left) + len(right))
+    return left.concatenate(right) if isinstance(left, ListWithCustomOperators) else left + right
 
 
-def estimate_comparison(operands: Sequence[Operand]) -> Estimate:
+def estimate_comparison_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     """Estimate the cost of a comparison, which is proportional to the smaller operand's size."""
-    return Estimate(traversal_cost(min(operand.size.max for operand in operands)))
+    return CallCostEstimate(string_traversal_cost(min(operand.size.max for operand in operands)))
 
 
-def _estimate_string_concatenation(operands: Sequence[Operand]) -> Estimate:
+def _estimate_string_concat_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     size = operands[0].size.plus(operands[1].size)
-    return Estimate(traversal_cost(size.max), size)
+    return CallCostEstimate(string_traversal_cost(size.max), size)
 
 
 def _cost_of_comparison(left: Sized, right: Sized) -> int:
-    return traversal_cost(min(len(left), len(right)))
+    return string_traversal_cost(min(len(left), len(right)))
 
 
-def _arithmetic() -> Iterator[Overload]:
+def _declare_arithmetic_operators() -> Iterator[FunctionOverload]:
     for function, on_integers, on_doubles in (
         ("_+_", operator.add, operator.add),
         ("_-_", operator.sub, operator.sub),
         ("_*_", operator.mul, operator.mul),
         ("_/_", _divide_integers, _divide_doubles),
-        ("_%_", _remainder, None),
+        ("_%_", _integer_remainder, None),
     ):
         if on_doubles is not None:
             yield declare_operator(function, [DOUBLE, DOUBLE], DOUBLE, on_doubles)
-        yield declare_operator(function, [INT, INT], INT, _then_check(on_integers, checked_int))
-        yield declare_operator(function, [UINT, UINT], UINT, _then_check(on_integers, checked_uint))
+        yield declare_operator(
+            function, [INT, INT], INT, _wrap_with_overflow_check(on_integers, check_int_overflow)
+        )
+        yield declare_operator(
+            function,
+            [UINT, UINT],
+            UINT,
+            _wrap_with_overflow_check(on_integers, check_uint_overflow),
+        )
     yield declare_operator("-_", [DOUBLE], DOUBLE, operator.neg)
-    yield declare_operator("-_", [INT], INT, lambda number: checked_int(-number))
+    yield declare_operator("-_", [INT], INT, lambda number: check_int_overflow(-number))
     yield declare_operator(
         syntax.ADD,
         [_LIST, _LIST],
         _LIST,
         _concatenate_lists,
-        estimate=lambda operands: Estimate(1, operands[0].size.plus(operands[1].size)),
+        estimate=lambda operands: CallCostEstimate(1, operands[0].size.plus(operands[1].size)),
     )
     for text in (STRING, BYTES):
         yield declare_operator(
@@ -147,12 +154,12 @@ def _arithmetic() -> Iterator[Overload]:
             [text, text],
             text,
             operator.add,
-            cost=lambda left, right: traversal_cost(len(left) + len(right)),
-            estimate=_estimate_string_concatenation,
+            cost=lambda left, right: string_traversal_cost(len(left) + len(right)),
+            estimate=_estimate_string_concat_cost,
         )
 
 
-def _comparisons() -> Iterator[Overload]:
+def _declare_comparison_operators() -> Iterator[FunctionOverload]:
     pairs = [*((item, item) for item in ORDERED), *permutations((INT, UINT, DOUBLE), 2)]
     for function, compare in _COMPARISONS.items():
         for pair in pairs:
@@ -163,71 +170,73 @@ def _comparisons() -> Iterator[Overload]:
                 BOOL,
                 partial(_compare_with_double, compare) if DOUBLE in pair else compare,
                 cost=_cost_of_comparison if is_text else None,
-                estimate=estimate_comparison if is_text else None,
+                estimate=estimate_comparison_cost if is_text else None,
             )
 
 
-def _affix_test(function: str, implementation: Callable[[str, str], bool]) -> Overload:
+def _declare_starts_or_ends_with(
+    function: str, implementation: Callable[[str, str], bool]
+) -> FunctionOverload:
     return MemberOverload(
         function,
         [STRING, STRING],
         BOOL,
         implementation,
-        cost=lambda _, affix: traversal_cost(len(affix)),
-        estimate=lambda operands: Estimate(traversal_cost(operands[1].size.max)),
+        cost=lambda _, affix: string_traversal_cost(len(affix)),
+        estimate=lambda operands: CallCostEstimate(string_traversal_cost(operands[1].size.max)),
         mismatch="plain",
     )
 
 
-def _cost_of_contains(text_length: int, part_length: int) -> int:
-    return traversal_cost(text_length) * traversal_cost(part_length)
+def _substring_search_cost(text_length: int, part_length: int) -> int:
+    return string_traversal_cost(text_length) * string_traversal_cost(part_length)
 
 
 OVERLOADS: Final = (
-    Overload(syntax.AND, [BOOL, BOOL], BOOL),
-    Overload(syntax.OR, [BOOL, BOOL], BOOL),
-    Overload(syntax.CONDITIONAL, [BOOL, A, A], A),
-    Overload(syntax.EQUALS, [A, A], BOOL, estimate=estimate_comparison),
-    Overload(syntax.NOT_EQUALS, [A, A], BOOL, estimate=estimate_comparison),
-    Overload(syntax.INDEX, [_LIST, INT], A),
-    Overload(syntax.INDEX, [_MAP, A], B),
-    Overload(syntax.NOT_STRICTLY_FALSE, [BOOL], BOOL),
-    Overload(syntax.MAP_INSERT, [_MAP, A, B], _MAP),
-    Overload(syntax.MAP_INSERT, [_MAP, _MAP], _MAP),
-    Overload("!_", [BOOL], BOOL, operator.not_, mismatch="plain"),
-    *_arithmetic(),
-    *_comparisons(),
-    Overload(
+    FunctionOverload(syntax.AND, [BOOL, BOOL], BOOL),
+    FunctionOverload(syntax.OR, [BOOL, BOOL], BOOL),
+    FunctionOverload(syntax.CONDITIONAL, [BOOL, A, A], A),
+    FunctionOverload(syntax.EQUALS, [A, A], BOOL, estimate=estimate_comparison_cost),
+    FunctionOverload(syntax.NOT_EQUALS, [A, A], BOOL, estimate=estimate_comparison_cost),
+    FunctionOverload(syntax.INDEX, [_LIST, INT], A),
+    FunctionOverload(syntax.INDEX, [_MAP, A], B),
+    FunctionOverload(syntax.NOT_STRICTLY_FALSE, [BOOL], BOOL),
+    FunctionOverload(syntax.MAP_INSERT, [_MAP, A, B], _MAP),
+    FunctionOverload(syntax.MAP_INSERT, [_MAP, _MAP], _MAP),
+    FunctionOverload("!_", [BOOL], BOOL, operator.not_, mismatch="plain"),
+    *_declare_arithmetic_operators(),
+    *_declare_comparison_operators(),
+    FunctionOverload(
         syntax.IN,
         [A, _LIST],
         BOOL,
         lambda item, items: list_contains(items, item),
         cost=lambda _, items: len(items),
-        estimate=lambda operands: Estimate(operands[1].size.max),
+        estimate=lambda operands: CallCostEstimate(operands[1].size.max),
         mismatch="plain",
     ),
-    Overload(
+    FunctionOverload(
         syntax.IN,
         [A, _MAP],
         BOOL,
-        lambda key, mapping: find_entry(mapping, key) is not MISSING,
+        lambda key, mapping: find_map_value(mapping, key) is not MISSING,
         mismatch="plain",
     ),
     *(
         declare("size", [sized], INT, len, mismatch="function")
         for sized in (BYTES, _LIST, _MAP, STRING)
-        for declare in (Overload, MemberOverload)
+        for declare in (FunctionOverload, MemberOverload)
     ),
-    _affix_test("startsWith", str.startswith),
-    _affix_test("endsWith", str.endswith),
+    _declare_starts_or_ends_with("startsWith", str.startswith),
+    _declare_starts_or_ends_with("endsWith", str.endswith),
     MemberOverload(
         "contains",
         [STRING, STRING],
         BOOL,
         operator.contains,
-        cost=lambda text, part: _cost_of_contains(len(text), len(part)),
-        estimate=lambda operands: Estimate(
-            _cost_of_contains(operands[0].size.max, operands[1].size.max)
+        cost=lambda text, part: _substring_search_cost(len(text), len(part)),
+        estimate=lambda operands: CallCostEstimate(
+            _substring_search_cost(operands[0].size.max, operands[1].size.max)
         ),
         mismatch="plain",
     ),

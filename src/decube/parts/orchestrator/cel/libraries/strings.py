@@ -9,30 +9,30 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.cel.language.costs import (
     TRAVERSAL_FACTOR,
     UNBOUNDED,
-    Estimate,
-    Size,
-    cost_of_reading_first,
-    estimate_copying_first,
-    estimate_reading_first,
-    scale,
-    traversal_cost,
+    CallCostEstimate,
+    SizeRange,
+    estimate_string_copy_cost,
+    estimate_string_traversal_cost,
+    first_operand_traversal_cost,
+    multiply_by_cost_factor,
+    string_traversal_cost,
 )
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
-from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.types import INT, STRING, Type, list_of
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.types import INT, STRING, Type, list_type_of
 from decube.parts.orchestrator.cel.language.values import (
     NO_SUCH_OVERLOAD,
     EvaluationError,
-    describe_value,
+    format_value_for_error,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import Operand
+    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
     from decube.parts.orchestrator.cel.language.values import Value
 
-_STRINGS: Final = list_of(STRING)
+_STRINGS: Final = list_type_of(STRING)
 _LOWER: Final = str.maketrans(ascii_uppercase, ascii_lowercase)
 _UPPER: Final = str.maketrans(ascii_lowercase, ascii_uppercase)
 _QUOTED: Final = {
@@ -47,26 +47,26 @@ _COPY_FACTOR: Final = 2 * TRAVERSAL_FACTOR
 _CHARACTERS_PER_STEP: Final = 4
 
 
-def _require_position(position: int, position_max: float = math.inf) -> int:
+def _require_index_in_range(position: int, position_max: float = math.inf) -> int:
     if not 0 <= position <= position_max:
         raise EvaluationError(f"index out of range: {position}")
     return position
 
 
 def _character_at(text: str, position: int) -> str:
-    return text[_require_position(position, len(text)) : position + 1]
+    return text[_require_index_in_range(position, len(text)) : position + 1]
 
 
 def _index_of(text: str, part: str, start: int = 0) -> int:
-    return text.find(part, min(_require_position(start), len(text)))
+    return text.find(part, min(_require_index_in_range(start), len(text)))
 
 
 def _last_index_of(text: str, part: str, start: int | None = None) -> int:
     # Unlike `find`, `rfind` can take quadratic time.
-    spend(len(text) * len(part) // 100)
+    spend_steps(len(text) * len(part) // 100)
     if start is None:
         return text.rfind(part)
-    if _require_position(start) >= len(text) and part:
+    if _require_index_in_range(start) >= len(text) and part:
         return -1
     return text.rfind(part, 0, min(start, len(text)) + len(part))
 
@@ -74,19 +74,19 @@ def _last_index_of(text: str, part: str, start: int | None = None) -> int:
 def _substring(text: str, start: int, end: int | None = None) -> str:
     if end is not None and start > end:
         raise EvaluationError(f"invalid substring range. start: {start}, end: {end}")
-    _require_position(start, len(text))
-    return text[start : None if end is None else _require_position(end, len(text))]
+    _require_index_in_range(start, len(text))
+    return text[start : None if end is None else _require_index_in_range(end, len(text))]
 
 
-def _replace(text: str, old: str, new: str, count: int = -1) -> str:
+def _replace_substring(text: str, old: str, new: str, count: int = -1) -> str:
     replacements = text.count(old) if count < 0 else min(count, text.count(old))
-    spend(replacements * len(new) // _CHARACTERS_PER_STEP)
+    spend_steps(replacements * len(new) // _CHARACTERS_PER_STEP)
     return text.replace(old, new, replacements)
 
 
-def _split(text: str, separator: str, count: int = -1) -> list[str]:
+def _split_string(text: str, separator: str, count: int = -1) -> list[str]:
     count = len(text) + 1 if count < 0 else count
-    spend(min(count, text.count(separator)))
+    spend_steps(min(count, text.count(separator)))
     if count == 0:
         return []
     if separator:
@@ -94,74 +94,82 @@ def _split(text: str, separator: str, count: int = -1) -> list[str]:
     return list(text) if count >= len(text) else [*text[: count - 1], text[count - 1 :]]
 
 
-def _join(items: list[Value], separator: str = "") -> str:
+def _join_strings(items: list[Value], separator: str = "") -> str:
     for index, item in enumerate(items):
         if type(item) is not str:
-            problem = f"join: invalid input: {describe_value(item)}"
+            problem = f"join: invalid input: {format_value_for_error(item)}"
             raise EvaluationError(problem if index else f"{NO_SUCH_OVERLOAD}: join(list)")
     return separator.join(items)
 
 
 def _cost_of_join(items: list[Value], separator: str = "") -> int:
-    spend(len(items))
+    spend_steps(len(items))
     length = sum(len(item) for item in items if type(item) is str)
-    return scale(length + len(separator) * max(0, len(items) - 1), _COPY_FACTOR)
+    return multiply_by_cost_factor(length + len(separator) * max(0, len(items) - 1), _COPY_FACTOR)
 
 
-def _cost_of_copy(text: str, *_: Value) -> int:
-    return scale(len(text), _COPY_FACTOR)
+def _string_copy_cost(text: str, *_: Value) -> int:
+    return multiply_by_cost_factor(len(text), _COPY_FACTOR)
 
 
-def cost_of_search(text: str | bytes, *_: Value) -> int:
+def string_search_cost(text: str | bytes, *_: Value) -> int:
     """Return the CEL cost of searching a string, from its length in bytes, rounded down."""
     is_plain = isinstance(text, bytes) or text.isascii()
     return int((len(text) if is_plain else len(str(text).encode())) * TRAVERSAL_FACTOR)
 
 
-def _estimate_replace(operands: Sequence[Operand]) -> Estimate:
+def _estimate_replace_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     text, old, new = (operand.size for operand in operands[:3])
 
-    def result_length(length: int, old_length: int, new_length: int, *, is_longest: bool) -> int:
+    def length_after_replacement(
+        length: int, old_length: int, new_length: int, *, is_longest: bool
+    ) -> int:
         if old_length == 0:
             return min((length + 1) * new_length + length, UNBOUNDED)
         if (new_length <= old_length) if is_longest else (old_length <= new_length):
             return length
         return min(math.ceil(length / old_length) * new_length, UNBOUNDED)
 
-    size = Size(
-        result_length(text.min, old.max, new.min, is_longest=False),
-        result_length(text.max, old.min, new.max, is_longest=True),
+    size = SizeRange(
+        length_after_replacement(text.min, old.max, new.min, is_longest=False),
+        length_after_replacement(text.max, old.min, new.max, is_longest=True),
     )
-    return Estimate(scale(text.max, _COPY_FACTOR), size)
+    return CallCostEstimate(multiply_by_cost_factor(text.max, _COPY_FACTOR), size)
 
 
-def _estimate_split(operands: Sequence[Operand]) -> Estimate:
+def _estimate_split_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     text, _, *limit = operands
-    count_max = limit[0].constant_or(text.size.max, UNBOUNDED) if limit else text.size.max
-    return Estimate(scale(text.size.max, _COPY_FACTOR), Size(0, count_max))
+    count_max = (
+        limit[0].integer_literal_or_default(text.size.max, UNBOUNDED) if limit else text.size.max
+    )
+    return CallCostEstimate(
+        multiply_by_cost_factor(text.size.max, _COPY_FACTOR), SizeRange(0, count_max)
+    )
 
 
-def _estimate_join(operands: Sequence[Operand]) -> Estimate:
+def _estimate_join_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     items, *separators = operands
-    size = items.size.times(items.item_size()) if items.node.type.parameters else Size(0, 0)
+    size = items.size.times(items.item_size()) if items.node.type.parameters else SizeRange(0, 0)
     for separator in separators:
-        gaps = Size(max(0, items.size.min - 1), max(0, items.size.max - 1))
+        gaps = SizeRange(max(0, items.size.min - 1), max(0, items.size.max - 1))
         size = size.plus(separator.size.times(gaps))
-    return Estimate(traversal_cost(size.max), size)
+    return CallCostEstimate(string_traversal_cost(size.max), size)
 
 
-def _estimate_quote(operands: Sequence[Operand]) -> Estimate:
+def _estimate_quote_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
     size = operands[0].size
-    return Estimate(traversal_cost(size.max), size.times(Size(1, 2)).plus(Size(2, 2)))
+    return CallCostEstimate(
+        string_traversal_cost(size.max), size.times(SizeRange(1, 2)).plus(SizeRange(2, 2))
+    )
 
 
-def _methods(
+def _declare_method_overloads(
     function: str,
     signatures: Sequence[Sequence[Type]],
     result: Type,
     implementation: Callable[..., Value],
-    costs: tuple[Callable[..., int], Callable[[Sequence[Operand]], Estimate]],
-) -> Iterator[Overload]:
+    costs: tuple[Callable[..., int], Callable[[Sequence[OperandSizeInfo]], CallCostEstimate]],
+) -> Iterator[FunctionOverload]:
     cost, estimate = costs
     for parameters in signatures:
         yield MemberOverload(
@@ -175,36 +183,54 @@ def _methods(
         )
 
 
-_COPYING: Final = (cost_of_reading_first, estimate_copying_first)
-_SEARCHING: Final = (cost_of_search, estimate_reading_first)
+_COPYING: Final = (first_operand_traversal_cost, estimate_string_copy_cost)
+_SEARCHING: Final = (string_search_cost, estimate_string_traversal_cost)
 _WITH_STRING_AND_MAYBE_INT: Final = ([STRING, STRING], [STRING, STRING, INT])
 OVERLOADS: Final = (
     MemberOverload("charAt", [STRING, INT], STRING, _character_at),
-    *_methods("indexOf", _WITH_STRING_AND_MAYBE_INT, INT, _index_of, _SEARCHING),
-    *_methods("lastIndexOf", _WITH_STRING_AND_MAYBE_INT, INT, _last_index_of, _SEARCHING),
-    *_methods("lowerAscii", [[STRING]], STRING, lambda text: text.translate(_LOWER), _COPYING),
-    *_methods("upperAscii", [[STRING]], STRING, lambda text: text.translate(_UPPER), _COPYING),
-    *_methods("trim", [[STRING]], STRING, lambda text: text.strip(_SPACES), _COPYING),
-    *_methods("substring", [[STRING, INT], [STRING, INT, INT]], STRING, _substring, _COPYING),
-    *_methods(
+    *_declare_method_overloads("indexOf", _WITH_STRING_AND_MAYBE_INT, INT, _index_of, _SEARCHING),
+    *_declare_method_overloads(
+        "lastIndexOf", _WITH_STRING_AND_MAYBE_INT, INT, _last_index_of, _SEARCHING
+    ),
+    *_declare_method_overloads(
+        "lowerAscii", [[STRING]], STRING, lambda text: text.translate(_LOWER), _COPYING
+    ),
+    *_declare_method_overloads(
+        "upperAscii", [[STRING]], STRING, lambda text: text.translate(_UPPER), _COPYING
+    ),
+    *_declare_method_overloads(
+        "trim", [[STRING]], STRING, lambda text: text.strip(_SPACES), _COPYING
+    ),
+    *_declare_method_overloads(
+        "substring", [[STRING, INT], [STRING, INT, INT]], STRING, _substring, _COPYING
+    ),
+    *_declare_method_overloads(
         "replace",
         [[STRING, STRING, STRING], [STRING, STRING, STRING, INT]],
         STRING,
-        _replace,
-        (_cost_of_copy, _estimate_replace),
+        _replace_substring,
+        (_string_copy_cost, _estimate_replace_cost),
     ),
-    *_methods(
-        "split", _WITH_STRING_AND_MAYBE_INT, _STRINGS, _split, (_cost_of_copy, _estimate_split)
+    *_declare_method_overloads(
+        "split",
+        _WITH_STRING_AND_MAYBE_INT,
+        _STRINGS,
+        _split_string,
+        (_string_copy_cost, _estimate_split_cost),
     ),
-    *_methods(
-        "join", [[_STRINGS], [_STRINGS, STRING]], STRING, _join, (_cost_of_join, _estimate_join)
+    *_declare_method_overloads(
+        "join",
+        [[_STRINGS], [_STRINGS, STRING]],
+        STRING,
+        _join_strings,
+        (_cost_of_join, _estimate_join_cost),
     ),
-    Overload(
+    FunctionOverload(
         "strings.quote",
         [STRING],
         STRING,
         lambda text: f'"{text.translate(_QUOTED)}"',
-        cost=cost_of_reading_first,
-        estimate=_estimate_quote,
+        cost=first_operand_traversal_cost,
+        estimate=_estimate_quote_cost,
     ),
 )

@@ -10,9 +10,9 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo
 
-from decube.parts.orchestrator.cel.language.declarations import MemberOverload, Overload
-from decube.parts.orchestrator.cel.language.meter import spend
-from decube.parts.orchestrator.cel.language.syntax import Call, Constant, Issue
+from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
+from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue, Constant
 from decube.parts.orchestrator.cel.language.types import DURATION, INT, STRING, TIMESTAMP
 from decube.parts.orchestrator.cel.language.values import (
     INT_MAX,
@@ -20,10 +20,13 @@ from decube.parts.orchestrator.cel.language.values import (
     Duration,
     EvaluationError,
     Timestamp,
-    describe_value,
+    format_value_for_error,
 )
-from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS, conversion_error
-from decube.parts.orchestrator.cel.libraries.standard import checked_int, declare_operator
+from decube.parts.orchestrator.cel.libraries.conversions import (
+    PARSING_STEPS,
+    string_conversion_error,
+)
+from decube.parts.orchestrator.cel.libraries.standard import check_int_overflow, declare_operator
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -70,7 +73,7 @@ _DURATION_PARTS: Final = {
 
 def parse_duration(text: str) -> Duration:
     """Parse a duration such as `1h30m`, like `time.ParseDuration`. Raises `EvaluationError`."""
-    spend(PARSING_STEPS + 5 * len(text))
+    spend_steps(PARSING_STEPS + 5 * len(text))
     if _DURATION.fullmatch(text):
         total = sum(
             int(f"0{whole}{fraction}") * UNITS[unit] // 10 ** len(fraction)
@@ -78,12 +81,12 @@ def parse_duration(text: str) -> Duration:
         )
         if INT_MIN <= (nanoseconds := -total if text[0] == "-" else total) <= INT_MAX:
             return Duration(nanoseconds)
-    raise conversion_error(DURATION)
+    raise string_conversion_error(DURATION)
 
 
 def parse_timestamp(text: str) -> Timestamp:
     """Parse a timestamp in the form of RFC 3339. Raises `EvaluationError`."""
-    spend(PARSING_STEPS + len(text))
+    spend_steps(PARSING_STEPS + len(text))
     if match := _TIMESTAMP.fullmatch(text):
         *fields, fraction, zone = match.groups("")
         year, month, day, hour, minute, second = map(int, fields)
@@ -91,13 +94,15 @@ def parse_timestamp(text: str) -> Timestamp:
             local = datetime(year, month, day, hour, minute, second, tzinfo=UTC)
             offset_s = _parse_zone_offset_s(zone) or 0
             seconds = (local - _EPOCH) // timedelta(seconds=1) - offset_s
-            return _checked_timestamp(seconds * SECOND + int(fraction.ljust(9, "0")), offset_s)
-    raise conversion_error(TIMESTAMP)
+            return _timestamp_or_overflow_error(
+                seconds * SECOND + int(fraction.ljust(9, "0")), offset_s
+            )
+    raise string_conversion_error(TIMESTAMP)
 
 
 def format_duration(duration: Duration) -> str:
     """Format a duration in seconds, such as `1.5s`, like CEL's `string(duration)`."""
-    spend(PARSING_STEPS)
+    spend_steps(PARSING_STEPS)
     return f"{Decimal(repr(duration.nanoseconds / SECOND)).normalize():f}s"
 
 
@@ -116,93 +121,110 @@ def _parse_zone_offset_s(zone: str) -> int | None:
     return match and int(f"{match[1]}60") * (int(match[2]) * 60 + int(match[3]))
 
 
-def _checked_timestamp(nanoseconds: int, zone_offset_s: int = 0) -> Timestamp:
+def _timestamp_or_overflow_error(nanoseconds: int, zone_offset_s: int = 0) -> Timestamp:
     if nanoseconds // SECOND not in _SECONDS:
         raise EvaluationError("timestamp overflow")
     return Timestamp(nanoseconds, zone_offset_s)
 
 
 def _to_datetime(timestamp: Timestamp, offset_s: int) -> datetime:
-    spend(PARSING_STEPS)
-    local = _checked_timestamp(timestamp.nanoseconds + offset_s * SECOND)
+    spend_steps(PARSING_STEPS)
+    local = _timestamp_or_overflow_error(timestamp.nanoseconds + offset_s * SECOND)
     return _EPOCH + timedelta(microseconds=local.nanoseconds // 1000)
 
 
-def _date_part(extract: Callable[[datetime], int], timestamp: Timestamp, zone: str = "") -> int:
+def _extract_timestamp_component(
+    extract: Callable[[datetime], int], timestamp: Timestamp, zone: str = ""
+) -> int:
     offset_s = 0 if zone in ("", "UTC") else _parse_zone_offset_s(zone)
     if offset_s is not None:
         return extract(_to_datetime(timestamp, offset_s))
-    spend(_ZONE_STEPS + len(zone))
+    spend_steps(_ZONE_STEPS + len(zone))
     try:
         return extract(_to_datetime(timestamp, 0).astimezone(ZoneInfo(zone)))
     except OverflowError:
         raise EvaluationError("timestamp overflow") from None
     except (KeyError, ValueError, OSError):
-        raise EvaluationError(f"unknown time zone {describe_value(zone)}") from None
+        raise EvaluationError(f"unknown time zone {format_value_for_error(zone)}") from None
 
 
-def _whole_units(unit: str, duration: Duration) -> int:
+def _duration_in_whole_units(unit: str, duration: Duration) -> int:
     count = abs(duration.nanoseconds) // UNITS[unit]
     return -count if duration.nanoseconds < 0 else count
 
 
-def _shift(timestamp: Timestamp, duration: Duration, sign: int = 1) -> Timestamp:
+def _shift_timestamp_by_duration(
+    timestamp: Timestamp, duration: Duration, sign: int = 1
+) -> Timestamp:
     nanoseconds = timestamp.nanoseconds + sign * duration.nanoseconds
-    return _checked_timestamp(nanoseconds, timestamp.zone_offset_s)
+    return _timestamp_or_overflow_error(nanoseconds, timestamp.zone_offset_s)
 
 
 def _add_durations(left: Duration, right: Duration) -> Duration:
-    return Duration(checked_int(left.nanoseconds + right.nanoseconds))
+    return Duration(check_int_overflow(left.nanoseconds + right.nanoseconds))
 
 
-def _difference(left: Duration | Timestamp, right: Duration | Timestamp) -> Duration:
-    return Duration(checked_int(left.nanoseconds - right.nanoseconds))
+def _subtract_timestamps_or_durations(
+    left: Duration | Timestamp, right: Duration | Timestamp
+) -> Duration:
+    return Duration(check_int_overflow(left.nanoseconds - right.nanoseconds))
 
 
-def _check_literal(parse: Callable[[Value], object], call: Call) -> Issue | None:
+def _validate_time_literal(parse: Callable[[Value], object], call: Call) -> CompileIssue | None:
     (argument,) = call.operands
     try:
         if isinstance(argument, Constant):
             parse(argument.value)
     except (EvaluationError, TypeError):
-        return Issue(argument.offset, f"invalid {call.function} argument")
+        return CompileIssue(argument.offset, f"invalid {call.function} argument")
     return None
 
 
-def _accessors() -> Iterator[Overload]:
+def _declare_time_component_getters() -> Iterator[FunctionOverload]:
     for function, extract in _DATE_PARTS.items():
-        yield MemberOverload(function, [TIMESTAMP], INT, partial(_date_part, extract))
-        yield MemberOverload(function, [TIMESTAMP, STRING], INT, partial(_date_part, extract))
+        yield MemberOverload(
+            function, [TIMESTAMP], INT, partial(_extract_timestamp_component, extract)
+        )
+        yield MemberOverload(
+            function, [TIMESTAMP, STRING], INT, partial(_extract_timestamp_component, extract)
+        )
     for function, unit in _DURATION_PARTS.items():
-        yield MemberOverload(function, [DURATION], INT, partial(_whole_units, unit))
+        yield MemberOverload(function, [DURATION], INT, partial(_duration_in_whole_units, unit))
 
 
 def _timestamp_from_seconds(seconds: int) -> Timestamp:
-    return _checked_timestamp(seconds * SECOND)
+    return _timestamp_or_overflow_error(seconds * SECOND)
 
 
 OVERLOADS: Final = (
-    Overload("duration", [DURATION], DURATION, lambda duration: duration),
-    Overload("timestamp", [TIMESTAMP], TIMESTAMP, lambda timestamp: timestamp),
+    FunctionOverload("duration", [DURATION], DURATION, lambda duration: duration),
+    FunctionOverload("timestamp", [TIMESTAMP], TIMESTAMP, lambda timestamp: timestamp),
     *(
-        Overload(function, [source], result, parse, check_literals=partial(_check_literal, parse))
+        FunctionOverload(
+            function, [source], result, parse, check_literals=partial(_validate_time_literal, parse)
+        )
         for function, source, result, parse in (
             ("duration", STRING, DURATION, parse_duration),
             ("timestamp", STRING, TIMESTAMP, parse_timestamp),
             ("timestamp", INT, TIMESTAMP, _timestamp_from_seconds),
         )
     ),
-    Overload("int", [DURATION], INT, lambda duration: duration.nanoseconds),
-    Overload("int", [TIMESTAMP], INT, lambda timestamp: timestamp.nanoseconds // SECOND),
-    Overload("string", [DURATION], STRING, format_duration),
-    Overload("string", [TIMESTAMP], STRING, format_timestamp),
+    FunctionOverload("int", [DURATION], INT, lambda duration: duration.nanoseconds),
+    FunctionOverload("int", [TIMESTAMP], INT, lambda timestamp: timestamp.nanoseconds // SECOND),
+    FunctionOverload("string", [DURATION], STRING, format_duration),
+    FunctionOverload("string", [TIMESTAMP], STRING, format_timestamp),
     declare_operator("_+_", [DURATION, DURATION], DURATION, _add_durations),
     declare_operator(
-        "_+_", [DURATION, TIMESTAMP], TIMESTAMP, lambda left, right: _shift(right, left)
+        "_+_",
+        [DURATION, TIMESTAMP],
+        TIMESTAMP,
+        lambda left, right: _shift_timestamp_by_duration(right, left),
     ),
-    declare_operator("_+_", [TIMESTAMP, DURATION], TIMESTAMP, _shift),
-    declare_operator("_-_", [DURATION, DURATION], DURATION, _difference),
-    declare_operator("_-_", [TIMESTAMP, DURATION], TIMESTAMP, partial(_shift, sign=-1)),
-    declare_operator("_-_", [TIMESTAMP, TIMESTAMP], DURATION, _difference),
-    *_accessors(),
+    declare_operator("_+_", [TIMESTAMP, DURATION], TIMESTAMP, _shift_timestamp_by_duration),
+    declare_operator("_-_", [DURATION, DURATION], DURATION, _subtract_timestamps_or_durations),
+    declare_operator(
+        "_-_", [TIMESTAMP, DURATION], TIMESTAMP, partial(_shift_timestamp_by_duration, sign=-1)
+    ),
+    declare_operator("_-_", [TIMESTAMP, TIMESTAMP], DURATION, _subtract_timestamps_or_durations),
+    *_declare_time_component_getters(),
 )

@@ -122,20 +122,23 @@ def stabilize_and_limit_replicas(
     behavior = spec.get("behavior")
     min_replicas, max_replicas = spec.get("minReplicas", 1), spec["maxReplicas"]
 
-    def recent(rules: HPAScalingRules, default_window_s: int) -> list[int]:
+    def recent_recommendations(rules: HPAScalingRules, default_window_s: int) -> list[int]:
         window_s = rules.get("stabilizationWindowSeconds", default_window_s)
         return [recommendation, *history.recommendations_in_window(now_s, window_s)]
 
     if behavior is None:
-        stabilized = max(recent({}, _DEFAULT_DOWNSCALE_WINDOW_S))
-        replicas, limit = _cap_scale_up(
+        stabilized = max(recent_recommendations({}, _DEFAULT_DOWNSCALE_WINDOW_S))
+        replicas, limit = _limit_scale_up_replicas(
             stabilized, max_replicas, max(2 * current, _SCALE_UP_LIMIT_MIN)
         )
         if stabilized < min_replicas:
             replicas, limit = min_replicas, _TOO_FEW
     else:
         up, down = behavior["scaleUp"], behavior["scaleDown"]
-        lowest, highest = min(recent(up, 0)), max(recent(down, _DEFAULT_DOWNSCALE_WINDOW_S))
+        lowest, highest = (
+            min(recent_recommendations(up, 0)),
+            max(recent_recommendations(down, _DEFAULT_DOWNSCALE_WINDOW_S)),
+        )
         stabilized = min(max(current, lowest), highest)
         replicas, limit = stabilized, _WITHIN_RANGE
         if stabilized > current:
@@ -143,7 +146,7 @@ def stabilize_and_limit_replicas(
                 current,
                 _replica_limit_from_scaling_policies(up, current, history, now_s, is_scale_up=True),
             )
-            replicas, limit = _cap_scale_up(stabilized, max_replicas, rate_limit)
+            replicas, limit = _limit_scale_up_replicas(stabilized, max_replicas, rate_limit)
         elif stabilized < current:
             rate_limit = min(
                 current,
@@ -165,7 +168,7 @@ def stabilize_and_limit_replicas(
     )
 
 
-def _cap_scale_up(
+def _limit_scale_up_replicas(
     replicas: int, max_replicas: int, rate_limit: int
 ) -> tuple[int, ConditionReasonAndMessage]:
     """Cap a replica count at `maxReplicas` and at the scale-up rate limit."""

@@ -22,8 +22,8 @@ from decube.parts.orchestrator.controllers.autoscaler.decision import (
     ScalingDecision,
 )
 from decube.parts.orchestrator.controllers.autoscaler.metrics_client import (
+    MetricQueryScope,
     MetricsClient,
-    MetricScope,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import (
     ControllerContext,
@@ -32,7 +32,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
 from decube.parts.orchestrator.controllers.runtime.plan import (
     FIELD_MANAGER,
     EventToRecord,
-    Plan,
+    ReconcilePlan,
     plan_status_update,
     warning_event,
     with_events_to_record,
@@ -62,7 +62,7 @@ from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
 
 if TYPE_CHECKING:
     from decube.model.selector import Selector
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 
@@ -89,17 +89,20 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
 
     @override
     async def reconcile(
-        self, autoscaler: HorizontalPodAutoscaler, snapshot: Snapshot, context: ControllerContext
-    ) -> Plan:
+        self,
+        autoscaler: HorizontalPodAutoscaler,
+        snapshot: CacheSnapshot,
+        context: ControllerContext,
+    ) -> ReconcilePlan:
         decision = ScalingDecision(autoscaler, snapshot.now, context.clock.monotonic_s())
         await self._autoscale_target(autoscaler, decision, snapshot, context)
-        # Not `Plan.events`: as upstream, a persistent warning is counted in every period.
+        # Not `ReconcilePlan.events`: as upstream, a persistent warning is counted in every period.
         for event in decision.events:
             context.record_event(autoscaler, event)
         if decision.status == autoscaler.get("status"):
-            return Plan()
+            return ReconcilePlan()
         failed = warning_event("FailedUpdateStatus", "{error}")
-        return Plan(
+        return ReconcilePlan(
             [
                 with_events_to_record(
                     plan_status_update(autoscaler, decision.status), on_failure=failed
@@ -111,7 +114,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         self,
         autoscaler: HorizontalPodAutoscaler,
         decision: ScalingDecision,
-        snapshot: Snapshot,
+        snapshot: CacheSnapshot,
         context: ControllerContext,
     ) -> None:
         """Compute an HPA's desired replica count into `decision`, and scale its target to it."""
@@ -135,8 +138,12 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         selected = snapshot.list_by_selector(PODS, namespace_of(autoscaler), selector)
         pods = [pod for pod in selected if not has_no_containers(pod)]
         selector_error = self._register_and_validate_pod_selector(key, selector, pods)
-        scope = MetricScope(namespace_of(autoscaler), str(selector), pods)
-        metrics = autoscaler["spec"].get("metrics", ()) if decision.needs_metrics(replicas) else ()
+        scope = MetricQueryScope(namespace_of(autoscaler), str(selector), pods)
+        metrics = (
+            autoscaler["spec"].get("metrics", ())
+            if decision.should_scale_by_metrics(replicas)
+            else ()
+        )
         readings = await asyncio.gather(
             *(self._metrics.read(metric, scope, snapshot.now) for metric in metrics)
         )
@@ -207,7 +214,7 @@ async def _rescale_target(
         return
     message = f"the HPA controller was able to update the target scale to {desired}"
     decision.set_condition("AbleToScale", "True", "SucceededRescale", message)
-    decision.set_scaled_to_zero(is_zero=desired == 0)
+    decision.set_scaled_to_zero_condition(is_zero=desired == 0)
     decision.status["lastScaleTime"] = rfc3339(context.clock.now())
     decision.events.append(EventToRecord("SuccessfulRescale", summary))
     history.add_scale_event(context.clock.monotonic_s(), desired - current)

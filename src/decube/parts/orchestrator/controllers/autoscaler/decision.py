@@ -11,7 +11,7 @@ from decube.parts.orchestrator.controllers.autoscaler.behavior import (
     stabilize_and_limit_replicas,
 )
 from decube.parts.orchestrator.controllers.autoscaler.metric_evaluation import (
-    Workload,
+    ScaleTargetReplicasAndPods,
     describe_metric_source,
     evaluate_metric,
 )
@@ -79,7 +79,7 @@ class ScalingDecision:
         }
         self.status["conditions"] = with_condition(self.status.get("conditions"), condition)
 
-    def set_scaled_to_zero(self, *, is_zero: bool) -> None:
+    def set_scaled_to_zero_condition(self, *, is_zero: bool) -> None:
         """Set the `ScaledToZero` condition: whether the HPA, not a user, scaled to 0 replicas."""
         if is_zero:
             message = "the HPA controller scaled the workload to zero"
@@ -88,7 +88,7 @@ class ScalingDecision:
             message = "the HPA controller did not scale the workload to zero"
             self.set_condition("ScaledToZero", "False", "NotScaledToZero", message)
 
-    def needs_metrics(self, replicas: int) -> bool:
+    def should_scale_by_metrics(self, replicas: int) -> bool:
         """Return whether an HPA must read metrics: replicas are in range, or it scaled to 0."""
         if replicas == 0:
             return is_condition_true(self.status.get("conditions"), "ScaledToZero")
@@ -101,7 +101,7 @@ class ScalingDecision:
         self.status["currentReplicas"] = target.replicas
         self.status.pop("currentMetrics", None)
         min_replicas, max_replicas = self._spec.get("minReplicas", 1), self._spec["maxReplicas"]
-        if target.replicas == 0 and not self.needs_metrics(0):
+        if target.replicas == 0 and not self.should_scale_by_metrics(0):
             message = "scaling is disabled since the replica count of the target is zero"
             self.set_condition("ScalingActive", "False", "ScalingDisabled", message)
             self.status["desiredReplicas"] = 0
@@ -136,7 +136,7 @@ class ScalingDecision:
         failures: list[tuple[MetricSpec, MetricError]] = []
         statuses: list[MetricStatus] = []
         behavior = self._spec.get("behavior") or {}
-        workload = Workload(target.replicas, target.status_replicas, target.pods)
+        workload = ScaleTargetReplicasAndPods(target.replicas, target.status_replicas, target.pods)
         for metric, reading in zip(metrics, target.readings, strict=True):
             try:
                 result = evaluate_metric(metric, reading, behavior, workload, self._now)

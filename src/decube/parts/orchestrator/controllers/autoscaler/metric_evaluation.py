@@ -32,7 +32,7 @@ _NANO_PER_MILLI: Final = 10**6
 _DEFAULT_TOLERANCE: Final = "0.1"
 
 
-class Workload(NamedTuple):
+class ScaleTargetReplicasAndPods(NamedTuple):
     """The replica counts in the spec and the status of an autoscaler's target, and its pods."""
 
     replicas: int
@@ -52,21 +52,23 @@ def evaluate_metric(
     metric: MetricSpec,
     reading: MetricReading,
     behavior: HorizontalPodAutoscalerBehavior,
-    workload: Workload,
+    workload: ScaleTargetReplicasAndPods,
     now: datetime,
 ) -> MetricEvaluation:
     """Compare a metric's current value with its target. Raises `MetricError`."""
-    field, source = _source_of(metric)
-    goal = _parse_target(metric, behavior)
+    field, source = _metric_source_field_and_value(metric)
+    goal = _parse_metric_target(metric, behavior)
     try:
         if isinstance(reading, MetricError):
             raise reading
         if isinstance(reading, int):
             is_average = "averageValue" in source["target"]
-            propose = _propose_for_average_value if is_average else _propose_for_value
+            propose = (
+                _replicas_for_average_value_target if is_average else _replicas_for_value_target
+            )
             replicas, current = propose(reading, goal, workload)
         else:
-            replicas, current = _propose_for_pods(reading, goal, workload, now)
+            replicas, current = _replicas_for_per_pod_metric(reading, goal, workload, now)
     except MetricError as error:
         if not goal.resource:
             raise
@@ -79,7 +81,7 @@ def evaluate_metric(
 
 def describe_metric_source(metric: MetricSpec) -> str:
     """Describe an HPA metric's source for an error message, such as "cpu resource"."""
-    field, source = _source_of(metric)
+    field, source = _metric_source_field_and_value(metric)
     match field:
         case "resource":
             return f"{source['name']} resource"
@@ -90,14 +92,14 @@ def describe_metric_source(metric: MetricSpec) -> str:
     return field
 
 
-def _source_of(metric: MetricSpec) -> tuple[str, Object]:
+def _metric_source_field_and_value(metric: MetricSpec) -> tuple[str, Object]:
     """Return the name and value of an HPA metric's source field, such as `resource` or `pods`."""
     field = metric["type"][:1].lower() + metric["type"][1:]
     return field, cast("Object", metric)[field]
 
 
 def _describe_metric(metric: MetricSpec, goal: ResourceMetricTarget) -> str:
-    field, source = _source_of(metric)
+    field, source = _metric_source_field_and_value(metric)
     if not goal.resource:
         owner = source["describedObject"]["kind"] if field == "object" else field
         return f"{owner} metric {source['metric']['name']}"
@@ -107,11 +109,11 @@ def _describe_metric(metric: MetricSpec, goal: ResourceMetricTarget) -> str:
     return f"{goal.resource}{scope} resource utilization (percentage of request)"
 
 
-def _parse_target(
+def _parse_metric_target(
     metric: MetricSpec, behavior: HorizontalPodAutoscalerBehavior
 ) -> ResourceMetricTarget:
     """Parse an HPA metric's `target` and the scaling tolerances. Raises `MetricError`."""
-    field, source = _source_of(metric)
+    field, source = _metric_source_field_and_value(metric)
     target, resource = source["target"], source.get("name", "")
     quantity = target.get("averageValue") or (
         target.get("value") if field in ("object", "external") else None
@@ -138,8 +140,11 @@ def _parse_target(
     return ResourceMetricTarget(resource, value, is_utilization, container, *tolerances)
 
 
-def _propose_for_pods(
-    metrics: Mapping[str, PodMetric], goal: ResourceMetricTarget, workload: Workload, now: datetime
+def _replicas_for_per_pod_metric(
+    metrics: Mapping[str, PodMetric],
+    goal: ResourceMetricTarget,
+    workload: ScaleTargetReplicasAndPods,
+    now: datetime,
 ) -> tuple[int, MetricValueStatus]:
     proposal = calculate_replica_proposal(workload.pods, metrics, goal, workload.replicas, now)
     nano = proposal.average_milli * _NANO_PER_MILLI
@@ -150,8 +155,8 @@ def _propose_for_pods(
     return proposal.replicas, current
 
 
-def _propose_for_value(
-    milli: int, goal: ResourceMetricTarget, workload: Workload
+def _replicas_for_value_target(
+    milli: int, goal: ResourceMetricTarget, workload: ScaleTargetReplicasAndPods
 ) -> tuple[int, MetricValueStatus]:
     """Return the replicas and status for a `Value` target, like `getUsageRatioReplicaCount`."""
     ratio = milli / goal.value
@@ -171,8 +176,8 @@ def _propose_for_value(
     return max(math.ceil(ratio * ready), 0), current
 
 
-def _propose_for_average_value(
-    milli: int, goal: ResourceMetricTarget, workload: Workload
+def _replicas_for_average_value_target(
+    milli: int, goal: ResourceMetricTarget, workload: ScaleTargetReplicasAndPods
 ) -> tuple[int, MetricValueStatus]:
     """Return the replicas for an `AverageValue` target, like `GetExternalPerPodMetricReplicas`."""
     existing = workload.status_replicas

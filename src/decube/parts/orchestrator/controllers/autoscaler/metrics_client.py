@@ -49,7 +49,7 @@ _DEFAULT_WINDOW_S: Final = 60
 _INT64_MAX: Final = 2**63 - 1
 
 
-class MetricScope(NamedTuple):
+class MetricQueryScope(NamedTuple):
     """The namespace of an autoscaler, and the label selector and pods of its target."""
 
     namespace: str
@@ -57,14 +57,14 @@ class MetricScope(NamedTuple):
     pods: list[Pod]
 
 
-class _Named(msgspec.Struct, frozen=True):
+class _ObjectName(msgspec.Struct, frozen=True):
     name: str = ""
 
 
 class _MetricValue(msgspec.Struct, rename="camel"):
     value: str | float
     timestamp: datetime | None = None
-    described_object: _Named = _Named()
+    described_object: _ObjectName = _ObjectName()
     window_seconds: int | None = None
 
 
@@ -78,7 +78,7 @@ class _ContainerMetrics(msgspec.Struct):
 
 
 class _PodMetrics(msgspec.Struct):
-    metadata: _Named
+    metadata: _ObjectName
     timestamp: datetime
     window: str
     containers: list[_ContainerMetrics] | None = None
@@ -98,7 +98,9 @@ class MetricsClient:
         self._aggregator = aggregator
         self._catalogue = catalogue
 
-    async def read(self, metric: MetricSpec, scope: MetricScope, now: datetime) -> MetricReading:
+    async def read(
+        self, metric: MetricSpec, scope: MetricQueryScope, now: datetime
+    ) -> MetricReading:
         """Return the current value of a metric. An error is returned, not raised."""
         subject = ""
         try:
@@ -123,15 +125,17 @@ class MetricsClient:
             return MetricError(f"unable to get {subject}: {error}")
 
     async def _read_resource_metric(
-        self, resource: str, container: str, scope: MetricScope
+        self, resource: str, container: str, scope: MetricQueryScope
     ) -> dict[str, PodMetric]:
         """Return each pod's usage of a resource, in one container or (for "") in all of them."""
-        server = self._find_server(METRICS_GROUP)
+        server = self._find_metrics_api_server(METRICS_GROUP)
         if server is None:
-            return self._reported_usage_by_pod(resource, container, scope.pods)
+            return self._kubelet_reported_pod_usage(resource, container, scope.pods)
         path = server.object_path("pods", scope.namespace, labelSelector=scope.selector)
         metrics = {}
-        for pod in (await _fetch(server, path, _PodMetricsList, "resource")).items or ():
+        for pod in (
+            await _get_from_metrics_api(server, path, _PodMetricsList, "resource")
+        ).items or ():
             usages = [each.usage for each in pod.containers or () if container in ("", each.name)]
             if usages and all(resource in usage for usage in usages):
                 total = sum(parse_quantity(usage[resource]).milli_value for usage in usages)
@@ -139,7 +143,7 @@ class MetricsClient:
                 metrics[pod.metadata.name] = PodMetric(total, pod.timestamp, window_s)
         return metrics
 
-    def _reported_usage_by_pod(
+    def _kubelet_reported_pod_usage(
         self, resource: str, container: str, pods: list[Pod]
     ) -> dict[str, PodMetric]:
         metrics = {}
@@ -154,42 +158,50 @@ class MetricsClient:
         return metrics
 
     async def _read_pods_metric(
-        self, metric: MetricIdentifier, scope: MetricScope, now: datetime
+        self, metric: MetricIdentifier, scope: MetricQueryScope, now: datetime
     ) -> dict[str, PodMetric]:
-        server = self._require_server(CUSTOM_METRICS_GROUP)
-        query = {"labelSelector": scope.selector, "metricLabelSelector": _selector_of(metric)}
+        server = self._metrics_api_server_or_raise(CUSTOM_METRICS_GROUP)
+        query = {
+            "labelSelector": scope.selector,
+            "metricLabelSelector": _metric_label_selector(metric),
+        }
         path = server.object_path("pods", scope.namespace, "*", metric["name"], **query)
         return {
             item.described_object.name: PodMetric(
-                _milli_value(item), item.timestamp or now, item.window_seconds or _DEFAULT_WINDOW_S
+                _metric_milli_value(item),
+                item.timestamp or now,
+                item.window_seconds or _DEFAULT_WINDOW_S,
             )
-            for item in await _fetch_values(server, path, "custom")
+            for item in await _fetch_metric_values(server, path, "custom")
         }
 
     async def _read_object_metric(self, source: ObjectMetricSource, namespace: str) -> int:
-        server = self._require_server(CUSTOM_METRICS_GROUP)
+        server = self._metrics_api_server_or_raise(CUSTOM_METRICS_GROUP)
         described, metric = source["describedObject"], source["metric"]
-        resource = self._group_resource_of(described)
+        resource = self._resolve_group_resource(described)
         # Whatever namespace is named, an autoscaler gets only the metrics of its own.
         segments = ("metrics", "") if resource == "namespaces" else (resource, described["name"])
-        query = {"metricLabelSelector": _selector_of(metric)}
+        query = {"metricLabelSelector": _metric_label_selector(metric)}
         path = server.object_path(segments[0], namespace, segments[1], metric["name"], **query)
-        first, *others = await _fetch_values(server, path, "custom")
+        first, *others = await _fetch_metric_values(server, path, "custom")
         if others:
             count = len(others) + 1
             raise MetricError(
                 f"the custom metrics API server returned {count} results when we asked for exactly "
                 "one"
             )
-        return _milli_value(first)
+        return _metric_milli_value(first)
 
     async def _read_external_metric(self, metric: MetricIdentifier, namespace: str) -> int:
-        server = self._require_server(EXTERNAL_METRICS_GROUP)
-        name, selector = metric["name"].lower(), _selector_of(metric)  # as client-go sends it
+        server = self._metrics_api_server_or_raise(EXTERNAL_METRICS_GROUP)
+        name, selector = (
+            metric["name"].lower(),
+            _metric_label_selector(metric),
+        )  # as client-go sends it
         path = server.object_path(name, namespace, labelSelector=selector)
-        return sum(map(_milli_value, await _fetch_values(server, path, "external")))
+        return sum(map(_metric_milli_value, await _fetch_metric_values(server, path, "external")))
 
-    def _group_resource_of(self, reference: CrossVersionObjectReference) -> str:
+    def _resolve_group_resource(self, reference: CrossVersionObjectReference) -> str:
         group, name = reference.get("apiVersion", "").rpartition("/")[0], reference["kind"]
         aggregated = (
             kind
@@ -202,13 +214,13 @@ class MetricsClient:
             raise MetricError(f'no matches for kind "{name}" in group "{group}"')
         return kind.group_resource
 
-    def _find_server(self, group: str) -> ExtensionServer | None:
+    def _find_metrics_api_server(self, group: str) -> ExtensionServer | None:
         """Return the server of a metrics API group, preferring available, then newer versions."""
         candidates = (self._aggregator.servers.get(f"{group}/{version}") for version in _VERSIONS)
         return max(filter(None, candidates), key=lambda server: server.is_available, default=None)
 
-    def _require_server(self, group: str) -> ExtensionServer:
-        server = self._find_server(group)
+    def _metrics_api_server_or_raise(self, group: str) -> ExtensionServer:
+        server = self._find_metrics_api_server(group)
         if server is None:
             raise MetricError(
                 f"no APIService serves {group}: install an adapter such as KEDA or "
@@ -217,7 +229,7 @@ class MetricsClient:
         return server
 
 
-async def _fetch(server: ExtensionServer, path: str, result: type[T], api: str) -> T:
+async def _get_from_metrics_api(server: ExtensionServer, path: str, result: type[T], api: str) -> T:
     try:
         return await server.call("GET", path, result)
     except StatusError as error:
@@ -225,16 +237,16 @@ async def _fetch(server: ExtensionServer, path: str, result: type[T], api: str) 
         raise MetricError(message) from error
 
 
-async def _fetch_values(server: ExtensionServer, path: str, api: str) -> list[_MetricValue]:
-    items = (await _fetch(server, path, _MetricValueList, api)).items
+async def _fetch_metric_values(server: ExtensionServer, path: str, api: str) -> list[_MetricValue]:
+    items = (await _get_from_metrics_api(server, path, _MetricValueList, api)).items
     if not items:
         raise MetricError(f"no metrics returned from {api} metrics API")
     return items
 
 
-def _selector_of(metric: MetricIdentifier) -> str:
+def _metric_label_selector(metric: MetricIdentifier) -> str:
     return str(read_selector(metric["selector"], "selector")) if metric.get("selector") else ""
 
 
-def _milli_value(item: _MetricValue) -> int:
+def _metric_milli_value(item: _MetricValue) -> int:
     return min(parse_quantity(str(item.value)).milli_value, _INT64_MAX)

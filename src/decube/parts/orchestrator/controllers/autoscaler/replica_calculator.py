@@ -74,7 +74,7 @@ def calculate_replica_proposal(
         raise MetricError(f"unable to get metrics for resource {target.resource}: {message}")
     if not pods:
         raise MetricError("no pods returned by selector while calculating replica count")
-    ready, unready, missing = _ready_unready_and_metricless_pod_names(
+    ready, unready, missing = _group_pods_by_readiness_and_metrics(
         pods, metrics, target.resource, now
     )
     usage = {name: metrics[name].milli for name in ready}
@@ -124,7 +124,7 @@ def _usage_ratio_average_and_utilization(
     return utilization / target.value, average, utilization
 
 
-def _ready_unready_and_metricless_pod_names(
+def _group_pods_by_readiness_and_metrics(
     pods: Iterable[Pod], metrics: Mapping[str, PodMetric], resource: str, now: datetime
 ) -> tuple[list[str], list[str], list[str]]:
     """Return the names of ready pods, unready pods, and pods without metrics. Like `groupPods`."""

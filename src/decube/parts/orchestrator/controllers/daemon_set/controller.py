@@ -15,7 +15,7 @@ from decube.parts.orchestrator.controllers.daemon_set.placement import (
 from decube.parts.orchestrator.controllers.daemon_set.rollout import DaemonSetRolloutPlanner
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    Plan,
+    ReconcilePlan,
     plan_status_update,
     shortest_requeue_delay_s,
 )
@@ -32,7 +32,7 @@ from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fi
 from decube.parts.orchestrator.controllers.workloads.history import (
     REVISION_HASH_LABEL,
     RevisionHistory,
-    revision_hash_of,
+    controller_revision_hash_label,
 )
 from decube.parts.orchestrator.controllers.workloads.pods import (
     plan_pod_creates,
@@ -46,7 +46,7 @@ from decube.parts.orchestrator.model.pods import is_ready
 from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 _TEMPLATE_GENERATION_LABEL: Final = "pod-template-generation"
 
@@ -64,7 +64,7 @@ class DaemonSetController(Controller[DaemonSet]):
     )
 
     @override
-    def plan(self, daemon_set: DaemonSet, snapshot: Snapshot) -> Plan:
+    def plan(self, daemon_set: DaemonSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec = daemon_set["spec"]
         history = RevisionHistory(daemon_set, snapshot)
         pods, steps = owned_objects_and_adoption_steps(daemon_set, PODS, snapshot)
@@ -75,7 +75,7 @@ class DaemonSetController(Controller[DaemonSet]):
         }
         for _, name in snapshot.unreadable_object_keys(NODES):
             nodes[name] = NodeEligibility(should_run=False, should_continue_running=True)
-        revision_hash = revision_hash_of(history.latest)
+        revision_hash = controller_revision_hash_label(history.latest)
         rollout = DaemonSetRolloutPlanner(daemon_set, pods, nodes, revision_hash, snapshot.now)
         if not is_terminating(daemon_set):
             rollout.plan_one_pod_per_node()
@@ -89,14 +89,16 @@ class DaemonSetController(Controller[DaemonSet]):
             ]
             steps += map(plan_pod_delete, rollout.pods_to_delete)
             steps += history.plan_history_truncation(
-                spec["revisionHistoryLimit"], {*map(revision_hash_of, pods)}
+                spec["revisionHistoryLimit"], {*map(controller_revision_hash_label, pods)}
             )
         status = _new_daemon_set_status(daemon_set, rollout, history.collision_count)
         if status != daemon_set.get("status"):
             steps.append(plan_status_update(daemon_set, status))
         has_unavailable_ready_pods = status["numberReady"] != status.get("numberAvailable", 0)
         min_ready_s = spec.get("minReadySeconds") if has_unavailable_ready_pods else None
-        return Plan(steps, shortest_requeue_delay_s([rollout.requeue_after_s, min_ready_s or None]))
+        return ReconcilePlan(
+            steps, shortest_requeue_delay_s([rollout.requeue_after_s, min_ready_s or None])
+        )
 
 
 def _new_daemon_pod(daemon_set: DaemonSet, node_name: str, revision_hash: str) -> Pod:

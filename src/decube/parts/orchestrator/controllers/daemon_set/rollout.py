@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.daemon_set.placement import (
 )
 from decube.parts.orchestrator.controllers.runtime.plan import shortest_requeue_delay_s
 from decube.parts.orchestrator.controllers.workloads.counts import scale_int_or_percent
-from decube.parts.orchestrator.controllers.workloads.history import revision_hash_of
+from decube.parts.orchestrator.controllers.workloads.history import controller_revision_hash_label
 from decube.parts.orchestrator.controllers.workloads.pods import seconds_until_pod_available
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
 from decube.parts.orchestrator.model.pods import is_ready, is_terminal, phase_of
@@ -58,7 +58,7 @@ class DaemonSetRolloutPlanner:
 
     def is_pod_updated(self, pod: Pod) -> bool:
         """Return whether a pod was created from the current template."""
-        return revision_hash_of(pod) == self._revision_hash
+        return controller_revision_hash_label(pod) == self._revision_hash
 
     def is_pod_available(self, pod: Pod) -> bool:
         """Return whether a pod has been ready for `minReadySeconds`."""

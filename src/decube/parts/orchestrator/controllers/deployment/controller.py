@@ -25,7 +25,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     EventToRecord,
-    Plan,
+    ReconcilePlan,
     Step,
     plan_delete,
     plan_update,
@@ -53,7 +53,7 @@ from decube.parts.orchestrator.model.metadata import (
 from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 _COLLISION_RETRY_S: Final = 1.0
 
@@ -67,14 +67,14 @@ class DeploymentController(Controller[Deployment]):
     watches = (watch_orphans_for_adoption(REPLICA_SETS, DEPLOYMENTS),)
 
     @override
-    def plan(self, deployment: Deployment, snapshot: Snapshot) -> Plan:
+    def plan(self, deployment: Deployment, snapshot: CacheSnapshot) -> ReconcilePlan:
         owned, steps = owned_objects_and_adoption_steps(deployment, REPLICA_SETS, snapshot)
         replica_sets = [PlannedReplicaSet(replica_set) for replica_set in owned]
         new = find_new_replica_set(deployment, replica_sets)
         old = [replica_set for replica_set in replica_sets if replica_set is not new]
         if is_terminating(deployment):
             state = RolloutState(deployment, new, old, is_rolling=False)
-            return Plan(
+            return ReconcilePlan(
                 _plan_status_and_revision_update(
                     deployment, calculate_status(state, snapshot), None
                 )
@@ -93,7 +93,7 @@ class DeploymentController(Controller[Deployment]):
                 set_new_replica_set_annotations(deployment, new, old)
                 if (namesake := snapshot.get(REPLICA_SETS, *key_of(new.obj))) is not None:
                     steps += _plan_collision_count_increment(deployment, namesake)
-                    return Plan(steps, _COLLISION_RETRY_S)
+                    return ReconcilePlan(steps, _COLLISION_RETRY_S)
             rollout.advance_rollout(deployment, new, old)
 
         state = RolloutState(deployment, new, old, is_rolling)
@@ -104,8 +104,8 @@ class DeploymentController(Controller[Deployment]):
         steps += _plan_status_and_revision_update(deployment, status, new)
         deadline_s = seconds_until_progress_deadline(state, status["conditions"], snapshot)
         if not is_rolling or deadline_s is None:
-            return Plan(steps)
-        return Plan(steps, max(deadline_s, 0.0) + 1)
+            return ReconcilePlan(steps)
+        return ReconcilePlan(steps, max(deadline_s, 0.0) + 1)
 
 
 def _plan_collision_count_increment(deployment: Deployment, namesake: ReplicaSet) -> list[Step]:

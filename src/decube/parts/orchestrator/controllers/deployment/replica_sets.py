@@ -102,14 +102,14 @@ def find_new_replica_set(
     deployment: Deployment, replica_sets: Iterable[PlannedReplicaSet]
 ) -> PlannedReplicaSet | None:
     """Return the oldest ReplicaSet with the Deployment's template, like `FindNewReplicaSet`."""
-    template = _without_hash_label(deployment["spec"]["template"])
+    template = _without_pod_template_hash_label(deployment["spec"]["template"])
     for replica_set in sorted(replica_sets, key=creation_time_sort_key):
-        if _without_hash_label(replica_set.obj["spec"]["template"]) == template:
+        if _without_pod_template_hash_label(replica_set.obj["spec"]["template"]) == template:
             return replica_set
     return None
 
 
-def _without_hash_label(template: PodTemplateSpec) -> PodTemplateSpec:
+def _without_pod_template_hash_label(template: PodTemplateSpec) -> PodTemplateSpec:
     metadata = template.get("metadata", {})
     labels = dict(metadata.get("labels", {}))
     labels.pop(TEMPLATE_HASH_LABEL, None)
@@ -156,8 +156,8 @@ def set_new_replica_set_annotations(
     for name, value in annotations_of(deployment).items():
         if name not in _ANNOTATIONS_TO_SKIP:
             new.annotations[name] = value
-    revision = max(map(_revision_of, old), default=0) + 1
-    if _revision_of(new) >= revision:
+    revision = max(map(_replica_set_revision, old), default=0) + 1
+    if _replica_set_revision(new) >= revision:
         return
     if REVISION_ANNOTATION in new.annotations:
         history = [*filter(None, new.annotations.get(REVISION_HISTORY_ANNOTATION, "").split(","))]
@@ -174,7 +174,10 @@ def replica_sets_beyond_history_limit(
     """Return the empty old ReplicaSets beyond `revisionHistoryLimit`, like `cleanupDeployment`."""
     history = sorted(
         (replica_set for replica_set in old if not is_terminating(replica_set.obj)),
-        key=lambda replica_set: (_revision_of(replica_set), creation_time_sort_key(replica_set)),
+        key=lambda replica_set: (
+            _replica_set_revision(replica_set),
+            creation_time_sort_key(replica_set),
+        ),
     )
     excess = history[: max(0, len(history) - deployment["spec"]["revisionHistoryLimit"])]
     return [replica_set.obj for replica_set in excess if _is_scaled_to_zero(replica_set)]
@@ -187,5 +190,5 @@ def _is_scaled_to_zero(replica_set: PlannedReplicaSet) -> bool:
     return status.get("observedGeneration", 0) >= replica_set.obj["metadata"]["generation"]
 
 
-def _revision_of(replica_set: PlannedReplicaSet) -> int:
+def _replica_set_revision(replica_set: PlannedReplicaSet) -> int:
     return replica_set.annotation_as_int(REVISION_ANNOTATION)

@@ -24,7 +24,7 @@ from decube.parts.orchestrator.model.conditions import (
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 CREATE_ERROR: Final = "ReplicaSetCreateError"
 _PROGRESSING: Final = "Progressing"
@@ -61,7 +61,7 @@ class RolloutState(NamedTuple):
         return self.deployment["spec"].get("progressDeadlineSeconds", _NO_DEADLINE) != _NO_DEADLINE
 
 
-def calculate_status(state: RolloutState, snapshot: Snapshot) -> DeploymentStatus:
+def calculate_status(state: RolloutState, snapshot: CacheSnapshot) -> DeploymentStatus:
     """Return the new status of a Deployment, like `calculateStatus` and `syncRolloutStatus`."""
     status = _status_without_conditions(state)
     conditions = list(state.stored_deployment_status.get("conditions", []))
@@ -89,7 +89,7 @@ def is_rollout_complete(deployment: Deployment, status: DeploymentStatus) -> boo
 
 
 def seconds_until_progress_deadline(
-    state: RolloutState, conditions: list[DeploymentCondition], snapshot: Snapshot
+    state: RolloutState, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
 ) -> float | None:
     """Return the seconds until a Deployment's progress deadline, or None if no deadline applies."""
     progressing = find_condition(conditions, _PROGRESSING)
@@ -121,7 +121,7 @@ def _status_without_conditions(state: RolloutState) -> DeploymentStatus:
 
 
 def _new_deployment_condition(
-    snapshot: Snapshot, condition_type: str, status: str, reason: str, message: str
+    snapshot: CacheSnapshot, condition_type: str, status: str, reason: str, message: str
 ) -> DeploymentCondition:
     return {
         "type": condition_type,
@@ -134,7 +134,7 @@ def _new_deployment_condition(
 
 
 def _available_condition(
-    state: RolloutState, status: DeploymentStatus, snapshot: Snapshot
+    state: RolloutState, status: DeploymentStatus, snapshot: CacheSnapshot
 ) -> DeploymentCondition:
     min_available = state.deployment["spec"]["replicas"] - max_unavailable(state.deployment)
     if status.get("availableReplicas", 0) >= min_available:
@@ -149,7 +149,7 @@ def _available_condition(
 
 
 def _with_pause_condition(
-    state: RolloutState, conditions: list[DeploymentCondition], snapshot: Snapshot
+    state: RolloutState, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
 ) -> list[DeploymentCondition]:
     """Set a Deployment's `Progressing` condition to Unknown when it is paused or resumed.
 
@@ -170,7 +170,7 @@ def _with_pause_condition(
 
 
 def _with_rollout_started_condition(
-    state: RolloutState, conditions: list[DeploymentCondition], snapshot: Snapshot
+    state: RolloutState, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
 ) -> list[DeploymentCondition]:
     """Set a Deployment's `Progressing` condition when its new ReplicaSet is created or found."""
     if state.new is None or is_terminating(state.deployment):
@@ -194,7 +194,7 @@ def _with_progress_condition(
     state: RolloutState,
     status: DeploymentStatus,
     conditions: list[DeploymentCondition],
-    snapshot: Snapshot,
+    snapshot: CacheSnapshot,
 ) -> list[DeploymentCondition]:
     """Set `Progressing` to report that the rollout completed, advanced or timed out."""
     old = find_condition(state.stored_deployment_status.get("conditions"), _PROGRESSING)

@@ -16,14 +16,14 @@ from decube.parts.orchestrator.controllers.endpoints.slices import (
     SLICE_MANAGED_BY,
     DesiredEndpoint,
     EndpointSliceTemplate,
-    plan_placeholder_slice,
-    plan_slice_writes,
+    plan_endpoint_slice_sync,
+    plan_placeholder_endpoint_slice,
 )
 from decube.parts.orchestrator.controllers.endpoints.subsets import SubsetAddress, repack_subsets
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
-    Plan,
+    ReconcilePlan,
     Step,
     plan_delete,
     plan_update,
@@ -67,7 +67,7 @@ from decube.parts.orchestrator.model.pods import is_ready, is_sidecar, is_termin
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 ENDPOINTS_MANAGED_BY: Final = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
 """The label of the Endpoints objects that this controller creates."""
@@ -89,7 +89,7 @@ class _PartialService(msgspec.Struct):
 _PARTIAL_SERVICE: Final = new_partial_object_decoder(_PartialService, memoize=True)
 
 
-def _map_pod_to_services(pod: CachedObject[Pod], snapshot: Snapshot) -> list[ObjectKey]:
+def _map_pod_to_services(pod: CachedObject[Pod], snapshot: CacheSnapshot) -> list[ObjectKey]:
     labels = pod.labels.items()
 
     def selects_pod(service: _PartialService) -> object:
@@ -100,13 +100,15 @@ def _map_pod_to_services(pod: CachedObject[Pod], snapshot: Snapshot) -> list[Obj
     )
 
 
-def _map_to_services_with_hints(_: CachedObject[Node], snapshot: Snapshot) -> list[ObjectKey]:
+def _map_node_to_topology_aware_services(
+    _: CachedObject[Node], snapshot: CacheSnapshot
+) -> list[ObjectKey]:
     return snapshot.object_keys_matching_predicate(
         SERVICES, _PARTIAL_SERVICE, lambda service: service.spec.traffic_distribution
     )
 
 
-def _has_zone_changed(old: CachedObject | None, new: CachedObject | None) -> bool:
+def _has_node_zone_changed(old: CachedObject | None, new: CachedObject | None) -> bool:
     return bool(old and new and old.labels.get(LABEL_ZONE) != new.labels.get(LABEL_ZONE))
 
 
@@ -120,20 +122,20 @@ class EndpointSliceController(Controller[Service]):
         Watch(PODS, _map_pod_to_services),
         Watch(ENDPOINT_SLICES, map_slice_to_service),
         Watch(ENDPOINTS, map_object_to_own_key),
-        Watch(NODES, _map_to_services_with_hints, _has_zone_changed),
+        Watch(NODES, _map_node_to_topology_aware_services, _has_node_zone_changed),
     )
 
     @override
-    def plan(self, service: Service, snapshot: Snapshot) -> Plan:
+    def plan(self, service: Service, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec = service["spec"]
         if spec["type"] == "ExternalName" or not spec.get("selector"):
-            return Plan()
+            return ReconcilePlan()
         selected = snapshot.list_by_selector(
             PODS, namespace_of(service), Selector.equal_to(spec["selector"])
         )
         pods = [pod for pod in selected if not is_terminal(pod) and _pod_ips(pod)]
         annotations = {LAST_CHANGE_TRIGGER_TIME: _last_change_trigger_time(service, pods)}
-        return Plan(
+        return ReconcilePlan(
             [
                 *_plan_endpoint_slice_writes(service, pods, annotations, snapshot),
                 *_plan_endpoints_write(service, pods, annotations, snapshot),
@@ -142,13 +144,13 @@ class EndpointSliceController(Controller[Service]):
 
 
 def _plan_endpoint_slice_writes(
-    service: Service, pods: list[Pod], annotations: dict[str, str], snapshot: Snapshot
+    service: Service, pods: list[Pod], annotations: dict[str, str], snapshot: CacheSnapshot
 ) -> list[Step]:
     own_labels = {
         SERVICE_NAME: name_of(service),
         SLICE_MANAGED_BY: "endpointslice-controller.k8s.io",
     }
-    labels, families = _labels_from_service(service, own_labels), _ip_families(service)
+    labels, families = _labels_from_service(service, own_labels), _service_ip_families(service)
     owned = snapshot.list_owned_objects(ENDPOINT_SLICES, service)
     node_names = {pod["spec"].get("nodeName", "") for pod in pods}
     zones = {name: _zone_of_node(name, snapshot) for name in node_names if name}
@@ -164,16 +166,16 @@ def _plan_endpoint_slice_writes(
             if (ip := first_of_family(_pod_ips(pod), family))
         ]
         if desired:
-            steps += plan_slice_writes(template, desired, slices)
+            steps += plan_endpoint_slice_sync(template, desired, slices)
         else:
-            steps += plan_placeholder_slice(template, slices)
+            steps += plan_placeholder_endpoint_slice(template, slices)
     steps += [plan_delete(stored) for stored in owned if stored["addressType"] not in families]
     message = f"Error updating Endpoint Slices for Service {'/'.join(key_of(service))}: {{error}}"
     failed = warning_event("FailedToUpdateEndpointSlices", message)
     return [with_events_to_record(step, on_failure=failed) for step in steps]
 
 
-def _zone_of_node(node_name: str, snapshot: Snapshot) -> str:
+def _zone_of_node(node_name: str, snapshot: CacheSnapshot) -> str:
     node = snapshot.get(NODES, "", node_name)
     return "" if node is None else labels_of(node).get(LABEL_ZONE, "")
 
@@ -195,11 +197,11 @@ def _pod_to_endpoint(pod: Pod, ip: str, service: Service, zones: Mapping[str, st
         "zone": zones.get(node_name, ""),
     }
     if endpoint["conditions"]["ready"]:
-        endpoint["hints"] = _routing_hints(service, endpoint["zone"], node_name)
+        endpoint["hints"] = _endpoint_topology_hints(service, endpoint["zone"], node_name)
     return omit_empty_fields(endpoint)
 
 
-def _routing_hints(service: Service, zone: str, node_name: str) -> EndpointHints:
+def _endpoint_topology_hints(service: Service, zone: str, node_name: str) -> EndpointHints:
     """Return an endpoint's topology `hints` for a Service's `trafficDistribution`."""
     distribution = service["spec"].get("trafficDistribution")
     hints: EndpointHints = {}
@@ -211,7 +213,7 @@ def _routing_hints(service: Service, zone: str, node_name: str) -> EndpointHints
 
 
 def _plan_endpoints_write(
-    service: Service, pods: list[Pod], annotations: dict[str, str], snapshot: Snapshot
+    service: Service, pods: list[Pod], annotations: dict[str, str], snapshot: CacheSnapshot
 ) -> list[Step]:
     """Plan creating or updating a Service's Endpoints object, omitting terminating pods."""
     addresses = list(_pods_to_endpoint_addresses(service, pods))
@@ -249,7 +251,7 @@ def _plan_endpoints_write(
 
 def _pods_to_endpoint_addresses(service: Service, pods: list[Pod]) -> Iterator[SubsetAddress]:
     """Yield the addresses of the Service's primary IP family: Endpoints have only one."""
-    spec, family = service["spec"], _ip_families(service)[0]
+    spec, family = service["spec"], _service_ip_families(service)[0]
     publishes_not_ready = bool(spec.get("publishNotReadyAddresses"))
     is_portless = spec.get("clusterIP") == "None" and "ports" not in spec
     for pod in pods:
@@ -269,7 +271,7 @@ def _pods_to_endpoint_addresses(service: Service, pods: list[Pod]) -> Iterator[S
             )
 
 
-def _ip_families(service: Service) -> list[str]:
+def _service_ip_families(service: Service) -> list[str]:
     return service["spec"].get("ipFamilies") or [IPV4]
 
 

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.controllers.endpoints.mirroring import SKIP_MIRRO
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
-    Plan,
+    ReconcilePlan,
     Step,
     plan_delete,
     plan_update,
@@ -41,7 +41,7 @@ from decube.parts.orchestrator.model.networks import SERVICE_NAME
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 _NAMESPACE: Final = "default"
 _NAME: Final = "kubernetes"
@@ -66,7 +66,7 @@ class ApiServerAddress(Protocol):
         ...
 
 
-def _map_to_default_namespace(changed: CachedObject, _: Snapshot) -> Iterator[ObjectKey]:
+def _map_to_default_namespace(changed: CachedObject, _: CacheSnapshot) -> Iterator[ObjectKey]:
     if changed.key in (("", _NAMESPACE), (_NAMESPACE, _NAME)):
         yield "", _NAMESPACE
 
@@ -90,12 +90,12 @@ class KubernetesServiceController(Controller[Namespace]):
         self._api_servers = api_servers
 
     @override
-    def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
+    def plan(self, namespace: Namespace, snapshot: CacheSnapshot) -> ReconcilePlan:
         if name_of(namespace) != _NAMESPACE or is_terminating(namespace):
-            return Plan()
+            return ReconcilePlan()
         servers = self._api_servers()
         if not servers:
-            return Plan(requeue_after_s=_STARTUP_POLL_S)
+            return ReconcilePlan(requeue_after_s=_STARTUP_POLL_S)
         # A Service port has one target port, so servers on another port are left out.
         port = servers[0].port
         hosts = sorted(
@@ -113,11 +113,11 @@ class KubernetesServiceController(Controller[Namespace]):
             steps.append(plan_delete(stored))  # The type is immutable.
         else:
             steps += _plan_create_or_update(ENDPOINT_SLICES, desired, snapshot)
-        return Plan(steps, _POLL_S)
+        return ReconcilePlan(steps, _POLL_S)
 
 
 def _plan_create_or_update(
-    kind: ResourceKind[AnyObjectT], desired: AnyObjectT, snapshot: Snapshot
+    kind: ResourceKind[AnyObjectT], desired: AnyObjectT, snapshot: CacheSnapshot
 ) -> list[Step]:
     """Plan creating an object, or resetting all fields but `metadata`. Empty lists become null."""
     fields = {name: value or None for name, value in desired.items() if name != "metadata"}

@@ -18,10 +18,10 @@ from decube.parts.orchestrator.controllers.endpoints.slices import (
     SLICE_MANAGED_BY,
     DesiredEndpoint,
     EndpointSliceTemplate,
-    plan_slice_writes,
+    plan_endpoint_slice_sync,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, Step, plan_delete
+from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, Step, plan_delete
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
     map_object_to_own_key,
@@ -43,7 +43,7 @@ from decube.parts.orchestrator.model.networks import SERVICE_NAME
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 SKIP_MIRROR_LABEL: Final = "endpointslice.kubernetes.io/skip-mirror"
 _LEADER_ELECTION_ANNOTATION: Final = "control-plane.alpha.kubernetes.io/leader"
@@ -64,7 +64,7 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
     )
 
     @override
-    def plan(self, endpoints: Endpoints, snapshot: Snapshot) -> Plan:
+    def plan(self, endpoints: Endpoints, snapshot: CacheSnapshot) -> ReconcilePlan:
         service = snapshot.get(SERVICES, *key_of(endpoints))
         slices = snapshot.list_owned_objects(ENDPOINT_SLICES, endpoints)
         labels, annotations = labels_of(endpoints), annotations_of(endpoints)
@@ -72,7 +72,7 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
             # Users may create the Endpoints before the Service. But mirrored slices prove that the
             # Service existed, and caches never go back in time.
             had_service = bool(slices) or ENDPOINTS_MANAGED_BY.items() <= labels.items()
-            return Plan([plan_delete(endpoints)] if had_service else [])
+            return ReconcilePlan([plan_delete(endpoints)] if had_service else [])
         should_mirror = not (
             service["spec"].get("selector")
             or labels.get(SKIP_MIRROR_LABEL) == "true"
@@ -84,14 +84,14 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
         }
         steps: list[Step] = []
         for family in IP_FAMILIES:
-            steps += plan_slice_writes(
+            steps += plan_endpoint_slice_sync(
                 EndpointSliceTemplate(
                     endpoints, labels, annotations, family, _ENDPOINTS_PER_SLICE_MAX
                 ),
                 _mirrored_endpoints(endpoints, family) if should_mirror else (),
                 [stored for stored in slices if stored["addressType"] == family],
             )
-        return Plan(steps)
+        return ReconcilePlan(steps)
 
 
 def _mirrored_endpoints(endpoints: Endpoints, family: str) -> Iterator[DesiredEndpoint]:

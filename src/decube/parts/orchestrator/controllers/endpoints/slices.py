@@ -70,7 +70,7 @@ class _PlannedEndpointSlice(NamedTuple):
         return self.stored is None or self.endpoints != (self.stored["endpoints"] or [])
 
 
-def plan_slice_writes(
+def plan_endpoint_slice_sync(
     template: EndpointSliceTemplate, desired: Iterable[DesiredEndpoint], slices: list[EndpointSlice]
 ) -> list[Step]:
     """Return the writes after which the EndpointSlices contain exactly the desired endpoints."""
@@ -84,7 +84,9 @@ def plan_slice_writes(
     planned_slices = [
         planned
         for key, endpoints in desired_by_ports.items()
-        for planned in _pack_into_slices(endpoints, slices_by_ports[key], template.max_endpoints)
+        for planned in _distribute_endpoints_over_slices(
+            endpoints, slices_by_ports[key], template.max_endpoints
+        )
     ]
     unused += [
         planned.stored for planned in planned_slices if planned.stored and not planned.endpoints
@@ -98,7 +100,7 @@ def plan_slice_writes(
     return [*steps, *map(plan_delete, unused)]
 
 
-def plan_placeholder_slice(
+def plan_placeholder_endpoint_slice(
     template: EndpointSliceTemplate, slices: list[EndpointSlice]
 ) -> list[Step]:
     """Return the writes that leave one empty EndpointSlice, for a Service without endpoints."""
@@ -114,7 +116,7 @@ def _endpoint_ip_and_pod_uid(endpoint: Endpoint) -> tuple[str, str]:
     return endpoint["addresses"][0], endpoint.get("targetRef", {}).get("uid", "")
 
 
-def _pack_into_slices(
+def _distribute_endpoints_over_slices(
     desired: list[DesiredEndpoint], slices: list[EndpointSlice], max_endpoints: int
 ) -> list[_PlannedEndpointSlice]:
     """Distribute endpoints with equal ports over EndpointSlices, filling existing slices first."""
@@ -128,7 +130,7 @@ def _pack_into_slices(
         planned_slices.append(_PlannedEndpointSlice(stored, ports, [*filter(None, kept)]))
     unassigned = list(by_key.values())
 
-    def fill_slice(planned: _PlannedEndpointSlice) -> None:
+    def fill_endpoint_slice(planned: _PlannedEndpointSlice) -> None:
         capacity = max_endpoints - len(planned.endpoints)
         planned.endpoints.extend(unassigned[:capacity])
         del unassigned[:capacity]
@@ -136,13 +138,13 @@ def _pack_into_slices(
     fullest_first = sorted(planned_slices, key=lambda planned: -len(planned.endpoints))
     for planned in fullest_first:
         if planned.has_changed_endpoints and planned.endpoints:
-            fill_slice(planned)
+            fill_endpoint_slice(planned)
     for planned in fullest_first:
         if unassigned and len(unassigned) + len(planned.endpoints) <= max_endpoints:
-            fill_slice(planned)
+            fill_endpoint_slice(planned)
     while unassigned:
         planned_slices.append(_PlannedEndpointSlice(None, ports, []))
-        fill_slice(planned_slices[-1])
+        fill_endpoint_slice(planned_slices[-1])
     return planned_slices
 
 

@@ -19,7 +19,7 @@ from decube.objects.cache_storage import Entry
 from decube.parts.orchestrator.controllers.runtime.plan import DeleteStep, Step, UpdateStep
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.metadata import Object
-from decube.parts.orchestrator.registry.cache.aggregated_objects import is_aggregated_key
+from decube.parts.orchestrator.registry.cache.aggregated_objects import is_aggregated_api_object_key
 from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerEdge, OwnerGraph
 from decube.store.types import KeyValue, Revision
 
@@ -55,7 +55,7 @@ class ObjectMetadata(msgspec.Struct, rename="camel"):
     deletion_timestamp: str | None = None
     continue_token: str = msgspec.field(default="", name="continue")
 
-    def to_graph_node(self) -> GraphNode:
+    def to_owner_graph_node(self) -> GraphNode:
         """Convert an object's metadata to a node of the garbage collector's owner graph."""
         owners, finalizers = self.owner_references or (), self.finalizers or ()
         return GraphNode(
@@ -76,7 +76,7 @@ class _WatchEvent(msgspec.Struct):
     object: _PartialObject
 
 
-class AggregatedKind(NamedTuple):
+class AggregatedResourceClient(NamedTuple):
     """A client for one resource of an aggregated API server. All methods raise `StatusError`."""
 
     server: ExtensionServer
@@ -110,7 +110,7 @@ class AggregatedKind(NamedTuple):
                 for line in lines:
                     yield msgspec.json.decode(line, type=_WatchEvent)
 
-    async def get_graph_node(self, namespace: str, name: str) -> GraphNode | None:
+    async def fetch_owner_graph_node(self, namespace: str, name: str) -> GraphNode | None:
         """Fetch an object's owner graph node from its API server, or None if it is not found."""
         path = self.server.object_path(self.kind.resource, namespace, name)
         try:
@@ -119,7 +119,7 @@ class AggregatedKind(NamedTuple):
             if error.reason == "NotFound" and error.details.get("name"):
                 return None
             raise
-        return found.metadata.to_graph_node()
+        return found.metadata.to_owner_graph_node()
 
     async def delete(
         self, namespace: str, name: str, policy: str, preconditions: dict[str, str]
@@ -144,11 +144,13 @@ class AggregatedKind(NamedTuple):
             await self.server.call("PATCH", path, msgspec.Raw, patch)
 
 
-def preferred_kinds(servers: Iterable[ExtensionServer], *verbs: str) -> dict[str, AggregatedKind]:
+def preferred_aggregated_resources(
+    servers: Iterable[ExtensionServer], *verbs: str
+) -> dict[str, AggregatedResourceClient]:
     """Return the preferred version of each aggregated resource with these verbs, by key prefix."""
     ranked = sorted(servers, key=lambda server: (server.is_available, server.priority.version))
     return {
-        kind.key_prefix: AggregatedKind(server, kind)
+        kind.key_prefix: AggregatedResourceClient(server, kind)
         for server in ranked
         for kind in server.kinds_with_verbs(*verbs)
     }
@@ -164,7 +166,7 @@ class AggregatedObjectMonitor:
         self._graph = graph
         self._handle = handle
         self._clock = clock
-        self._kinds: dict[str, AggregatedKind] = {}
+        self._kinds: dict[str, AggregatedResourceClient] = {}
         self._informers: dict[str, asyncio.Task[None]] = {}
         self._listing_since_s: float | None = None
 
@@ -173,32 +175,34 @@ class AggregatedObjectMonitor:
         try:
             async with asyncio.TaskGroup() as tasks:
                 while True:
-                    await self._sync_informers(tasks)
+                    await self._start_and_stop_informers(tasks)
                     await self._clock.sleep(_DISCOVERY_POLL_S)
         finally:
             for prefix in list(self._graph.aggregated.kinds):
-                self._forget_kind(prefix)
+                self._remove_kind_from_owner_graph(prefix)
 
-    def is_listing(self) -> bool:
+    def is_initial_list_pending(self) -> bool:
         """Return whether an informer of an available aggregated API has yet to do its first list.
 
         A server that is too slow for that holds up deletions only for a while.
         """
         now_s = self._clock.monotonic_s()
-        if self._has_listed_available_servers():
+        if self._are_aggregated_informers_synced():
             self._listing_since_s = None
             return False
         if self._listing_since_s is None:
             self._listing_since_s = now_s
         return now_s - self._listing_since_s < _FIRST_LIST_S_MAX
 
-    async def are_owners_current(self, node: GraphNode) -> bool:
+    async def are_cached_owners_up_to_date(self, node: GraphNode) -> bool:
         """Return whether an object's cached owners from aggregated APIs match a live read."""
         for owner in node.owners:
             key = self._graph.storage_key_of_owner(owner, node.namespace)
-            if key is not None and is_aggregated_key(key):
+            if key is not None and is_aggregated_api_object_key(key):
                 kind = self._graph.kind_of_storage_key(key)
-                live = await self._kinds[kind.key_prefix].get_graph_node(*kind.parse_key(key))
+                live = await self._kinds[kind.key_prefix].fetch_owner_graph_node(
+                    *kind.parse_key(key)
+                )
                 entry = self._graph.get(key)
                 if live != (entry and entry.view):
                     return False
@@ -215,38 +219,40 @@ class AggregatedObjectMonitor:
             preconditions = {"uid": step.uid, "resourceVersion": resource_version}
             await remote.delete(step.namespace, step.name, step.propagation_policy, preconditions)
 
-    def _collectable_kinds(self) -> dict[str, AggregatedKind]:
-        return preferred_kinds(self._aggregator.servers.values(), "get", "list", "watch", "delete")
+    def _garbage_collectable_kinds(self) -> dict[str, AggregatedResourceClient]:
+        return preferred_aggregated_resources(
+            self._aggregator.servers.values(), "get", "list", "watch", "delete"
+        )
 
-    def _has_listed_available_servers(self) -> bool:
+    def _are_aggregated_informers_synced(self) -> bool:
         available = (server for server in self._aggregator.servers.values() if server.is_available)
         return all(server.resources is not None for server in available) and all(
             prefix in self._graph.aggregated.kinds
-            for prefix, remote in self._collectable_kinds().items()
+            for prefix, remote in self._garbage_collectable_kinds().items()
             if remote.server.is_available
         )
 
-    async def _sync_informers(self, tasks: asyncio.TaskGroup) -> None:
-        desired = self._collectable_kinds()
+    async def _start_and_stop_informers(self, tasks: asyncio.TaskGroup) -> None:
+        desired = self._garbage_collectable_kinds()
         for prefix, running in list(self._kinds.items()):
             if prefix not in desired or desired[prefix].server is not running.server:
                 await cancel_and_wait(self._informers.pop(prefix))
                 # With another server, the last known objects stay until it has listed them.
                 if prefix not in desired:
-                    self._forget_kind(prefix)
+                    self._remove_kind_from_owner_graph(prefix)
                     del self._kinds[prefix]
         for prefix in desired.keys() - self._informers.keys():
             remote = self._kinds[prefix] = desired[prefix]
-            self._informers[prefix] = tasks.create_task(self._inform(remote), name=prefix)
+            self._informers[prefix] = tasks.create_task(self._run_informer(remote), name=prefix)
 
-    def _forget_kind(self, prefix: str) -> None:
+    def _remove_kind_from_owner_graph(self, prefix: str) -> None:
         """Remove a kind from the owner graph. Owners of that kind are then assumed to exist."""
         objects = self._graph.aggregated
         objects.kinds.pop(prefix, None)
         keys = [entry.row.key for entry in objects.select("kind", prefix)]
         self._handle([(objects.remove(key), None) for key in keys])
 
-    async def _inform(self, remote: AggregatedKind) -> None:
+    async def _run_informer(self, remote: AggregatedResourceClient) -> None:
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
             if not remote.server.is_available:
@@ -254,13 +260,15 @@ class AggregatedObjectMonitor:
                 continue
             with suppress(StatusError, TimeoutError):
                 objects, version = await remote.list_metadata()
-                self._replace_objects(remote.kind, objects)
-                while version := await self._watch_once(remote, version):
+                self._replace_graph_nodes_of_kind(remote.kind, objects)
+                while version := await self._apply_events_of_one_watch(remote, version):
                     backoff.reset()
                     await self._clock.sleep(_RETRIES.initial_s)
             await backoff.pause()
 
-    async def _watch_once(self, remote: AggregatedKind, version: str) -> str:
+    async def _apply_events_of_one_watch(
+        self, remote: AggregatedResourceClient, version: str
+    ) -> str:
         """Apply one watch's events. Return the `resourceVersion` to resume at, or "" to relist."""
         events = remote.watch_metadata(version)
         async with asyncio.timeout(_WATCH_S + _WATCH_SLACK_S), aclosing(events):
@@ -272,24 +280,28 @@ class AggregatedObjectMonitor:
                     key = remote.kind.key(metadata.namespace, metadata.name)
                     self._handle([(self._graph.aggregated.remove(key), None)])
                 elif event.type != "BOOKMARK":
-                    self._handle([self._put_object(remote.kind, metadata)])
+                    self._handle([self._add_or_update_graph_node(remote.kind, metadata)])
                 version = metadata.resource_version
         return version
 
-    def _replace_objects(self, kind: ResourceKind, listed: list[ObjectMetadata]) -> None:
+    def _replace_graph_nodes_of_kind(
+        self, kind: ResourceKind, listed: list[ObjectMetadata]
+    ) -> None:
         objects = self._graph.aggregated
         is_first_list = kind.key_prefix not in objects.kinds
         objects.kinds[kind.key_prefix] = kind
         gone = {entry.row.key for entry in objects.select("kind", kind.key_prefix)}
         gone -= {kind.key(metadata.namespace, metadata.name) for metadata in listed}
-        changes = [self._put_object(kind, metadata) for metadata in listed]
+        changes = [self._add_or_update_graph_node(kind, metadata) for metadata in listed]
         changes += [(objects.remove(key), None) for key in gone]
         if is_first_list:  # Until now, all owners of this kind counted as existing.
             changes += [(None, entry) for entry in self._graph.dependents_by_owner_kind(kind.kind)]
         self._handle(changes)
 
-    def _put_object(self, kind: ResourceKind, metadata: ObjectMetadata) -> EntryChange[GraphNode]:
-        key, node = kind.key(metadata.namespace, metadata.name), metadata.to_graph_node()
+    def _add_or_update_graph_node(
+        self, kind: ResourceKind, metadata: ObjectMetadata
+    ) -> EntryChange[GraphNode]:
+        key, node = kind.key(metadata.namespace, metadata.name), metadata.to_owner_graph_node()
         row = KeyValue(key, metadata.resource_version.encode(), Revision(0), Revision(0), 1)
         indexed = [("kind", kind.key_prefix), ("namespace", node.namespace)]
         indexed += (("owner", owner.uid) for owner in node.owners)

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import ApiWriteReport, S
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.model.kinds import API_SERVICES
-from decube.parts.orchestrator.registry.cache.aggregated_objects import is_aggregated_key
+from decube.parts.orchestrator.registry.cache.aggregated_objects import is_aggregated_api_object_key
 from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.store.types import Revision
 
@@ -65,7 +65,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         async with asyncio.TaskGroup() as tasks:
             for cache in self._graph.caches:
                 tasks.create_task(list_and_watch(cache, enqueue), name=f"{self.name}-graph")
-            await self._aggregator.wait_for_first_server()
+            await self._aggregator.wait_for_first_extension_server()
             await self._monitor_aggregated_objects(enqueue, context)
 
     async def _monitor_aggregated_objects(
@@ -94,7 +94,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         entry = self._graph.get(key)
         if entry is None:
             return None
-        if self._may_have_unlisted_dependents(entry.view):
+        if self._may_have_uncached_dependents(entry.view):
             return _AGGREGATED_RETRY_S
         steps = plan_garbage_collection(entry, self._graph)
         if self._aggregated is None:
@@ -110,13 +110,13 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         retry_s = _CONFLICT_RETRY_S if self._aggregated is None else _AGGREGATED_RETRY_S
         return retry_s if len(result.succeeded) < len(steps) else None
 
-    def _may_have_unlisted_dependents(self, node: GraphNode) -> bool:
+    def _may_have_uncached_dependents(self, node: GraphNode) -> bool:
         """Return whether an orphan or foreground deletion must wait for informers to sync."""
         if not node.is_terminating or {ORPHAN, FOREGROUND}.isdisjoint(node.finalizers):
             return False
         if self._aggregated is None:
             return bool(self._aggregator.servers)
-        return self._aggregated.is_listing()
+        return self._aggregated.is_initial_list_pending()
 
 
 async def _send_local_and_aggregated_writes(
@@ -128,12 +128,14 @@ async def _send_local_and_aggregated_writes(
     """Send an object's garbage collection writes, unless its cached aggregated owners are stale."""
     try:
         depends_on_owners = bool(steps) and not entry.view.is_terminating
-        if depends_on_owners and not await monitor.are_owners_current(entry.view):
+        if depends_on_owners and not await monitor.are_cached_owners_up_to_date(entry.view):
             return ApiWriteReport()
     except StatusError as error:
         raise Unavailable(f"cannot read an owner: {error.message}") from error
-    remote = [step for step in steps if is_aggregated_key(step.kind.key_prefix.encode())]
-    local = [step for step in steps if not is_aggregated_key(step.kind.key_prefix.encode())]
+    remote = [step for step in steps if is_aggregated_api_object_key(step.kind.key_prefix.encode())]
+    local = [
+        step for step in steps if not is_aggregated_api_object_key(step.kind.key_prefix.encode())
+    ]
     result = await send_api_writes(context.registry, local)
     for step in remote:
         try:

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.controllers.job.outcome import (
     COMPLETIONS_REACHED,
     JOB_COMPLETE,
     JobOutcome,
-    early_job_outcome,
+    early_job_failure_or_success,
     job_finished_condition,
     outcome_from_conditions,
     seconds_until_active_deadline,
@@ -27,7 +27,7 @@ from decube.parts.orchestrator.controllers.job.tracking import (
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     DeleteStep,
-    Plan,
+    ReconcilePlan,
     plan_finalizer_removal,
     plan_status_update,
     plan_update,
@@ -71,7 +71,7 @@ from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.registry.service import Registry
 
 _JOB_CONTROLLER_NAME: Final = "kubernetes.io/job-controller"
@@ -90,16 +90,16 @@ class JobController(Controller[Job]):
     watches = (watch_orphans_for_adoption(PODS, JOBS),)
 
     @override
-    def plan(self, job: Job, snapshot: Snapshot) -> Plan:
+    def plan(self, job: Job, snapshot: CacheSnapshot) -> ReconcilePlan:
         if job["spec"].get("managedBy", _JOB_CONTROLLER_NAME) != _JOB_CONTROLLER_NAME:
-            return Plan()
+            return ReconcilePlan()
         if finished := job_finished_condition(job):
             return _plan_job_delete_after_ttl(job, finished, snapshot)
         pods, steps = owned_objects_and_adoption_steps(
             job, PODS, snapshot, finalizer=TRACKING_FINALIZER
         )
         tracker = JobPodTracker(job, pods)
-        outcome = early_job_outcome(tracker, snapshot.now)
+        outcome = early_job_failure_or_success(tracker, snapshot.now)
         actions = JobPodPlan()
         if outcome is not None:
             actions = JobPodPlan([*map(plan_pod_delete, tracker.active)], deleted=tracker.active)
@@ -116,17 +116,21 @@ class JobController(Controller[Job]):
         if status != job.get("status"):
             steps.append(plan_status_update(job, status))
         deadline_s = None if outcome else seconds_until_active_deadline(tracker, snapshot.now)
-        return Plan(steps, shortest_requeue_delay_s([actions.requeue_after_s, deadline_s]))
+        return ReconcilePlan(steps, shortest_requeue_delay_s([actions.requeue_after_s, deadline_s]))
 
 
-def _plan_job_delete_after_ttl(job: Job, finished: JobCondition, snapshot: Snapshot) -> Plan:
+def _plan_job_delete_after_ttl(
+    job: Job, finished: JobCondition, snapshot: CacheSnapshot
+) -> ReconcilePlan:
     ttl_s = job["spec"].get("ttlSecondsAfterFinished")
     if ttl_s is None or is_terminating(job):
-        return Plan()
+        return ReconcilePlan()
     expiry = datetime.fromisoformat(finished["lastTransitionTime"]) + timedelta(seconds=ttl_s)
     if expiry > snapshot.now:
-        return Plan(requeue_after_s=(expiry - snapshot.now).total_seconds())
-    return Plan([DeleteStep(JOBS, *key_of(job), uid_of(job), propagation_policy="Foreground")])
+        return ReconcilePlan(requeue_after_s=(expiry - snapshot.now).total_seconds())
+    return ReconcilePlan(
+        [DeleteStep(JOBS, *key_of(job), uid_of(job), propagation_policy="Foreground")]
+    )
 
 
 def _has_reached_completions(tracker: JobPodTracker, actions: JobPodPlan) -> bool:
@@ -140,7 +144,7 @@ def _new_job_status(
     tracker: JobPodTracker,
     actions: JobPodPlan,
     outcome: JobOutcome | None,
-    snapshot: Snapshot,
+    snapshot: CacheSnapshot,
 ) -> JobStatus:
     """Return the status that a Job has once the planned pods are created and deleted."""
     deleted_uids = {uid_of(pod) for pod in actions.deleted}
@@ -174,7 +178,7 @@ def _job_conditions(
     tracker: JobPodTracker,
     outcome: JobOutcome | None,
     uncounted: UncountedTerminatedPods,
-    snapshot: Snapshot,
+    snapshot: CacheSnapshot,
 ) -> list[JobCondition]:
     conditions = list(tracker.status.get("conditions", ()))
     if outcome is None:
@@ -185,25 +189,25 @@ def _job_conditions(
         return conditions
     else:
         condition_type = outcome.terminal_condition_type
-    new = _new_condition(snapshot, condition_type, "True", outcome.reason, outcome.message)
+    new = _new_job_condition(snapshot, condition_type, "True", outcome.reason, outcome.message)
     return [*conditions, new]
 
 
 def _with_suspended_condition(
-    spec: JobSpec, conditions: list[JobCondition], snapshot: Snapshot
+    spec: JobSpec, conditions: list[JobCondition], snapshot: CacheSnapshot
 ) -> list[JobCondition]:
     was_suspended = is_condition_true(conditions, _SUSPENDED)
     if bool(spec.get("suspend")) == was_suspended:
         return conditions
     if was_suspended:
-        new = _new_condition(snapshot, _SUSPENDED, "False", "JobResumed", "Job resumed")
+        new = _new_job_condition(snapshot, _SUSPENDED, "False", "JobResumed", "Job resumed")
     else:
-        new = _new_condition(snapshot, _SUSPENDED, "True", "JobSuspended", "Job suspended")
+        new = _new_job_condition(snapshot, _SUSPENDED, "True", "JobSuspended", "Job suspended")
     return with_condition(conditions, new)
 
 
-def _new_condition(
-    snapshot: Snapshot, condition_type: str, status: str, reason: str, message: str
+def _new_job_condition(
+    snapshot: CacheSnapshot, condition_type: str, status: str, reason: str, message: str
 ) -> JobCondition:
     return {
         "type": condition_type,
@@ -215,13 +219,15 @@ def _new_condition(
     }
 
 
-def _pod_key_if_job_owned_or_orphaned(pod: CachedObject[Pod], _: Snapshot) -> Iterator[ObjectKey]:
+def _pod_key_if_job_owned_or_orphaned(
+    pod: CachedObject[Pod], _: CacheSnapshot
+) -> Iterator[ObjectKey]:
     if pod.controller_reference is None or pod.controller_reference.kind == JOBS.kind:
         yield pod.key
 
 
 def _map_finished_job_to_pods(
-    changed: CachedObject[Job], snapshot: Snapshot
+    changed: CachedObject[Job], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     job = snapshot.get(JOBS, *changed.key)
     if job is None or job_finished_condition(job):
@@ -243,12 +249,12 @@ class JobPodFinalizerController(Controller[Pod]):
     runs_on_full_store = True
 
     @override
-    def plan(self, pod: Pod, snapshot: Snapshot) -> Plan:
+    def plan(self, pod: Pod, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not has_finalizer(pod, TRACKING_FINALIZER):
-            return Plan()
+            return ReconcilePlan()
         owner = controller_of(pod)
         if owner is None:
-            return Plan([plan_update(pod, _without_tracking_finalizer_unless_adopted)])
+            return ReconcilePlan([plan_update(pod, _without_tracking_finalizer_unless_adopted)])
         job_key = (namespace_of(pod), owner["name"])
 
         def is_running_owner_job(job: Job | None) -> bool:
@@ -265,8 +271,8 @@ class JobPodFinalizerController(Controller[Pod]):
                 return True
 
         if is_running_owner_job(snapshot.get(JOBS, *job_key)):
-            return Plan()
-        return Plan([plan_finalizer_removal(pod, TRACKING_FINALIZER, has_no_running_job)])
+            return ReconcilePlan()
+        return ReconcilePlan([plan_finalizer_removal(pod, TRACKING_FINALIZER, has_no_running_job)])
 
 
 def _without_tracking_finalizer_unless_adopted(pod: Pod) -> Pod:

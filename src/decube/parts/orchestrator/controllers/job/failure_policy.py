@@ -42,7 +42,7 @@ def match_pod_failure_policy(policy: PodFailurePolicy | None, pod: Pod) -> PodFa
     Like `matchPodFailurePolicy`.
     """
     for position, rule in enumerate((policy or {}).get("rules", ())):
-        if match := _describe_rule_match(rule, pod):
+        if match := _failure_policy_match_message(rule, pod):
             action = rule["action"]
             if action == "FailJob":
                 message = f"{match} matching {action} rule at index {position}"
@@ -53,7 +53,7 @@ def match_pod_failure_policy(policy: PodFailurePolicy | None, pod: Pod) -> PodFa
     return PodFailureAction()
 
 
-def _describe_rule_match(rule: PodFailurePolicyRule, pod: Pod) -> str:
+def _failure_policy_match_message(rule: PodFailurePolicyRule, pod: Pod) -> str:
     """Describe the exit code or pod condition that matches a `podFailurePolicy` rule, or ""."""
     pod_name = "/".join(key_of(pod))
     if (on_exit_codes := rule.get("onExitCodes")) is not None:

@@ -11,10 +11,10 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.garbage_collector.aggregated import (
-    AggregatedKind,
-    preferred_kinds,
+    AggregatedResourceClient,
+    preferred_aggregated_resources,
 )
-from decube.parts.orchestrator.controllers.namespace.conditions import RemainingContent
+from decube.parts.orchestrator.controllers.namespace.conditions import RemainingNamespaceContent
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.usage.kinds import METRICS_API_GROUPS
 
@@ -26,19 +26,23 @@ if TYPE_CHECKING:
 _DELETIONS_PER_KIND_MAX: Final = 500
 
 
-async def delete_aggregated_content(
+async def delete_aggregated_api_objects(
     servers: Iterable[ExtensionServer], namespace: str
-) -> RemainingContent | None:
+) -> RemainingNamespaceContent | None:
     """Delete objects of aggregated APIs in a namespace. Return the rest; None if none can exist."""
     storing = [server for server in servers if _may_store_namespaced_objects(server)]
     if not storing:
         return None
-    remaining = RemainingContent()
+    remaining = RemainingNamespaceContent()
     remaining.undiscovered = [server.name for server in storing if not server.is_discovery_current]
     current = (server for server in storing if server.is_discovery_current)
-    kinds = preferred_kinds(current, "list", "delete").values()
+    kinds = preferred_aggregated_resources(current, "list", "delete").values()
     await asyncio.gather(
-        *(_delete_kind(each, namespace, remaining) for each in kinds if each.kind.is_namespaced)
+        *(
+            _delete_namespace_objects_of_kind(each, namespace, remaining)
+            for each in kinds
+            if each.kind.is_namespaced
+        )
     )
     return remaining
 
@@ -49,12 +53,14 @@ def _may_store_namespaced_objects(server: ExtensionServer) -> bool:
     return any(kind.is_namespaced for kind in server.kinds_with_verbs("list", "delete"))
 
 
-async def _delete_kind(remote: AggregatedKind, namespace: str, remaining: RemainingContent) -> None:
+async def _delete_namespace_objects_of_kind(
+    remote: AggregatedResourceClient, namespace: str, remaining: RemainingNamespaceContent
+) -> None:
     try:
         objects, _ = await remote.list_metadata(namespace)
         live = [metadata for metadata in objects if not metadata.deletion_timestamp]
         for metadata in live[:_DELETIONS_PER_KIND_MAX]:
-            await _delete_if_present(remote, namespace, metadata.name)
+            await _delete_ignoring_not_found(remote, namespace, metadata.name)
         if live:
             objects, _ = await remote.list_metadata(namespace)
     except StatusError as error:
@@ -64,7 +70,9 @@ async def _delete_kind(remote: AggregatedKind, namespace: str, remaining: Remain
         remaining.add(remote.kind, metadata.finalizers or ())
 
 
-async def _delete_if_present(remote: AggregatedKind, namespace: str, name: str) -> None:
+async def _delete_ignoring_not_found(
+    remote: AggregatedResourceClient, namespace: str, name: str
+) -> None:
     try:
         await remote.delete(namespace, name, "Background", {})
     except StatusError as error:

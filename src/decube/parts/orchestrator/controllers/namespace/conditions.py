@@ -35,7 +35,7 @@ _OK_CONDITIONS: Final = {
 """The reason and message of each condition type while its status is False."""
 
 
-class RemainingContent:
+class RemainingNamespaceContent:
     """The objects, finalizers and errors that block a namespace's deletion. Falsy if none."""
 
     def __init__(self) -> None:
@@ -54,7 +54,7 @@ class RemainingContent:
         self._resources[f"{kind.resource}.{kind.group}"] += 1
         self._finalizers.update(finalizers)
 
-    def blockers_by_condition_type(self) -> dict[str, tuple[str, str]]:
+    def deletion_blockers_by_condition(self) -> dict[str, tuple[str, str]]:
         """Return the reason and message of each condition that blocks the namespace's deletion."""
         blockers = {}
         if self.undiscovered:
@@ -70,27 +70,27 @@ class RemainingContent:
                 + ", ".join(sorted(self.failures)),
             )
         if self._resources:
-            summary = _format_counts(self._resources, "has")
+            summary = _format_remaining_resource_counts(self._resources, "has")
             message = f"Some resources are remaining: {summary}"
             blockers["NamespaceContentRemaining"] = ("SomeResourcesRemain", message)
         if self._finalizers:
-            summary = _format_counts(self._finalizers, "in")
+            summary = _format_remaining_resource_counts(self._finalizers, "in")
             message = f"Some content in the namespace has finalizers remaining: {summary}"
             blockers["NamespaceFinalizersRemaining"] = ("SomeFinalizersRemain", message)
         return blockers
 
 
-def _format_counts(counts: Counter[str], word: str) -> str:
+def _format_remaining_resource_counts(counts: Counter[str], word: str) -> str:
     return ", ".join(
         f"{name} {word} {count} resource instances" for name, count in sorted(counts.items())
     )
 
 
-def deletion_conditions(
-    old_status: NamespaceStatus, remaining: RemainingContent, now: str
+def namespace_deletion_conditions(
+    old_status: NamespaceStatus, remaining: RemainingNamespaceContent, now: str
 ) -> list[NamespaceCondition]:
     """Return all conditions of a terminating namespace."""
-    blockers = remaining.blockers_by_condition_type()
+    blockers = remaining.deletion_blockers_by_condition()
     conditions: list[NamespaceCondition] = []
     for condition_type, (reason, message) in (_OK_CONDITIONS | blockers).items():
         status = "True" if condition_type in blockers else "False"

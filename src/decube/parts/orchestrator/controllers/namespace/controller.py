@@ -13,15 +13,15 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan_cascading_delete
 from decube.parts.orchestrator.controllers.namespace.conditions import (
-    RemainingContent,
-    deletion_conditions,
+    RemainingNamespaceContent,
+    namespace_deletion_conditions,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import (
     ControllerContext,
     ObjectController,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    Plan,
+    ReconcilePlan,
     Step,
     plan_status_update,
     plan_update,
@@ -34,7 +34,7 @@ from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.aggregation.aggregator import Aggregator
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
 
 _DELETIONS_PER_PLAN_MAX: Final = 1000
@@ -58,11 +58,11 @@ class NamespaceController(ObjectController[Namespace]):
 
     @override
     async def reconcile(
-        self, namespace: Namespace, snapshot: Snapshot, context: ControllerContext
-    ) -> Plan:
+        self, namespace: Namespace, snapshot: CacheSnapshot, context: ControllerContext
+    ) -> ReconcilePlan:
         finalizers = namespace.get("spec", {}).get("finalizers", [])
         if not is_terminating(namespace) or NAMESPACE_FINALIZER not in finalizers:
-            return Plan()
+            return ReconcilePlan()
         graph, name = self._graph, name_of(namespace)
         # The graph then has all that was created before admission began to reject new objects.
         await graph.wait_for_revision(Revision(int(namespace["metadata"]["resourceVersion"])))
@@ -73,20 +73,24 @@ class NamespaceController(ObjectController[Namespace]):
             plan_cascading_delete(entry, graph) for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
         if steps:
-            return Plan(steps, _DELETION_POLL_S)
-        aggregated = None if pods else await self._delete_aggregated_content(name)
-        remaining = RemainingContent() if aggregated is None else aggregated
+            return ReconcilePlan(steps, _DELETION_POLL_S)
+        aggregated = None if pods else await self._delete_aggregated_api_objects(name)
+        remaining = RemainingNamespaceContent() if aggregated is None else aggregated
         for entry in content:
             remaining.add(graph.kind_of_storage_key(entry.row.key), entry.view.finalizers)
         poll_s = _DELETION_POLL_S if aggregated is None else _AGGREGATED_POLL_S
         if remaining:
-            return Plan(_plan_conditions_update(namespace, remaining, snapshot), poll_s)
+            return ReconcilePlan(_plan_conditions_update(namespace, remaining, snapshot), poll_s)
         deleted = datetime.fromisoformat(namespace["metadata"]["deletionTimestamp"])
         if aggregated is not None and abs(snapshot.now - deleted) < _AGGREGATED_GRACE:
-            return Plan(requeue_after_s=poll_s)
-        return Plan([plan_update(namespace, _without_namespace_finalizer, "finalize")], poll_s)
+            return ReconcilePlan(requeue_after_s=poll_s)
+        return ReconcilePlan(
+            [plan_update(namespace, _without_namespace_finalizer, "finalize")], poll_s
+        )
 
-    async def _delete_aggregated_content(self, namespace: str) -> RemainingContent | None:
+    async def _delete_aggregated_api_objects(
+        self, namespace: str
+    ) -> RemainingNamespaceContent | None:
         if not self._aggregator.servers:
             return None
         from decube.parts.orchestrator.controllers.namespace import (  # noqa: PLC0415
@@ -94,14 +98,14 @@ class NamespaceController(ObjectController[Namespace]):
         )
 
         servers = self._aggregator.servers.values()
-        return await aggregated_content.delete_aggregated_content(servers, namespace)
+        return await aggregated_content.delete_aggregated_api_objects(servers, namespace)
 
 
 def _plan_conditions_update(
-    namespace: Namespace, remaining: RemainingContent, snapshot: Snapshot
+    namespace: Namespace, remaining: RemainingNamespaceContent, snapshot: CacheSnapshot
 ) -> list[Step]:
     old = namespace.get("status", {})
-    conditions = deletion_conditions(old, remaining, snapshot.timestamp)
+    conditions = namespace_deletion_conditions(old, remaining, snapshot.timestamp)
     if conditions == old.get("conditions"):
         return []
     return [plan_status_update(namespace, {**old, "conditions": conditions})]

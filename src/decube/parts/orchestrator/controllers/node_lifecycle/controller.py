@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.pod_garbage_collector import plan_mar
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
-    Plan,
+    ReconcilePlan,
     Step,
     plan_delete,
     plan_update,
@@ -44,7 +44,7 @@ from decube.parts.orchestrator.model.taints import find_toleration, is_out_of_se
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 
 class _NodePodEvictionState(msgspec.Struct):
@@ -70,7 +70,7 @@ class NodeLifecycleController(Controller[Node]):
         self.watches = (Watch(PODS, self._map_pod_to_unhealthy_node),)
 
     def _map_pod_to_unhealthy_node(
-        self, pod: CachedObject[Pod], _: Snapshot
+        self, pod: CachedObject[Pod], _: CacheSnapshot
     ) -> Iterator[ObjectKey]:
         if pod.node_name in self._troubled:
             yield "", pod.node_name
@@ -80,8 +80,8 @@ class NodeLifecycleController(Controller[Node]):
         self._troubled.pop(key[1], None)
 
     @override
-    def plan(self, node: Node, snapshot: Snapshot) -> Plan:
-        plan, now = Plan(), snapshot.timestamp
+    def plan(self, node: Node, snapshot: CacheSnapshot) -> ReconcilePlan:
+        plan, now = ReconcilePlan(), snapshot.timestamp
         tainted = with_condition_taints(node, now)
         if tainted is not node:
             plan.steps.append(plan_update(node, partial(with_condition_taints, now=now)))
@@ -126,11 +126,11 @@ def _plan_marking_pods_not_ready(
 
 
 def _plan_evictions_for_expired_tolerations(
-    plan: Plan,
+    plan: ReconcilePlan,
     pods: list[Pod],
     taints: list[Taint],
     state: _NodePodEvictionState,
-    snapshot: Snapshot,
+    snapshot: CacheSnapshot,
 ) -> None:
     """Plan evicting pods whose `NoExecute` tolerations expired. Requeue at the next expiry."""
     now, since = snapshot.now, state.tolerating_since

@@ -29,7 +29,7 @@ from decube.parts.orchestrator.model.taints import taints_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, KeysView, Sequence
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.model.api import Node
 
 NODE_MONITOR_GRACE_S: Final = 40.0
@@ -90,7 +90,7 @@ class NodeHealthTracker:
         return self._observations.keys()
 
     def plan_node_updates_in_batches(
-        self, snapshot: Snapshot, now_s: float, lease_renewed_s: Callable[[str], float]
+        self, snapshot: CacheSnapshot, now_s: float, lease_renewed_s: Callable[[str], float]
     ) -> Iterator[list[Step]]:
         """Check all heartbeats, and yield the resulting node status and taint updates in batches.
 
@@ -132,7 +132,7 @@ class NodeHealthTracker:
         self.newly_not_ready = newly_not_ready
         yield [*steps, *self._plan_eviction_taint_updates(snapshot, now_s)]
 
-    def _plan_eviction_taint_updates(self, snapshot: Snapshot, now_s: float) -> Iterator[Step]:
+    def _plan_eviction_taint_updates(self, snapshot: CacheSnapshot, now_s: float) -> Iterator[Step]:
         nodes = [seen.health for seen in self._observations.values() if not seen.is_excluded]
         decision = self._limiter.choose_nodes_to_taint(nodes, now_s)
         for name in decision.nodes_to_taint:

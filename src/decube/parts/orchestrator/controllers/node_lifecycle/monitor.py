@@ -28,7 +28,7 @@ from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.model.api import PodCondition
     from decube.parts.orchestrator.registry.service import Registry
     from decube.reconcile.queue import WorkQueue
@@ -120,7 +120,7 @@ class OrphanedPodCollector:
     def __init__(self) -> None:
         self._missing_since_s: dict[str, float] = {}
 
-    def plan(self, snapshot: Snapshot, now_s: float) -> dict[str, OrphanedPodCleanupPlan]:
+    def plan(self, snapshot: CacheSnapshot, now_s: float) -> dict[str, OrphanedPodCleanupPlan]:
         """Return the cleanup for each node that has been missing for `ORPHAN_QUARANTINE_S`."""
         existing = {node.name for node in snapshot.list_undecoded_objects(NODES)}
         existing.update(name for _, name in snapshot.unreadable_object_keys(NODES))

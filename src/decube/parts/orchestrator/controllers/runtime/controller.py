@@ -22,8 +22,12 @@ from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeAlias, TypeVar
 
 from typing_extensions import override
 
-from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, EventToRecord, Plan
-from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    FIELD_MANAGER,
+    EventToRecord,
+    ReconcilePlan,
+)
+from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
     map_object_to_own_key,
@@ -60,9 +64,9 @@ class ControllerContext:
         """Return the watch cache of a kind."""
         return self.caches.for_kind(kind).cache
 
-    def new_cache_snapshot(self, last_rejection: str = "") -> Snapshot:
+    def new_cache_snapshot(self, last_rejection: str = "") -> CacheSnapshot:
         """Return listers for the watch caches, with the current time."""
-        return Snapshot(self.watch_cache_of_kind, self.clock.now(), last_rejection)
+        return CacheSnapshot(self.watch_cache_of_kind, self.clock.now(), last_rejection)
 
     def record_event(self, obj: AnyObject, event: EventToRecord) -> None:
         """Record an Event about `obj`, unless the event names its own `involved_object`."""
@@ -108,8 +112,8 @@ class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
 
     @abstractmethod
     async def reconcile(
-        self, obj: AnyObjectT, snapshot: Snapshot, context: ControllerContext, /
-    ) -> Plan:
+        self, obj: AnyObjectT, snapshot: CacheSnapshot, context: ControllerContext, /
+    ) -> ReconcilePlan:
         """Return the API writes that move an object towards its desired state."""
 
     def drop_state_of_deleted_object(self, key: ObjectKey) -> None:
@@ -134,13 +138,13 @@ class Controller(ObjectController[AnyObjectT]):
     """A controller that plans its API writes from the watch caches alone, without I/O."""
 
     @abstractmethod
-    def plan(self, obj: AnyObjectT, snapshot: Snapshot, /) -> Plan:
+    def plan(self, obj: AnyObjectT, snapshot: CacheSnapshot, /) -> ReconcilePlan:
         """Return the API writes that move an object towards its desired state. Does no I/O."""
 
     @override
     async def reconcile(
-        self, obj: AnyObjectT, snapshot: Snapshot, context: ControllerContext
-    ) -> Plan:
+        self, obj: AnyObjectT, snapshot: CacheSnapshot, context: ControllerContext
+    ) -> ReconcilePlan:
         return self.plan(obj, snapshot)
 
 

@@ -119,7 +119,7 @@ Step: TypeAlias = CreateStep[Any] | UpdateStep[Any] | DeleteStep
 _StepT = TypeVar("_StepT", bound=Step)
 
 
-class Plan(msgspec.Struct):
+class ReconcilePlan(msgspec.Struct):
     """The result of a reconciliation: API writes (steps), an optional requeue delay, and Events.
 
     `events` describe a state, such as a claim that waits for a volume. They are recorded only when
@@ -143,7 +143,9 @@ def plan_update(
     def mutate_if_same_uid(current: AnyObjectT) -> AnyObjectT:
         return mutate(current) if uid_of(current) == uid else current
 
-    return UpdateStep(_kind_of(obj), *key_of(obj), mutate_if_same_uid, subresource, precondition)
+    return UpdateStep(
+        _resource_kind_of_object(obj), *key_of(obj), mutate_if_same_uid, subresource, precondition
+    )
 
 
 def plan_status_update(
@@ -181,7 +183,7 @@ def plan_delete(
     obj: AnyObject, *, grace_period_s: int | None = None, finalizer: str = ""
 ) -> DeleteStep:
     """Return an API write that deletes an object, unless it was recreated with another uid."""
-    kind, uid = _kind_of(obj), uid_of(obj)
+    kind, uid = _resource_kind_of_object(obj), uid_of(obj)
     return DeleteStep(kind, *key_of(obj), uid, finalizer=finalizer, grace_period_s=grace_period_s)
 
 
@@ -202,7 +204,7 @@ def shortest_requeue_delay_s(delays_s: Iterable[float | None]) -> float | None:
     return min((delay_s for delay_s in delays_s if delay_s is not None), default=None)
 
 
-def _kind_of(obj: AnyObject) -> ResourceKind:
+def _resource_kind_of_object(obj: AnyObject) -> ResourceKind:
     return built_in_kind(obj["apiVersion"], obj["kind"])
 
 

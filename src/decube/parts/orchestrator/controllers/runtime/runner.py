@@ -30,11 +30,11 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ApiWriteReport,
     EventToRecord,
-    Plan,
+    ReconcilePlan,
     send_api_writes,
     warning_event,
 )
-from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 from decube.parts.orchestrator.model.metadata import ObjectKey
 from decube.reconcile.informer import LIST_BATCH_SIZE, EntryChange, list_and_watch
 from decube.reconcile.loop import ReconcileLoop
@@ -222,7 +222,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         return controller.resync_period_s if plan.requeue_after_s is None else plan.requeue_after_s
 
     def _events_to_record(
-        self, plan: Plan, result: ApiWriteReport, state: _ObjectReconcileState
+        self, plan: ReconcilePlan, result: ApiWriteReport, state: _ObjectReconcileState
     ) -> Iterator[EventToRecord]:
         if result.error is not None and not isinstance(result.error, DecubeError):
             yield self._reconcile_failed_event(result.error)
@@ -237,7 +237,10 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
 
 
 def _keys_to_reconcile(
-    watches: list[Watch], old: CachedObject | None, new: CachedObject | None, snapshot: Snapshot
+    watches: list[Watch],
+    old: CachedObject | None,
+    new: CachedObject | None,
+    snapshot: CacheSnapshot,
 ) -> Iterator[ObjectKey]:
     """Yield the keys of the objects to reconcile because of one watch event."""
     for watch in watches:

@@ -1,6 +1,6 @@
 """The read side of a controller: the watch caches of this server, and the current time.
 
-The caches hold JSON. `Snapshot.get` and the other typed methods decode a fresh copy for each call.
+The caches hold JSON. `CacheSnapshot.get` and the other typed methods decode a copy for each call.
 Code that scans many objects uses `CachedObject`, whose key, labels and owner need no decoding.
 """
 
@@ -124,7 +124,7 @@ def new_partial_object_decoder(
     return lru_cache(_MEMOIZED_MAX)(decoder) if memoize else decoder
 
 
-class Snapshot:
+class CacheSnapshot:
     """The listers of all kinds for one reconciliation, and the time at which it started.
 
     `last_rejection` is the API error that rejected the previous plan for the same object, or "".

@@ -12,7 +12,7 @@ import msgspec
 
 from decube.parts.orchestrator.controllers.runtime.snapshot import (
     CachedObject,
-    Snapshot,
+    CacheSnapshot,
     new_partial_object_decoder,
 )
 from decube.parts.orchestrator.model.metadata import ObjectKey
@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.networks import SERVICE_NAME
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
 
-MapFunc: TypeAlias = Callable[[CachedObject, Snapshot], Iterable[ObjectKey]]
+MapFunc: TypeAlias = Callable[[CachedObject, CacheSnapshot], Iterable[ObjectKey]]
 """Maps a changed object to the keys to reconcile.
 
 It gets the new version of the object, and also the old one if the object was deleted or its labels,
@@ -39,7 +39,7 @@ class Watch(NamedTuple):
     predicate: Predicate | None = None
 
 
-def map_object_to_own_key(changed: CachedObject, _: Snapshot) -> Iterable[ObjectKey]:
+def map_object_to_own_key(changed: CachedObject, _: CacheSnapshot) -> Iterable[ObjectKey]:
     """Map an object to its own namespace and name, like `handler.EnqueueRequestForObject`."""
     return (changed.key,)
 
@@ -47,7 +47,7 @@ def map_object_to_own_key(changed: CachedObject, _: Snapshot) -> Iterable[Object
 def map_to_controller_owner(owner_kind: ResourceKind) -> MapFunc:
     """Map an object to its controller of this kind, like `handler.EnqueueRequestForOwner`."""
 
-    def keys(changed: CachedObject, _: Snapshot) -> Iterable[ObjectKey]:
+    def keys(changed: CachedObject, _: CacheSnapshot) -> Iterable[ObjectKey]:
         owner = changed.controller_reference
         if owner is None or owner.kind != owner_kind.kind:
             return ()
@@ -68,7 +68,7 @@ def map_to_all_objects_in_namespace(kind: ResourceKind) -> MapFunc:
     )
 
 
-def map_slice_to_service(endpoint_slice: CachedObject, _: Snapshot) -> Iterable[ObjectKey]:
+def map_slice_to_service(endpoint_slice: CachedObject, _: CacheSnapshot) -> Iterable[ObjectKey]:
     """Map an EndpointSlice to the Service in its `kubernetes.io/service-name` label."""
     return ((endpoint_slice.namespace, endpoint_slice.labels.get(SERVICE_NAME, "")),)
 

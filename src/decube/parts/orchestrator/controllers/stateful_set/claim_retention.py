@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.controllers.stateful_set.pods import desired_ordinals, ordinal_of
+from decube.parts.orchestrator.controllers.stateful_set.pods import desired_ordinals, pod_ordinal
 from decube.parts.orchestrator.model.metadata import (
     is_terminating,
     new_controller_reference,
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     )
 
 
-def with_retention_owner(
+def with_retention_policy_owner_refs(
     claim: PersistentVolumeClaim, stateful_set: StatefulSet, pod: Pod
 ) -> PersistentVolumeClaim:
     """Return a PVC with the owner references that `persistentVolumeClaimRetentionPolicy` needs.
@@ -33,33 +33,35 @@ def with_retention_owner(
     """
     owners = claim["metadata"].get("ownerReferences", [])
     uids = {
-        _kind_and_name(reference): reference["uid"]
+        _owner_api_version_kind_and_name(reference): reference["uid"]
         for reference in map(new_controller_reference, (stateful_set, pod))
     }
-    own = [owner for owner in owners if _kind_and_name(owner) in uids]
-    if any(owner["uid"] != uids[_kind_and_name(owner)] for owner in own):
+    own = [owner for owner in owners if _owner_api_version_kind_and_name(owner) in uids]
+    if any(owner["uid"] != uids[_owner_api_version_kind_and_name(owner)] for owner in own):
         return claim  # It belongs to a deleted namesake, and the garbage collector deletes it.
     foreign = [owner for owner in owners if owner not in own]
     has_other_controller = any(owner.get("controller") for owner in foreign)
-    desired = [] if has_other_controller else _owners_required_by_policy(stateful_set, pod)
+    desired = [] if has_other_controller else _claim_owners_for_retention_policy(stateful_set, pod)
     if own == desired:
         return claim
     return with_metadata(claim, {"ownerReferences": [*foreign, *desired]})
 
 
-def is_claim_being_deleted(claim: PersistentVolumeClaim, missing_pod_name: str) -> bool:
+def is_claim_terminating_or_stale(claim: PersistentVolumeClaim, missing_pod_name: str) -> bool:
     """Return whether a claim is terminating, or owned by a former pod, like `PodClaimIsStale`."""
     owners = claim["metadata"].get("ownerReferences", ())
-    return is_terminating(claim) or ("v1", "Pod", missing_pod_name) in map(_kind_and_name, owners)
+    return is_terminating(claim) or ("v1", "Pod", missing_pod_name) in map(
+        _owner_api_version_kind_and_name, owners
+    )
 
 
-def _owners_required_by_policy(stateful_set: StatefulSet, pod: Pod) -> list[OwnerReference]:
+def _claim_owners_for_retention_policy(stateful_set: StatefulSet, pod: Pod) -> list[OwnerReference]:
     policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy", {})
-    is_scaled_down = ordinal_of(stateful_set, pod) not in desired_ordinals(stateful_set)
+    is_scaled_down = pod_ordinal(stateful_set, pod) not in desired_ordinals(stateful_set)
     if is_scaled_down and policy.get("whenScaled") == "Delete":
         return [new_controller_reference(pod)]
     return [new_controller_reference(stateful_set)] if policy.get("whenDeleted") == "Delete" else []
 
 
-def _kind_and_name(owner: OwnerReference) -> tuple[str, str, str]:
+def _owner_api_version_kind_and_name(owner: OwnerReference) -> tuple[str, str, str]:
     return owner["apiVersion"], owner["kind"], owner["name"]

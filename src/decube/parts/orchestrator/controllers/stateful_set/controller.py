@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
     EventToRecord,
-    Plan,
+    ReconcilePlan,
     Step,
     plan_delete,
     plan_status_update,
@@ -29,14 +29,14 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
-    is_claim_being_deleted,
-    with_retention_owner,
+    is_claim_terminating_or_stale,
+    with_retention_policy_owner_refs,
 )
 from decube.parts.orchestrator.controllers.stateful_set.pods import (
     claims_from_templates,
     desired_ordinals,
     new_stateful_pod,
-    ordinal_of,
+    pod_ordinal,
 )
 from decube.parts.orchestrator.controllers.workloads.adoption import (
     owned_objects_and_adoption_steps,
@@ -48,7 +48,7 @@ from decube.parts.orchestrator.controllers.workloads.counts import (
 )
 from decube.parts.orchestrator.controllers.workloads.history import (
     RevisionHistory,
-    revision_hash_of,
+    controller_revision_hash_label,
 )
 from decube.parts.orchestrator.controllers.workloads.pods import (
     BURST_REPLICAS,
@@ -72,10 +72,12 @@ from decube.parts.orchestrator.model.pods import is_ready, is_terminal, phase_of
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 
-def _map_claim_to_stateful_sets(claim: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
+def _map_claim_to_stateful_sets(
+    claim: CachedObject, snapshot: CacheSnapshot
+) -> Iterator[ObjectKey]:
     """Map a PVC to StatefulSets by its name, `<template>-<StatefulSet>-<ordinal>`, not by owner."""
     without_ordinal = claim.name.rpartition("-")[0]
     for stateful_set in snapshot.list_undecoded_objects(STATEFUL_SETS, claim.namespace):
@@ -95,7 +97,7 @@ class StatefulSetController(Controller[StatefulSet]):
     )
 
     @override
-    def plan(self, stateful_set: StatefulSet, snapshot: Snapshot) -> Plan:
+    def plan(self, stateful_set: StatefulSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         history = RevisionHistory(stateful_set, snapshot)
         pods, steps = owned_objects_and_adoption_steps(stateful_set, PODS, snapshot)
         rollout = _StatefulSetRolloutPlanner(stateful_set, pods, history, snapshot)
@@ -104,7 +106,7 @@ class StatefulSetController(Controller[StatefulSet]):
             steps += rollout.plan_claim_owner_updates()
             steps += rollout.plan_pod_writes()[:BURST_REPLICAS]
             in_use = {
-                *map(revision_hash_of, pods),
+                *map(controller_revision_hash_label, pods),
                 rollout.current_revision,
                 rollout.update_revision,
             }
@@ -114,7 +116,7 @@ class StatefulSetController(Controller[StatefulSet]):
         status = rollout.calculate_status()
         if status != stateful_set.get("status"):
             steps.append(plan_status_update(stateful_set, status))
-        return Plan(
+        return ReconcilePlan(
             steps,
             shortest_requeue_delay_s(filter(None, map(rollout.seconds_until_pod_available, pods))),
         )
@@ -128,14 +130,14 @@ class _StatefulSetRolloutPlanner:
         stateful_set: StatefulSet,
         pods: list[Pod],
         history: RevisionHistory,
-        snapshot: Snapshot,
+        snapshot: CacheSnapshot,
     ) -> None:
         self._stateful_set, self._spec = stateful_set, stateful_set["spec"]
         self._history, self._snapshot = history, snapshot
         self._is_ordered = self._spec["podManagementPolicy"] != "Parallel"
         self._ordinals = desired_ordinals(stateful_set)
         self._pods = {
-            ordinal: pod for pod in pods if (ordinal := ordinal_of(stateful_set, pod)) is not None
+            ordinal: pod for pod in pods if (ordinal := pod_ordinal(stateful_set, pod)) is not None
         }
         self.update_revision = name_of(history.latest)
         self.current_revision = stateful_set.get("status", {}).get("currentRevision", "")
@@ -199,7 +201,7 @@ class _StatefulSetRolloutPlanner:
             pod
             for ordinal in reversed(self._ordinals[rolling_update.get("partition", 0) :])
             if (pod := self._pods.get(ordinal)) is not None
-            and revision_hash_of(pod) != self.update_revision
+            and controller_revision_hash_label(pod) != self.update_revision
             and not is_terminating(pod)
         ]
         budget = max(0, max_unavailable - (replicas - available))
@@ -211,7 +213,10 @@ class _StatefulSetRolloutPlanner:
     def _plan_pod_and_claim_creates(self, ordinal: int) -> list[Step]:
         """Plan creating a pod's PVCs, then the pod from the template that `partition` selects."""
         pod_name = f"{name_of(self._stateful_set)}-{ordinal}"
-        if any(is_claim_being_deleted(claim, pod_name) for claim in self._existing_claims(ordinal)):
+        if any(
+            is_claim_terminating_or_stale(claim, pod_name)
+            for claim in self._existing_claims(ordinal)
+        ):
             return []
         strategy, template = self._spec["updateStrategy"], self._spec["template"]
         rolling_update = strategy.get("rollingUpdate")
@@ -256,7 +261,9 @@ class _StatefulSetRolloutPlanner:
     def plan_claim_owner_updates(self) -> Iterator[Step]:
         """Plan updating PVCs' owner references to match `persistentVolumeClaimRetentionPolicy`."""
         for ordinal, pod in self._pods.items():
-            mutate = partial(with_retention_owner, stateful_set=self._stateful_set, pod=pod)
+            mutate = partial(
+                with_retention_policy_owner_refs, stateful_set=self._stateful_set, pod=pod
+            )
             for claim in self._existing_claims(ordinal):
                 if mutate(claim) is not claim:
                     yield plan_update(claim, mutate)
@@ -270,7 +277,9 @@ class _StatefulSetRolloutPlanner:
         """Return the StatefulSet's new status, advancing `currentRevision` once an update ends."""
         pods = self._pods.values()
         ready = [pod for pod in pods if phase_of(pod) == "Running" and is_ready(pod)]
-        revisions = Counter(revision_hash_of(pod) for pod in pods if not is_terminating(pod))
+        revisions = Counter(
+            controller_revision_hash_label(pod) for pod in pods if not is_terminating(pod)
+        )
         updated = revisions[self.update_revision]
         is_update_complete = updated == len(ready) == len(pods) == len(self._ordinals)
         current_revision = self.update_revision if is_update_complete else self.current_revision

@@ -34,7 +34,7 @@ def desired_ordinals(stateful_set: StatefulSet) -> range:
     return range(start, start + stateful_set["spec"]["replicas"])
 
 
-def ordinal_of(stateful_set: StatefulSet, pod: Pod) -> int | None:
+def pod_ordinal(stateful_set: StatefulSet, pod: Pod) -> int | None:
     """Return the ordinal in a pod's name, or None if the name is not `<StatefulSet>-<ordinal>`."""
     parent_name, _, ordinal = name_of(pod).rpartition("-")
     return parse_non_negative_int(ordinal) if parent_name == name_of(stateful_set) else None

@@ -15,7 +15,7 @@ from typing_extensions import override
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
-    Plan,
+    ReconcilePlan,
     Step,
     plan_delete,
     shortest_requeue_delay_s,
@@ -23,8 +23,8 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.volumes.references import (
     attached_volume_name,
-    claim_names_of,
-    csi_driver_of,
+    claim_names_of_pod,
+    csi_driver_of_volume,
     scheduled_pods_using_claim,
 )
 from decube.parts.orchestrator.model.api import (
@@ -46,7 +46,7 @@ from decube.parts.orchestrator.model.metadata import ObjectKey, is_terminating, 
 from decube.parts.orchestrator.model.pods import is_terminal
 from decube.parts.orchestrator.model.taints import is_out_of_service
 from decube.parts.orchestrator.model.volumes import (
-    requires_attachment,
+    csi_driver_requires_attach,
     unique_volume_name,
     volume_attachment_name,
 )
@@ -54,43 +54,49 @@ from decube.parts.orchestrator.model.volumes import (
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 _FORCE_DETACH_S: Final = 360.0
 _MULTI_NODE_ACCESS_MODES: Final = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 
 
-def _map_attachment_to_volume(attachment: CachedObject, _: Snapshot) -> Iterator[ObjectKey]:
+def _map_attachment_to_volume(attachment: CachedObject, _: CacheSnapshot) -> Iterator[ObjectKey]:
     if name := attached_volume_name(attachment):
         yield "", name
 
 
-def _map_claims_to_volumes(keys: Iterable[ObjectKey], snapshot: Snapshot) -> Iterator[ObjectKey]:
+def _map_claims_to_volumes(
+    keys: Iterable[ObjectKey], snapshot: CacheSnapshot
+) -> Iterator[ObjectKey]:
     for key in keys:
         claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, *key)
         if claim is not None and (name := claim["spec"].get("volumeName")):
             yield "", name
 
 
-def _map_claim_to_volume(claim: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+def _map_claim_to_volume(claim: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
     return _map_claims_to_volumes([claim.key], snapshot)
 
 
-def _map_pod_to_volumes(pod: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
-    claim_names = claim_names_of(pod) if pod.node_name else ()
+def _map_pod_to_volumes(pod: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
+    claim_names = claim_names_of_pod(pod) if pod.node_name else ()
     return _map_claims_to_volumes(((pod.namespace, name) for name in claim_names), snapshot)
 
 
-def _map_node_to_attached_volumes(node: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
+def _map_node_to_attached_volumes(
+    node: CachedObject, snapshot: CacheSnapshot
+) -> Iterator[ObjectKey]:
     node_name = node.name
     for attachment in snapshot.list_undecoded_objects(VOLUME_ATTACHMENTS):
         if attachment.node_name == node_name:
             yield from _map_attachment_to_volume(attachment, snapshot)
 
 
-def _map_csi_driver_to_volumes(driver: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+def _map_csi_driver_to_volumes(
+    driver: CachedObject, snapshot: CacheSnapshot
+) -> Iterable[ObjectKey]:
     volumes = snapshot.list_undecoded_objects(PERSISTENT_VOLUMES)
-    return (volume.key for volume in volumes if csi_driver_of(volume) == driver.name)
+    return (volume.key for volume in volumes if csi_driver_of_volume(volume) == driver.name)
 
 
 class AttachDetachController(Controller[PersistentVolume]):
@@ -108,14 +114,14 @@ class AttachDetachController(Controller[PersistentVolume]):
     )
 
     @override
-    def plan(self, volume: PersistentVolume, snapshot: Snapshot) -> Plan:
+    def plan(self, volume: PersistentVolume, snapshot: CacheSnapshot) -> ReconcilePlan:
         source = volume["spec"].get("csi")
         if source is None:
-            return Plan()
+            return ReconcilePlan()
         desired_nodes: set[str] = set()
-        if requires_attachment(snapshot.get(CSI_DRIVERS, "", source["driver"])):
+        if csi_driver_requires_attach(snapshot.get(CSI_DRIVERS, "", source["driver"])):
             desired_nodes = _node_names_using_volume(volume, snapshot)
-        plan, name = Plan(), name_of(volume)
+        plan, name = ReconcilePlan(), name_of(volume)
         attachments = [
             snapshot.decode_full_object(attachment)
             for attachment in snapshot.list_undecoded_objects(VOLUME_ATTACHMENTS)
@@ -151,7 +157,7 @@ def _plan_attachment_create(volume: PersistentVolume, node_name: str) -> Step:
     return CreateStep(VOLUME_ATTACHMENTS, attachment)
 
 
-def _node_names_using_volume(volume: PersistentVolume, snapshot: Snapshot) -> set[str]:
+def _node_names_using_volume(volume: PersistentVolume, snapshot: CacheSnapshot) -> set[str]:
     """Return the nodes of the non-terminal pods that mount a volume's claim."""
     reference = volume["spec"].get("claimRef", {})
     pods = scheduled_pods_using_claim(

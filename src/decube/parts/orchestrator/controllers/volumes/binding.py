@@ -22,7 +22,7 @@ from decube.model.selector import read_selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     EventToRecord,
-    Plan,
+    ReconcilePlan,
     is_object_deleted_in_storage,
     plan_status_update,
     plan_update,
@@ -65,15 +65,15 @@ from decube.parts.orchestrator.model.volumes import (
     PROVISIONED_BY,
     SELECTED_NODE,
     STORAGE_PROVISIONER,
-    default_class_name,
     needs_default_storage_class,
+    newest_default_class_name,
     storage_class_of,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.registry.service import Registry
 
 _EVENT_SOURCE: Final = "persistentvolume-controller"
@@ -83,7 +83,7 @@ _PROVISIONER_ANNOTATIONS: Final = (
 )
 
 
-def _map_to_affected_claims(changed: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+def _map_to_affected_claims(changed: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
     """Map a changed PV or StorageClass to all unbound PVCs, and to the PVC bound to that PV."""
     names = ("", changed.name) if changed.kind is PERSISTENT_VOLUMES else ("",)
     claims = snapshot.list_undecoded_objects(PERSISTENT_VOLUME_CLAIMS)
@@ -102,7 +102,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
     )
 
     @override
-    def plan(self, claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
+    def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         volume_name = claim["spec"].get("volumeName", "")
         volume = snapshot.get(PERSISTENT_VOLUMES, "", volume_name) if volume_name else None
         if BIND_COMPLETED in annotations_of(claim):
@@ -110,19 +110,21 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         if not volume_name:
             return _plan_unbound_claim_sync(claim, snapshot)
         if volume is None:
-            return Plan()
+            return ReconcilePlan()
         if "claimRef" in volume["spec"] and not _is_reserved_for_claim(volume, claim):
             message = f'volume "{volume_name}" already bound to a different claim.'
-            return Plan(events=[warning_event("FailedBinding", message)])
+            return ReconcilePlan(events=[warning_event("FailedBinding", message)])
         if "claimRef" not in volume["spec"] and (
             mismatch := _volume_mismatch_reason(volume, claim)
         ):
             message = f'Cannot bind to requested volume "{volume_name}": {mismatch}'
-            return Plan(events=[warning_event("VolumeMismatch", message)])
-        return _plan_next_binding_write(claim, volume)
+            return ReconcilePlan(events=[warning_event("VolumeMismatch", message)])
+        return _plan_next_claim_binding_step(claim, volume)
 
 
-def _plan_unbound_claim_sync(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
+def _plan_unbound_claim_sync(
+    claim: PersistentVolumeClaim, snapshot: CacheSnapshot
+) -> ReconcilePlan:
     """Plan binding a PVC without `volumeName` to the best PV, or report why it stays Pending."""
     class_name = storage_class_of(claim)
     storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
@@ -131,41 +133,43 @@ def _plan_unbound_claim_sync(claim: PersistentVolumeClaim, snapshot: Snapshot) -
         claim, snapshot.list_all_objects(PERSISTENT_VOLUMES), is_delayed=is_delayed
     )
     if volume is not None:
-        return _plan_next_binding_write(claim, volume)
+        return _plan_next_claim_binding_step(claim, volume)
     if needs_default_storage_class(claim):
         classes = snapshot.list_all_objects(STORAGE_CLASSES)
-        if default := default_class_name(classes, DEFAULT_STORAGE_CLASS_ANNOTATIONS):
-            return Plan([plan_update(claim, partial(_with_default_class, name=default))])
+        if default := newest_default_class_name(classes, DEFAULT_STORAGE_CLASS_ANNOTATIONS):
+            return ReconcilePlan(
+                [plan_update(claim, partial(_with_default_storage_class, name=default))]
+            )
     if is_delayed and SELECTED_NODE not in annotations_of(claim):
         message = "waiting for first consumer to be created before binding"
-        return Plan(events=[EventToRecord("WaitForFirstConsumer", message)])
+        return ReconcilePlan(events=[EventToRecord("WaitForFirstConsumer", message)])
     if storage_class is not None:
         return _plan_provisioning_request(claim, storage_class["provisioner"])
     if class_name:
         message = f'storageclass.storage.k8s.io "{class_name}" not found'
-        return Plan(events=[warning_event("ProvisioningFailed", message)])
+        return ReconcilePlan(events=[warning_event("ProvisioningFailed", message)])
     message = "no persistent volumes available for this claim and no storage class is set"
-    return Plan(events=[EventToRecord("FailedBinding", message)])
+    return ReconcilePlan(events=[EventToRecord("FailedBinding", message)])
 
 
-def _with_default_class(claim: PersistentVolumeClaim, name: str) -> PersistentVolumeClaim:
+def _with_default_storage_class(claim: PersistentVolumeClaim, name: str) -> PersistentVolumeClaim:
     """Return an unbound PVC with the default StorageClass, like `assignDefaultStorageClass`."""
     if not needs_default_storage_class(claim) or claim["spec"].get("volumeName"):
         return claim
     return {**claim, "spec": {**claim["spec"], "storageClassName": name}}
 
 
-def _plan_provisioning_request(claim: PersistentVolumeClaim, provisioner: str) -> Plan:
+def _plan_provisioning_request(claim: PersistentVolumeClaim, provisioner: str) -> ReconcilePlan:
     """Plan annotating a PVC with its provisioner, like `provisionClaimOperationExternal`."""
     if provisioner == NO_PROVISIONER:
         message = f"no volume plugin matched name: {provisioner}"
-        return Plan(events=[warning_event("ProvisioningFailed", message)])
+        return ReconcilePlan(events=[warning_event("ProvisioningFailed", message)])
     message = (
         f"Waiting for a volume to be created either by the external provisioner '{provisioner}' or "
         "manually by the system administrator. If volume creation is delayed, please verify that "
         "the provisioner is running and correctly registered."
     )
-    plan = Plan(events=[EventToRecord("ExternalProvisioning", message)])
+    plan = ReconcilePlan(events=[EventToRecord("ExternalProvisioning", message)])
     annotations: dict[str, str] = dict.fromkeys(_PROVISIONER_ANNOTATIONS, provisioner)
     if not annotations.items() <= annotations_of(claim).items():
         plan.steps.append(
@@ -174,29 +178,33 @@ def _plan_provisioning_request(claim: PersistentVolumeClaim, provisioner: str) -
     return plan
 
 
-def _plan_bound_claim_sync(claim: PersistentVolumeClaim, volume: PersistentVolume | None) -> Plan:
+def _plan_bound_claim_sync(
+    claim: PersistentVolumeClaim, volume: PersistentVolume | None
+) -> ReconcilePlan:
     """Plan finishing the binding of a PVC annotated `bind-completed`, or marking it Lost."""
     if volume is None:
         lost = "its" if claim["spec"].get("volumeName") else "reference to"
         message = f"Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"
         event = warning_event("ClaimLost", message)
     elif "claimRef" not in volume["spec"] or _is_reserved_for_claim(volume, claim):
-        return _plan_next_binding_write(claim, volume)
+        return _plan_next_claim_binding_step(claim, volume)
     else:
         message = "Two claims are bound to the same volume, this one is bound incorrectly"
         event = warning_event("ClaimMisbound", message)
     if claim["status"]["phase"] == "Lost":
-        return Plan()
+        return ReconcilePlan()
     status: PersistentVolumeClaimStatus = {"phase": "Lost"}
     if "conditions" in claim["status"]:
         status["conditions"] = claim["status"]["conditions"]
-    return Plan([plan_status_update(claim, status)], events=[event])
+    return ReconcilePlan([plan_status_update(claim, status)], events=[event])
 
 
-def _plan_next_binding_write(claim: PersistentVolumeClaim, volume: PersistentVolume) -> Plan:
+def _plan_next_claim_binding_step(
+    claim: PersistentVolumeClaim, volume: PersistentVolume
+) -> ReconcilePlan:
     """Return the next write that binds a claim to a volume that is free or reserved for it."""
     if volume["spec"].get("claimRef", {}).get("uid") != uid_of(claim):
-        return Plan([plan_update(volume, partial(_with_claim_ref, claim=claim))])
+        return ReconcilePlan([plan_update(volume, partial(_with_claim_ref, claim=claim))])
     volume_name, requested_name = name_of(volume), claim["spec"].get("volumeName")
     if requested_name != volume_name or BIND_COMPLETED not in annotations_of(claim):
         annotations = {BIND_COMPLETED: "yes"}
@@ -209,7 +217,7 @@ def _plan_next_binding_write(claim: PersistentVolumeClaim, volume: PersistentVol
             current = with_annotations(current, annotations)
             return {**current, "spec": {**current["spec"], "volumeName": volume_name}}
 
-        return Plan([plan_update(claim, mutate)])
+        return ReconcilePlan([plan_update(claim, mutate)])
     status: PersistentVolumeClaimStatus = {
         **claim["status"],
         "phase": "Bound",
@@ -220,7 +228,7 @@ def _plan_next_binding_write(claim: PersistentVolumeClaim, volume: PersistentVol
     if attributes_class and claim["status"]["phase"] == "Pending":
         # After the binding, the field belongs to the driver's resizer.
         status["currentVolumeAttributesClassName"] = attributes_class
-    return Plan([] if status == claim["status"] else [plan_status_update(claim, status)])
+    return ReconcilePlan([] if status == claim["status"] else [plan_status_update(claim, status)])
 
 
 def _with_claim_ref(volume: PersistentVolume, claim: PersistentVolumeClaim) -> PersistentVolume:
@@ -297,7 +305,7 @@ def _volume_capacity_nanobytes(volume: PersistentVolume) -> int:
     return parse_quantity(volume["spec"]["capacity"].get("storage", "0")).nano
 
 
-def _map_claim_to_volumes(claim: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+def _map_claim_to_volumes(claim: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
     key = claim.key
     return (
         volume.key
@@ -315,7 +323,7 @@ class VolumeStatusController(Controller[PersistentVolume]):
     watches = (Watch(PERSISTENT_VOLUME_CLAIMS, _map_claim_to_volumes),)
 
     @override
-    def plan(self, volume: PersistentVolume, snapshot: Snapshot) -> Plan:
+    def plan(self, volume: PersistentVolume, snapshot: CacheSnapshot) -> ReconcilePlan:
         reference = volume["spec"].get("claimRef", {})
         if not reference.get("uid"):
             return _plan_volume_phase_update(volume, "Available", snapshot)
@@ -326,27 +334,29 @@ class VolumeStatusController(Controller[PersistentVolume]):
         if claimed_name == name_of(volume):
             return _plan_volume_phase_update(volume, "Bound", snapshot)
         if not claimed_name:
-            return Plan()
+            return ReconcilePlan()
         # The claim is bound to another volume.
         is_provisioned = PROVISIONED_BY in annotations_of(volume)
         if is_provisioned and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
             return _plan_volume_phase_update(volume, "Released", snapshot)
-        return Plan([plan_update(volume, _without_claim_binding)])
+        return ReconcilePlan([plan_update(volume, _without_claim_binding)])
 
 
-def _plan_volume_phase_update(volume: PersistentVolume, phase: str, snapshot: Snapshot) -> Plan:
+def _plan_volume_phase_update(
+    volume: PersistentVolume, phase: str, snapshot: CacheSnapshot
+) -> ReconcilePlan:
     if volume["status"].get("phase") == phase:
-        return Plan()
+        return ReconcilePlan()
     status: PersistentVolumeStatus = {"phase": phase, "lastPhaseTransitionTime": snapshot.timestamp}
-    return Plan([plan_status_update(volume, status)])
+    return ReconcilePlan([plan_status_update(volume, status)])
 
 
 def _plan_volume_release(
-    volume: PersistentVolume, claim_ref: ObjectReference, snapshot: Snapshot
-) -> Plan:
+    volume: PersistentVolume, claim_ref: ObjectReference, snapshot: CacheSnapshot
+) -> ReconcilePlan:
     """Plan setting a PV's phase to Released, or Failed if its reclaim policy is unsupported."""
     if volume["status"].get("phase") in ("Released", "Failed"):
-        return Plan()
+        return ReconcilePlan()
     events = []
     status: PersistentVolumeStatus = {
         "phase": "Released",
@@ -366,7 +376,7 @@ def _plan_volume_release(
             registry, PERSISTENT_VOLUME_CLAIMS, key, claim_ref["uid"]
         )
 
-    return Plan([plan_status_update(volume, status, is_claim_deleted)], events=events)
+    return ReconcilePlan([plan_status_update(volume, status, is_claim_deleted)], events=events)
 
 
 def _without_claim_binding(volume: PersistentVolume) -> PersistentVolume:

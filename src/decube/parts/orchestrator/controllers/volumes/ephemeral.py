@@ -7,7 +7,12 @@ from typing import TYPE_CHECKING, Final
 from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
-from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, Plan, Step, warning_event
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    CreateStep,
+    ReconcilePlan,
+    Step,
+    warning_event,
+)
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.volumes.references import has_ephemeral_volume
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
@@ -26,12 +31,14 @@ from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 _NAME_CONFLICT_RETRY_S: Final = 5.0
 
 
-def _pod_key_if_has_ephemeral_volume(pod: CachedObject[Pod], _: Snapshot) -> Iterable[ObjectKey]:
+def _pod_key_if_has_ephemeral_volume(
+    pod: CachedObject[Pod], _: CacheSnapshot
+) -> Iterable[ObjectKey]:
     return (pod.key,) if has_ephemeral_volume(pod) else ()
 
 
@@ -45,8 +52,8 @@ class EphemeralVolumeController(Controller[Pod]):
     watches = (Watch(PODS, _pod_key_if_has_ephemeral_volume),)
 
     @override
-    def plan(self, pod: Pod, snapshot: Snapshot) -> Plan:
-        plan = Plan()
+    def plan(self, pod: Pod, snapshot: CacheSnapshot) -> ReconcilePlan:
+        plan = ReconcilePlan()
         if not is_active(pod):
             return plan
         for volume in pod["spec"].get("volumes", ()):
@@ -55,7 +62,7 @@ class EphemeralVolumeController(Controller[Pod]):
             name = ephemeral_claim_name(name_of(pod), volume["name"])
             claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
             if claim is None:
-                plan.steps.append(_plan_claim_create(pod, volume, name))
+                plan.steps.append(_plan_ephemeral_claim_create(pod, volume, name))
                 continue
             owners = claim["metadata"].get("ownerReferences", ())
             if all(owner["uid"] != uid_of(pod) for owner in owners):
@@ -63,7 +70,7 @@ class EphemeralVolumeController(Controller[Pod]):
         return plan
 
 
-def _plan_claim_create(pod: Pod, volume: Volume, name: str) -> Step:
+def _plan_ephemeral_claim_create(pod: Pod, volume: Volume, name: str) -> Step:
     template = volume["ephemeral"]["volumeClaimTemplate"]
     template_metadata = template.get("metadata", {})
     metadata: ObjectMeta = {

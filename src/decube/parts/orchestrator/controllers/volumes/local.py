@@ -14,7 +14,7 @@ from typing_extensions import override
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
-    Plan,
+    ReconcilePlan,
     plan_delete,
     plan_update,
     warning_event,
@@ -67,7 +67,7 @@ from decube.parts.orchestrator.model.volumes import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 _NODE_POLL_S: Final = 30.0
 _VOLUME_KEPT: Final = warning_event(
@@ -94,12 +94,12 @@ class LocalStorageClassController(Controller[Node]):
     reads = (STORAGE_CLASSES,)
 
     @override
-    def plan(self, node: Node, snapshot: Snapshot) -> Plan:
+    def plan(self, node: Node, snapshot: CacheSnapshot) -> ReconcilePlan:
         if SUPPORTS_LOCAL_VOLUMES not in annotations_of(node) or any(
             snapshot.list_undecoded_objects(STORAGE_CLASSES)
         ):
-            return Plan()
-        return Plan([CreateStep(STORAGE_CLASSES, _STORAGE_CLASS)])
+            return ReconcilePlan()
+        return ReconcilePlan([CreateStep(STORAGE_CLASSES, _STORAGE_CLASS)])
 
 
 class LocalProvisionerController(Controller[PersistentVolumeClaim]):
@@ -109,10 +109,10 @@ class LocalProvisionerController(Controller[PersistentVolumeClaim]):
     kind = PERSISTENT_VOLUME_CLAIMS
 
     @override
-    def plan(self, claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
+    def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         node_name = annotations_of(claim).get(SELECTED_NODE)
         if not node_name or not is_claim_waiting_for_provisioner(claim, LOCAL_PROVISIONER):
-            return Plan()
+            return ReconcilePlan()
         name = provisioned_volume_name(claim)
         volume = new_provisioned_volume(
             claim, LOCAL_PROVISIONER, local_volume_path_and_affinity(node_name, name)
@@ -120,7 +120,7 @@ class LocalProvisionerController(Controller[PersistentVolumeClaim]):
         volume["metadata"] = new_local_volume_metadata(
             node_name, name, VolumeDirectoryState.PENDING
         )
-        return Plan([CreateStep(PERSISTENT_VOLUMES, volume)])
+        return ReconcilePlan([CreateStep(PERSISTENT_VOLUMES, volume)])
 
 
 class LocalVolumeCleanupController(Controller[PersistentVolume]):
@@ -135,12 +135,12 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
     reads = (NODES,)
 
     @override
-    def plan(self, volume: PersistentVolume, snapshot: Snapshot) -> Plan:
+    def plan(self, volume: PersistentVolume, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_local_volume(volume):
-            return Plan()
+            return ReconcilePlan()
         if _can_delete_volume_object(volume, snapshot):
-            return Plan([plan_delete(volume, finalizer=FINALIZER)])
-        plan = Plan()
+            return ReconcilePlan([plan_delete(volume, finalizer=FINALIZER)])
+        plan = ReconcilePlan()
         if _with_node_label_and_cleanup_finalizer(volume) != volume:
             plan.steps.append(plan_update(volume, _with_node_label_and_cleanup_finalizer))
         if is_volume_deletion_requested(volume):
@@ -150,7 +150,7 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
         return plan
 
 
-def _can_delete_volume_object(volume: PersistentVolume, snapshot: Snapshot) -> bool:
+def _can_delete_volume_object(volume: PersistentVolume, snapshot: CacheSnapshot) -> bool:
     """Return whether the API object of a local PersistentVolume can be deleted."""
     state = volume_directory_state(volume)
     if is_terminating(volume) and not has_finalizer(volume, FINALIZER):

@@ -12,7 +12,7 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    Plan,
+    ReconcilePlan,
     Step,
     UpdateStep,
     plan_finalizer_removal,
@@ -23,7 +23,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
     spec_labels_or_owners_changed,
 )
 from decube.parts.orchestrator.controllers.volumes.references import (
-    claim_names_of,
+    claim_names_of_pod,
     scheduled_pods_using_claim,
 )
 from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeClaim, Pod
@@ -48,15 +48,15 @@ from decube.store.types import Revision
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
 
 _UNREADABLE_POD_RETRY_S: Final = 2.0
 
 
-def _map_pod_to_claims(pod: CachedObject[Pod], _: Snapshot) -> Iterable[ObjectKey]:
-    return [(pod.namespace, name) for name in claim_names_of(pod)]
+def _map_pod_to_claims(pod: CachedObject[Pod], _: CacheSnapshot) -> Iterable[ObjectKey]:
+    return [(pod.namespace, name) for name in claim_names_of_pod(pod)]
 
 
 class ClaimProtectionController(Controller[PersistentVolumeClaim]):
@@ -74,16 +74,16 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
         self._caches = caches
 
     @override
-    def plan(self, claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
+    def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(claim) or not has_finalizer(claim, CLAIM_FINALIZER):
-            return Plan()
+            return ReconcilePlan()
         steps = _plan_deleted_claim_annotation(claim)
         if any(scheduled_pods_using_claim(key_of(claim), snapshot)):
-            return Plan(steps)
+            return ReconcilePlan(steps)
         for namespace, pod_name in snapshot.unreadable_object_keys(PODS):
             if namespace == namespace_of(claim):
                 message = f"the claim stays, because the unreadable pod {pod_name} may use it"
-                return Plan(
+                return ReconcilePlan(
                     steps, _UNREADABLE_POD_RETRY_S, [warning_event("UnreadablePod", message)]
                 )
 
@@ -92,7 +92,9 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
             await self._caches.for_kind(PODS).cache.wait_until(revision)
             return not any(scheduled_pods_using_claim(key_of(claim), snapshot))
 
-        return Plan([*steps, plan_finalizer_removal(claim, CLAIM_FINALIZER, is_claim_unused)])
+        return ReconcilePlan(
+            [*steps, plan_finalizer_removal(claim, CLAIM_FINALIZER, is_claim_unused)]
+        )
 
 
 def _plan_deleted_claim_annotation(claim: PersistentVolumeClaim) -> list[Step]:
@@ -115,8 +117,8 @@ class VolumeProtectionController(Controller[PersistentVolume]):
     runs_on_full_store = True
 
     @override
-    def plan(self, volume: PersistentVolume, snapshot: Snapshot) -> Plan:
+    def plan(self, volume: PersistentVolume, snapshot: CacheSnapshot) -> ReconcilePlan:
         is_bound = volume.get("status", {}).get("phase") == "Bound"
         if is_bound or not is_terminating(volume) or not has_finalizer(volume, VOLUME_FINALIZER):
-            return Plan()
-        return Plan([plan_finalizer_removal(volume, VOLUME_FINALIZER)])
+            return ReconcilePlan()
+        return ReconcilePlan([plan_finalizer_removal(volume, VOLUME_FINALIZER)])

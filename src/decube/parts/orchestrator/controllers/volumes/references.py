@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.model.api import (
         PersistentVolume,
         PersistentVolumeClaim,
@@ -90,7 +90,7 @@ def _volumes_of_pod(pod: CachedObject[Pod]) -> tuple[_PartialPodVolume, ...]:
         return ()  # a record of the flat pod API, whose `spec` is not validated
 
 
-def claim_names_of(pod: CachedObject[Pod]) -> list[str]:
+def claim_names_of_pod(pod: CachedObject[Pod]) -> list[str]:
     """Return the names of the claims that a pod mounts, including generic ephemeral volumes."""
     names = []
     for volume in _volumes_of_pod(pod):
@@ -107,12 +107,12 @@ def has_ephemeral_volume(pod: CachedObject[Pod]) -> bool:
 
 
 def scheduled_pods_using_claim(
-    claim_key: ObjectKey, snapshot: Snapshot
+    claim_key: ObjectKey, snapshot: CacheSnapshot
 ) -> Iterator[CachedObject[Pod]]:
     """Return the pods that have a node and mount a claim."""
     namespace, name = claim_key
     pods = snapshot.list_undecoded_objects(PODS, namespace)
-    return (pod for pod in pods if pod.node_name and name in claim_names_of(pod))
+    return (pod for pod in pods if pod.node_name and name in claim_names_of_pod(pod))
 
 
 def bound_volume_name(claim: CachedObject[PersistentVolumeClaim]) -> str:
@@ -127,7 +127,7 @@ def claim_ref_namespace_and_name(volume: CachedObject[PersistentVolume]) -> Obje
     return reference.namespace, reference.name
 
 
-def csi_driver_of(volume: CachedObject[PersistentVolume]) -> str:
+def csi_driver_of_volume(volume: CachedObject[PersistentVolume]) -> str:
     """Return `spec.csi.driver` of a volume, or ""."""
     return volume.decode_selected_fields(_STORAGE_OBJECT).spec.csi.driver
 

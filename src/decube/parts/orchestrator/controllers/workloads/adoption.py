@@ -45,7 +45,7 @@ from decube.parts.orchestrator.model.pods import has_no_containers
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
     from decube.parts.orchestrator.registry.service import Registry
 
 
@@ -60,7 +60,7 @@ class _PartialWorkload(msgspec.Struct):
 _OWNER_SELECTOR: Final = new_partial_object_decoder(_PartialWorkload)
 
 
-def _label_selector_of(owner: CachedObject) -> Selector:
+def _workload_label_selector(owner: CachedObject) -> Selector:
     selector = owner.decode_selected_fields(_OWNER_SELECTOR).spec.selector
     return EVERYTHING if selector is None else selector.selector()
 
@@ -68,11 +68,13 @@ def _label_selector_of(owner: CachedObject) -> Selector:
 def watch_orphans_for_adoption(
     kind: ResourceKind,
     owner_kind: ResourceKind,
-    selector_of: Callable[[CachedObject], Selector] = _label_selector_of,
+    selector_of: Callable[[CachedObject], Selector] = _workload_label_selector,
 ) -> Watch:
     """Return a watch that maps an orphan of `kind` to the owners whose selectors match it."""
 
-    def matching_owners(changed: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
+    def owners_selecting_orphan(
+        changed: CachedObject, snapshot: CacheSnapshot
+    ) -> Iterator[ObjectKey]:
         if changed.controller_reference is not None or not changed.labels:
             return
         for owner in snapshot.list_undecoded_objects(owner_kind, changed.namespace):
@@ -80,13 +82,13 @@ def watch_orphans_for_adoption(
             if not selector.is_everything and selector.matches(changed.labels):
                 yield owner.key
 
-    return Watch(kind, matching_owners)
+    return Watch(kind, owners_selecting_orphan)
 
 
 def owned_objects_and_adoption_steps(
     owner: DaemonSet | Deployment | Job | ReplicaSet | StatefulSet,
     kind: ResourceKind[AnyObjectT],
-    snapshot: Snapshot,
+    snapshot: CacheSnapshot,
     *,
     owned: list[AnyObjectT] | None = None,
     finalizer: str = "",

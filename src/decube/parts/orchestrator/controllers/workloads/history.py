@@ -42,7 +42,7 @@ from decube.parts.orchestrator.validation.metadata import SUFFIX_LETTERS
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 
 REVISION_HASH_LABEL: Final = "controller-revision-hash"
 _NAME_PREFIX_LENGTH_MAX: Final = 223
@@ -57,7 +57,7 @@ class RevisionHistory:
     the new `status.collisionCount`: it grows if another object has the name of a new revision.
     """
 
-    def __init__(self, owner: DaemonSet | StatefulSet, snapshot: Snapshot) -> None:
+    def __init__(self, owner: DaemonSet | StatefulSet, snapshot: CacheSnapshot) -> None:
         revisions, self.steps = owned_objects_and_adoption_steps(
             owner, CONTROLLER_REVISIONS, snapshot
         )
@@ -97,14 +97,15 @@ class RevisionHistory:
         unused = [
             revision
             for revision in self.older
-            if name_of(revision) not in in_use and revision_hash_of(revision) not in in_use
+            if name_of(revision) not in in_use
+            and controller_revision_hash_label(revision) not in in_use
         ]
         return [
             plan_delete(revision) for revision in unused[: max(0, len(self.older) - history_limit)]
         ]
 
 
-def revision_hash_of(obj: ControllerRevision | Pod) -> str:
+def controller_revision_hash_label(obj: ControllerRevision | Pod) -> str:
     """Return the `controller-revision-hash` label: for a StatefulSet's pod, a revision name."""
     return labels_of(obj).get(REVISION_HASH_LABEL, "")
 

@@ -201,12 +201,12 @@ def _decode_schema_or_bool(raw: bytes) -> Any:  # noqa: ANN401
 
 
 def _schema_or_list_decoder(item: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
-    def decode_either(raw: bytes) -> Any:  # noqa: ANN401
+    def decode_schema_or_list(raw: bytes) -> Any:  # noqa: ANN401
         parts = list(_parse_message_fields(raw))
         single = [value for number, value in parts if number == 1]
         return _decode_json_schema(single[0]) if single else [item(value) for _, value in parts]
 
-    return decode_either
+    return decode_schema_or_list
 
 
 _NUMBERS: Final = frozenset({"int32", "int64", "bool"})

@@ -228,7 +228,9 @@ class AdmissionChain:
         kind, user = attributes.kind, attributes.options.user
         if attributes.operation == "CREATE":
             await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
-        elif "LimitRanger" not in self._disabled and (pod := _resized_pod(attributes)):
+        elif "LimitRanger" not in self._disabled and (
+            pod := _pod_if_resize_changes_spec(attributes)
+        ):
             await set_default_container_resources(pod, self._listers)
         if self._dynamic is not None and await self._dynamic.may_match_write(kind, user):
             await self._dynamic.mutate(attributes)
@@ -245,7 +247,7 @@ class AdmissionChain:
             await validate_pod_certificate_request(attributes, self._listers)
         if attributes.options.authorize_grant is not None and attributes.new is not None:
             await attributes.options.authorize_grant(attributes.new, attributes.old)
-        if pod := _resized_pod(attributes):
+        if pod := _pod_if_resize_changes_spec(attributes):
             if "LimitRanger" not in self._disabled:
                 await validate_pod_limits(pod, self._listers)
             if "PodResizeValidator" not in self._disabled:
@@ -263,7 +265,7 @@ class AdmissionChain:
             await self._dynamic.validate(attributes)
 
 
-def _resized_pod(attributes: AdmissionAttributes) -> Pod | None:
+def _pod_if_resize_changes_spec(attributes: AdmissionAttributes) -> Pod | None:
     """Return the new pod of a request to `pods/resize`, unless its spec is unchanged."""
     new, old = attributes.new, attributes.old
     if attributes.options.subresource != RESIZE_SUBRESOURCE or new is None or old is None:

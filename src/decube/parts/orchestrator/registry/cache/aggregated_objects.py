@@ -18,12 +18,12 @@ _KEY_PREFIX: Final = AGGREGATED_KEY_PREFIX.encode()
 V = TypeVar("V")
 
 
-def is_aggregated_key(key: bytes) -> bool:
+def is_aggregated_api_object_key(key: bytes) -> bool:
     """Return whether an owner graph key belongs to an object of an aggregated API server."""
     return key.startswith(_KEY_PREFIX)
 
 
-class AggregatedObjects(Entries[V], Generic[V]):
+class AggregatedApiObjectCache(Entries[V], Generic[V]):
     """Caches the objects that were last listed from aggregated API servers."""
 
     def __init__(self) -> None:
@@ -33,7 +33,7 @@ class AggregatedObjects(Entries[V], Generic[V]):
         self.kinds: dict[str, ResourceKind] = {}
         """The listed kinds, by key prefix."""
 
-    def find_by_key(self, key: bytes) -> ResourceKind | None:
+    def find_kind_by_object_key(self, key: bytes) -> ResourceKind | None:
         """Return the aggregated API kind of an object's key, or None if it was never listed."""
         return self.kinds.get(f"{'/'.join(key.decode().split('/')[:3])}/")
 

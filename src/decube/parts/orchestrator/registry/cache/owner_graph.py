@@ -15,8 +15,8 @@ import msgspec
 
 from decube.objects.cache import Cache
 from decube.parts.orchestrator.registry.cache.aggregated_objects import (
-    AggregatedObjects,
-    is_aggregated_key,
+    AggregatedApiObjectCache,
+    is_aggregated_api_object_key,
 )
 from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 from decube.parts.orchestrator.registry.storage.containerless_pods import POD_KEY_PREFIX
@@ -139,7 +139,7 @@ class OwnerGraph:
             _MetadataCache(store, KeyRange.prefix(prefix), view=graph_node_of, indexes=indexes)
             for prefix in (_KEY_PREFIX, _POD_KEY_PREFIX)
         )
-        self.aggregated: AggregatedObjects[GraphNode] = AggregatedObjects()
+        self.aggregated: AggregatedApiObjectCache[GraphNode] = AggregatedApiObjectCache()
         """The objects of extension API servers, which the garbage collector fills in."""
         self._catalogue = catalogue or KindCatalogue()
         self._is_running = False
@@ -172,8 +172,8 @@ class OwnerGraph:
         return kind
 
     def _find_kind_of_key(self, key: bytes) -> ResourceKind | None:
-        if is_aggregated_key(key):
-            return self.aggregated.find_by_key(key)
+        if is_aggregated_api_object_key(key):
+            return self.aggregated.find_kind_by_object_key(key)
         return self._catalogue.find_by_storage_prefix(_kind_prefix_of_storage_key(key))
 
     def get(self, key: bytes) -> Entry[GraphNode] | None:

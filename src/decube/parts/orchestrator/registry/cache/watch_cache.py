@@ -71,7 +71,7 @@ class WatchEvent:
             return "MODIFIED" if matches_now else "DELETED"
         return "ADDED" if matches_now else ""
 
-    def row_for_event_type(self, event_type: str) -> KeyValue:
+    def stored_object_for_event_type(self, event_type: str) -> KeyValue:
         """Return the object of a watch event: for DELETED, the last version that matched."""
         entry = self.before if event_type == "DELETED" else self.after
         if entry is None:
@@ -218,11 +218,11 @@ class WatchCache:
                         subscription.terminate_with_410_gone()
 
     def _dispatch_to_watches(self, event: WatchEvent) -> None:
-        for scope in self._keys_for_finding_watchers_of_event(event):
+        for scope in self._watcher_index_keys_of_event(event):
             for subscription in self._subscriptions.get(scope, ()):
                 subscription.add(event)
 
-    def _keys_for_finding_watchers_of_object(self, entry: Entry[IndexedFields]) -> Iterator[Scope]:
+    def _watcher_index_keys_of_object(self, entry: Entry[IndexedFields]) -> Iterator[Scope]:
         namespace, name = self.kind.parse_key(entry.row.key)
         yield "namespace", namespace
         yield "name", f"{namespace}/{name}"
@@ -256,16 +256,16 @@ class WatchCache:
             if is_full and cached.revision > events[-1].revision:
                 return events, events[-1].revision
             event = WatchEvent(self.kind, cached)
-            if scope == _ALL or scope in self._keys_for_finding_watchers_of_event(event):
+            if scope == _ALL or scope in self._watcher_index_keys_of_event(event):
                 events.append(event)
                 size += event.size_bytes
         return events, None
 
-    def _keys_for_finding_watchers_of_event(self, event: WatchEvent) -> set[Scope]:
+    def _watcher_index_keys_of_event(self, event: WatchEvent) -> set[Scope]:
         scopes = {_ALL}
         for entry in (event.before, event.after):
             if entry is not None:
-                scopes.update(self._keys_for_finding_watchers_of_object(entry))
+                scopes.update(self._watcher_index_keys_of_object(entry))
         return scopes
 
     def unsubscribe(

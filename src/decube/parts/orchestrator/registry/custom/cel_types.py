@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.kubernetes.schema_types import SchemaNode, unescape_field_name
+from decube.parts.orchestrator.cel.kubernetes.schema_types import CelSchemaNode, unescape_field_name
 from decube.parts.orchestrator.cel.language import types
 from decube.parts.orchestrator.model.schema.types import (
     META,
@@ -33,29 +33,31 @@ _SCALARS: Final = {
 def cel_type_of_kind(kind: ResourceKind) -> types.Type:
     """Return the CEL type of a built-in or custom kind's objects, including all of `metadata`."""
     if kind.custom is None:
-        return _built_in_type(go_struct_name_of_kind(kind.api_version, kind.kind))
+        return _cel_type_of_go_type(go_struct_name_of_kind(kind.api_version, kind.kind))
     source = get_compiled_schema(kind.custom).structural_schema.source
-    schema = SchemaNode(source, kind.kind, is_root=True)
+    schema = CelSchemaNode(source, kind.kind, is_root=True)
     return types.struct(
         kind.kind,
-        lambda name: _built_in_type(META) if name == "metadata" else schema.find_field_type(name),
+        lambda name: (
+            _cel_type_of_go_type(META) if name == "metadata" else schema.find_field_type(name)
+        ),
     )
 
 
-def _built_in_type(go_type: str) -> types.Type:
+def _cel_type_of_go_type(go_type: str) -> types.Type:
     go_type = go_type.removeprefix("message ")
     if go_type.startswith("[]"):
-        return types.list_of(_built_in_type(go_type.removeprefix("[]")))
+        return types.list_type_of(_cel_type_of_go_type(go_type.removeprefix("[]")))
     if go_type.startswith("map "):
-        return types.map_of(types.STRING, _built_in_type(go_type.removeprefix("map ")))
+        return types.map_type_of(types.STRING, _cel_type_of_go_type(go_type.removeprefix("map ")))
     if "/" not in go_type:
         return _SCALARS.get(go_type, types.DYN)
-    return types.struct(go_type, partial(_built_in_field_type, go_type))
+    return types.struct(go_type, partial(_cel_type_of_go_struct_field, go_type))
 
 
-def _built_in_field_type(struct: str, identifier: str) -> types.Type | None:
+def _cel_type_of_go_struct_field(struct: str, identifier: str) -> types.Type | None:
     name = unescape_field_name(identifier)
     if name in ("apiVersion", "kind"):
         return types.STRING
     field = json_fields_of_struct(struct).get(name)
-    return None if field is None else _built_in_type(field.type)
+    return None if field is None else _cel_type_of_go_type(field.type)

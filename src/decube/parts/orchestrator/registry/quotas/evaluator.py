@@ -78,7 +78,7 @@ def quota_usage_of_object(kind: ResourceKind, item: AnyObject, now: datetime) ->
     if kind is PERSISTENT_VOLUME_CLAIMS:
         return counts | _pvc_quota_usage(cast("PersistentVolumeClaim", item))
     if kind is RESOURCE_CLAIMS:
-        return counts | _device_quota_usage(cast("Object", item))
+        return counts | _resource_claim_quota_usage(cast("Object", item))
     return counts
 
 
@@ -115,7 +115,7 @@ def _pvc_quota_usage(claim: PersistentVolumeClaim) -> ResourceList:
     return usage
 
 
-def _device_quota_usage(claim: Object) -> ResourceList:
+def _resource_claim_quota_usage(claim: Object) -> ResourceList:
     """Return a ResourceClaim's quota usage: the maximum number of devices per DeviceClass."""
     totals: Counter[str] = Counter()
     for request in claim["spec"].get("devices", {}).get("requests") or ():

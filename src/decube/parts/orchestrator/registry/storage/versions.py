@@ -91,9 +91,9 @@ def autoscaler_v2_to_v1(autoscaler: Object) -> Object:
         if resource.get("name") == "cpu" and "averageUtilization" in resource["current"]:
             status["currentCPUUtilizationPercentage"] = resource["current"]["averageUtilization"]
     v2_values = (
-        [_metric_to_v1(metric, "target") for metric in other_metrics],
+        [_hpa_metric_to_v1(metric, "target") for metric in other_metrics],
         behavior and _capitalize_field_names(behavior),
-        [_metric_to_v1(metric, "current") for metric in current],
+        [_hpa_metric_to_v1(metric, "current") for metric in current],
         conditions,
     )
     annotations = {
@@ -145,7 +145,7 @@ def _is_cpu_utilization(metric: Object) -> bool:
     return resource.get("name") == "cpu" and "averageUtilization" in resource["target"]
 
 
-def _metric_to_v1(metric: Object, side: str) -> Object:
+def _hpa_metric_to_v1(metric: Object, side: str) -> Object:
     """Convert an HPA metric's spec (`side` is "target") or status ("current") to `v1` fields."""
     metric_type = metric["type"]
     field = f"{metric_type[:1].lower()}{metric_type[1:]}"

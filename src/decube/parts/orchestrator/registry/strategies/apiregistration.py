@@ -61,9 +61,9 @@ class APIServiceStrategy(Strategy[APIService]):
             )
         _validate_group_version_and_priorities(spec, errors)
         if "service" in spec:
-            _validate_remote_spec(spec, errors)
+            _validate_remote_api_service(spec, errors)
         else:
-            _validate_local_spec(spec, errors)
+            _validate_local_api_service(spec, errors)
 
     def validate_status_update(
         self, api_service: APIService, _: APIService, errors: FieldErrorList
@@ -126,7 +126,7 @@ def _validate_group_version_and_priorities(spec: APIServiceSpec, errors: FieldEr
             errors.invalid(f"spec.{field}", priority, f"must be positive and less than {maximum}")
 
 
-def _validate_local_spec(spec: APIServiceSpec, errors: FieldErrorList) -> None:
+def _validate_local_api_service(spec: APIServiceSpec, errors: FieldErrorList) -> None:
     if bundle := spec.get("caBundle"):
         size = f"{len(bundle.rstrip('=')) * 3 // 4} bytes"
         errors.invalid("spec.caBundle", size, "local APIServices may not have a caBundle")
@@ -134,7 +134,7 @@ def _validate_local_spec(spec: APIServiceSpec, errors: FieldErrorList) -> None:
         errors.invalid(_SKIP_VERIFY, skips, "local APIServices may not have insecureSkipTLSVerify")
 
 
-def _validate_remote_spec(spec: APIServiceSpec, errors: FieldErrorList) -> None:
+def _validate_remote_api_service(spec: APIServiceSpec, errors: FieldErrorList) -> None:
     service = spec["service"]
     for field in ("namespace", "name"):
         if not service.get(field):

@@ -158,7 +158,9 @@ def _validate_metric_source(source: Object, path: str, errors: FieldErrorList) -
     utilization, field_path = target.get("averageUtilization"), f"{path}.target.averageUtilization"
     if utilization is not None and utilization < 1:
         errors.invalid(field_path, utilization, "must be greater than 0")
-    (_validate_resource_metric if is_resource else _validate_named_metric)(source, path, errors)
+    (_validate_resource_metric if is_resource else _validate_custom_or_external_metric)(
+        source, path, errors
+    )
 
 
 def _validate_resource_metric(source: Object, path: str, errors: FieldErrorList) -> None:
@@ -180,7 +182,7 @@ def _validate_resource_metric(source: Object, path: str, errors: FieldErrorList)
         errors.required(f"{path}.container", "must specify a container")
 
 
-def _validate_named_metric(source: Object, path: str, errors: FieldErrorList) -> None:
+def _validate_custom_or_external_metric(source: Object, path: str, errors: FieldErrorList) -> None:
     """Validate a metric source of the type `Pods`, `Object` or `External`."""
     if name := source["metric"]["name"]:
         validate_format(name, formats.path_segment_error, f"{path}.metric.name", errors)

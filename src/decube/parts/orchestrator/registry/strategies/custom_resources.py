@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.custom.schema.object_validation import (
     validate_list_item_uniqueness,
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_or_remove_field
-from decube.parts.orchestrator.validation.metadata import is_plain_finalizer
+from decube.parts.orchestrator.validation.metadata import is_unqualified_custom_finalizer
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -89,7 +89,7 @@ class CustomResourceStrategy(Strategy[Object]):
     def warnings_on_update(self, obj: Object, old: Object) -> Iterator[str]:
         """Warn about added finalizers without a domain and a path."""
         added = {*obj["metadata"].get("finalizers", ())} - {*old["metadata"].get("finalizers", ())}
-        for name in filter(is_plain_finalizer, sorted(added)):
+        for name in filter(is_unqualified_custom_finalizer, sorted(added)):
             yield (
                 f'metadata.finalizers: "{name}": prefer a domain-qualified finalizer name '
                 f"{'including a path (/) ' * ('.' in name)}to avoid accidental conflicts with "

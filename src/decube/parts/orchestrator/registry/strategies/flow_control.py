@@ -54,7 +54,7 @@ class FlowSchemaStrategy(Strategy[FlowSchema]):
 
     def set_defaults(self, schema: FlowSchema) -> None:
         """Default `matchingPrecedence`."""
-        _replace_zero_values(schema["spec"], {"matchingPrecedence": 1000})
+        _default_unset_or_zero_fields(schema["spec"], {"matchingPrecedence": 1000})
 
     def validate(self, schema: FlowSchema, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidateFlowSchema`."""
@@ -76,16 +76,18 @@ class FlowSchemaStrategy(Strategy[FlowSchema]):
         else:
             errors.required(path, "must reference a priority level")
         for index, rule in enumerate(spec.get("rules") or ()):
-            _validate_rule(rule, f"spec.rules[{index}]", errors)
+            _validate_flow_schema_rule(rule, f"spec.rules[{index}]", errors)
         if name in MANDATORY_NAMES and spec != default_flow_schemas()[name]:
             errors.invalid("spec", spec, f"spec of '{name}' must equal the fixed value")
 
 
-def _validate_rule(rule: PolicyRulesWithSubjects, path: str, errors: FieldErrorList) -> None:
+def _validate_flow_schema_rule(
+    rule: PolicyRulesWithSubjects, path: str, errors: FieldErrorList
+) -> None:
     if not rule.get("subjects"):
         errors.required(f"{path}.subjects", "subjects must contain at least one value")
     for index, subject in enumerate(rule.get("subjects") or ()):
-        _validate_subject(subject, f"{path}.subjects[{index}]", errors)
+        _validate_flow_schema_subject(subject, f"{path}.subjects[{index}]", errors)
     if not rule.get("resourceRules") and not rule.get("nonResourceRules"):
         detail = "at least one of resourceRules and nonResourceRules has to be non-empty"
         errors.required(path, detail)
@@ -93,13 +95,19 @@ def _validate_rule(rule: PolicyRulesWithSubjects, path: str, errors: FieldErrorL
         fields = ["verbs", "apiGroups", "resources"]
         if resources.get("namespaces") or not resources.get("clusterScope"):
             fields.append("namespaces")
-        _validate_lists(resources, fields, f"{path}.resourceRules[{index}]", errors)
+        _validate_rule_lists_and_wildcards(
+            resources, fields, f"{path}.resourceRules[{index}]", errors
+        )
     for index, urls in enumerate(rule.get("nonResourceRules") or ()):
         fields = ["verbs", "nonResourceURLs"]
-        _validate_lists(urls, fields, f"{path}.nonResourceRules[{index}]", errors)
+        _validate_rule_lists_and_wildcards(
+            urls, fields, f"{path}.nonResourceRules[{index}]", errors
+        )
 
 
-def _validate_subject(subject: Mapping[str, Any], path: str, errors: FieldErrorList) -> None:
+def _validate_flow_schema_subject(
+    subject: Mapping[str, Any], path: str, errors: FieldErrorList
+) -> None:
     kind = subject.get("kind", "")
     if kind not in _SUBJECT_FIELDS:
         errors.unsupported(f"{path}.kind", kind, _SUBJECT_FIELDS)
@@ -118,7 +126,7 @@ def _validate_subject(subject: Mapping[str, Any], path: str, errors: FieldErrorL
             errors.required(f"{field_path}.namespace", "must specify namespace for service account")
 
 
-def _validate_lists(
+def _validate_rule_lists_and_wildcards(
     rule: Mapping[str, Any], fields: list[str], path: str, errors: FieldErrorList
 ) -> None:
     for field in fields:
@@ -146,7 +154,7 @@ class PriorityLevelConfigurationStrategy(Strategy[PriorityLevelConfiguration]):
                 limits.setdefault("lendablePercent", 0)
         queuing = spec.get("limited", {}).get("limitResponse", {}).get("queuing")
         if queuing is not None:
-            _replace_zero_values(queuing, _QUEUING_DEFAULTS)
+            _default_unset_or_zero_fields(queuing, _QUEUING_DEFAULTS)
 
     def validate(self, level: PriorityLevelConfiguration, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidatePriorityLevelConfiguration`."""
@@ -159,20 +167,22 @@ class PriorityLevelConfigurationStrategy(Strategy[PriorityLevelConfiguration]):
         if level_type == "Exempt":
             if "limited" in spec:
                 errors.forbidden("spec.limited", "must be nil if the type is not Limited")
-            _validate_shares(spec.get("exempt", {}), "spec.exempt", errors)
+            _validate_concurrency_shares(spec.get("exempt", {}), "spec.exempt", errors)
         elif level_type == "Limited":
             if "exempt" in spec:
                 errors.forbidden("spec.exempt", "must be nil if the type is Limited")
             if (limited := spec.get("limited")) is None:
                 errors.required("spec.limited", "must not be empty when type is Limited")
             else:
-                _validate_shares(limited, "spec.limited", errors)
+                _validate_concurrency_shares(limited, "spec.limited", errors)
                 _validate_limit_response(limited.get("limitResponse", {}), errors)
         if name == CATCH_ALL and spec != default_priority_levels()[name]:
             errors.invalid("spec", spec, f"spec of '{name}' must equal the fixed value")
 
 
-def _validate_shares(limits: Mapping[str, Any], path: str, errors: FieldErrorList) -> None:
+def _validate_concurrency_shares(
+    limits: Mapping[str, Any], path: str, errors: FieldErrorList
+) -> None:
     if (shares := limits.get("nominalConcurrencyShares", 0)) < 0:
         errors.invalid(f"{path}.nominalConcurrencyShares", shares, "must be a non-negative integer")
     if not 0 <= (lendable := limits.get("lendablePercent", 0)) <= _PERCENT_MAX:
@@ -193,10 +203,12 @@ def _validate_limit_response(response: LimitResponse, errors: FieldErrorList) ->
             detail = "must not be empty if limited.limitResponse.type is Limited"
             errors.required(f"{path}.queuing", detail)
         else:
-            _validate_queuing(queuing, f"{path}.queuing", errors)
+            _validate_queuing_configuration(queuing, f"{path}.queuing", errors)
 
 
-def _validate_queuing(queuing: QueuingConfiguration, path: str, errors: FieldErrorList) -> None:
+def _validate_queuing_configuration(
+    queuing: QueuingConfiguration, path: str, errors: FieldErrorList
+) -> None:
     for field, value in cast("Mapping[str, int]", queuing).items():
         if value <= 0:
             errors.invalid(f"{path}.{field}", value, "must be positive")
@@ -210,7 +222,9 @@ def _validate_queuing(queuing: QueuingConfiguration, path: str, errors: FieldErr
         errors.invalid(path, hand_size, f"{subject} should not be greater than {_HASH_BITS_MAX}")
 
 
-def _replace_zero_values(struct: Mapping[str, object], defaults: Mapping[str, int]) -> None:
+def _default_unset_or_zero_fields(
+    struct: Mapping[str, object], defaults: Mapping[str, int]
+) -> None:
     cast("Object", struct).update(
         {name: value for name, value in defaults.items() if not struct.get(name)}
     )

@@ -131,7 +131,7 @@ class IngressClassStrategy(Strategy[IngressClass]):
         )
         if (parameters := spec.get("parameters")) is None:
             return
-        _validate_typed_reference(parameters, path, errors)
+        _validate_typed_object_reference(parameters, path, errors)
         scope, namespace = parameters["scope"], parameters.get("namespace")
         if scope not in _PARAMETER_SCOPES:
             errors.unsupported(f"{path}.scope", scope, _PARAMETER_SCOPES)
@@ -152,7 +152,7 @@ class IngressClassStrategy(Strategy[IngressClass]):
             errors.invalid("spec.controller", name, IMMUTABLE)
 
 
-def _validate_typed_reference(
+def _validate_typed_object_reference(
     reference: Mapping[str, Any], path: str, errors: FieldErrorList
 ) -> None:
     if reference.get("apiGroup") is not None:
@@ -207,7 +207,7 @@ def _validate_ingress_backend(backend: IngressBackend, path: str, errors: FieldE
     service = backend.get("service")
     if service is None:
         if "resource" in backend:
-            _validate_typed_reference(backend["resource"], f"{path}.resource", errors)
+            _validate_typed_object_reference(backend["resource"], f"{path}.resource", errors)
         else:
             errors.invalid(path, "", "resource or service backend is required")
         return
@@ -250,7 +250,7 @@ class NetworkPolicyStrategy(Strategy[NetworkPolicy]):
             for index, rule in enumerate(cast("Object", spec).get(direction, ())):
                 rule_path = f"spec.{direction}[{index}]"
                 for position, port in enumerate(rule.get("ports", ())):
-                    _validate_policy_port(port, f"{rule_path}.ports[{position}]", errors)
+                    _validate_network_policy_port(port, f"{rule_path}.ports[{position}]", errors)
                 for position, peer in enumerate(rule.get(peers, ())):
                     _validate_network_policy_peer(peer, f"{rule_path}.{peers}[{position}]", errors)
         types = spec.get("policyTypes", ())
@@ -270,7 +270,9 @@ class NetworkPolicyStrategy(Strategy[NetworkPolicy]):
                     yield from ip_warnings(peer.get("ipBlock", {}).get("cidr", ""), path)
 
 
-def _validate_policy_port(port: NetworkPolicyPort, path: str, errors: FieldErrorList) -> None:
+def _validate_network_policy_port(
+    port: NetworkPolicyPort, path: str, errors: FieldErrorList
+) -> None:
     if port.get("protocol", "TCP") not in PROTOCOLS:
         errors.unsupported(f"{path}.protocol", port["protocol"], ("TCP", "UDP", "SCTP"))
     first, last = port.get("port"), port.get("endPort")

@@ -57,7 +57,7 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
             errors.unsupported("reclaimPolicy", policy, _RECLAIM_POLICIES)
         if (mode := storage_class["volumeBindingMode"]) not in _BINDING_MODES:
             errors.unsupported("volumeBindingMode", mode, _BINDING_MODES)
-        for path, requirement in _topology_requirements(storage_class):
+        for path, requirement in _allowed_topology_requirements(storage_class):
             validate_format(requirement["key"], formats.qualified_name_error, f"{path}.key", errors)
             if not requirement["values"]:
                 errors.required(f"{path}.values")
@@ -69,16 +69,16 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
         old = {**old}
         self.set_defaults(old)
         fields = ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode")
-        _validate_unchanged(storage_class, old, fields, errors)
+        _validate_fields_unchanged(storage_class, old, fields, errors)
 
     def warnings(self, storage_class: StorageClass) -> Iterator[str]:
         """Warn about deprecated labels of nodes."""
-        for path, requirement in _topology_requirements(storage_class):
+        for path, requirement in _allowed_topology_requirements(storage_class):
             if requirement["key"] in DEPRECATED_NODE_LABELS:
                 yield f"{path}.key: {DEPRECATED_NODE_LABELS[requirement['key']]}"
 
 
-def _topology_requirements(
+def _allowed_topology_requirements(
     storage_class: StorageClass,
 ) -> Iterator[tuple[str, TopologySelectorLabelRequirement]]:
     for index, term in enumerate(storage_class.get("allowedTopologies", ())):
@@ -93,7 +93,7 @@ def _validate_provisioner(name: str, path: str, errors: FieldErrorList) -> None:
         errors.required(path)
 
 
-def _validate_unchanged(
+def _validate_fields_unchanged(
     obj: Mapping[str, Any], old: Mapping[str, Any], fields: tuple[str, ...], errors: FieldErrorList
 ) -> None:
     for name in fields:
@@ -238,7 +238,7 @@ class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
         self, capacity: CSIStorageCapacity, old: CSIStorageCapacity, errors: FieldErrorList
     ) -> None:
         """Validate that `nodeTopology` and `storageClassName` are unchanged."""
-        _validate_unchanged(capacity, old, ("nodeTopology", "storageClassName"), errors)
+        _validate_fields_unchanged(capacity, old, ("nodeTopology", "storageClassName"), errors)
 
     def warnings(self, capacity: CSIStorageCapacity) -> Iterator[str]:
         """Warn about deprecated labels of nodes."""
@@ -272,4 +272,4 @@ class VolumeAttachmentStrategy(Strategy[VolumeAttachment]):
         self, attachment: VolumeAttachment, old: VolumeAttachment, errors: FieldErrorList
     ) -> None:
         """Validate that the spec is unchanged."""
-        _validate_unchanged(attachment, old, ("spec",), errors)
+        _validate_fields_unchanged(attachment, old, ("spec",), errors)

@@ -114,19 +114,19 @@ async def _resolve_webhook_address(
         if service := config.get("service"):
             port = service.get("port") or _HTTPS_PORT
             name = f"{service['name']}.{service['namespace']}.svc"
-            path = _clean_path(service.get("path") or "")
+            path = _normalize_url_path(service.get("path") or "")
             url = f"https://{name}:{port}{path}"
             endpoint = await resolve_service(listers, service["namespace"], service["name"], port)
         else:
             parts = urlsplit(url)
-            name, path = parts.hostname or "", _clean_path(parts.path)
+            name, path = parts.hostname or "", _normalize_url_path(parts.path)
             endpoint = await resolve_host(name, parts.port or _HTTPS_PORT, allows_loopback=True)
     except Unavailable as error:
         raise _no_response_error(url, error.message) from error
     return WebhookTarget(endpoint, name, path, url)
 
 
-def _clean_path(path: str) -> str:
+def _normalize_url_path(path: str) -> str:
     """Normalize a URL path as client-go does, such as the leading `//` in envtest's URLs."""
     return posixpath.normpath("/" + path.lstrip("/"))
 

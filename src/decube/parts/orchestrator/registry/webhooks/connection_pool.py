@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
 from decube.client.http_client import HttpClient
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.model.metadata import uid_of
-from decube.parts.orchestrator.registry.webhooks.service_resolver import open_tunnel
+from decube.parts.orchestrator.registry.webhooks.service_resolver import open_tunnel_to_endpoint
 
 if TYPE_CHECKING:
     from decube.client.destination import Destination
@@ -28,17 +28,17 @@ _IDLE_CONNECTIONS_MAX: Final = 64
 _IDLE_S_MAX: Final = 30.0
 
 
-class _Peer(NamedTuple):
+class _ConnectionPoolKey(NamedTuple):
     """The key of a pooled connection: its address, trusted CAs, TLS server name and pod."""
 
     destination: Destination
     pod_uid: str
 
 
-class _Connection(NamedTuple):
+class _PooledConnection(NamedTuple):
     """A pooled HTTP connection to a webhook. `resources` closes its client and any tunnel."""
 
-    peer: _Peer
+    peer: _ConnectionPoolKey
     client: HttpClient
     resources: AsyncExitStack
 
@@ -48,7 +48,7 @@ class WebhookConnectionPool:
 
     def __init__(self, backend: ServiceBackend) -> None:
         self.backend = backend
-        self._idle: list[_Connection] = []
+        self._idle: list[_PooledConnection] = []
         self._has_idle = asyncio.Event()
         self._is_draining = asyncio.Event()
         self._is_running = False
@@ -75,28 +75,34 @@ class WebhookConnectionPool:
         self, destination: Destination, endpoint: ResolvedEndpoint, request: Request, timeout_s: int
     ) -> Response:
         """Send a request and return its response. Raises `DecubeError` and `TimeoutError`."""
-        peer = _Peer(destination, "" if endpoint.pod is None else uid_of(endpoint.pod))
+        peer = _ConnectionPoolKey(destination, "" if endpoint.pod is None else uid_of(endpoint.pod))
         async with asyncio.timeout(timeout_s):
             if (idle := self._take_idle_connection(peer)) is not None:
                 # The webhook may have closed it. Reviews are safe to repeat: conflicts do so too.
                 with suppress(Unavailable):
-                    return await self._exchange(idle, request, timeout_s)
-            return await self._exchange(await self._connect(peer, endpoint), request, timeout_s)
+                    return await self._send_and_release_connection(idle, request, timeout_s)
+            return await self._send_and_release_connection(
+                await self._connect(peer, endpoint), request, timeout_s
+            )
 
-    def _take_idle_connection(self, peer: _Peer) -> _Connection | None:
+    def _take_idle_connection(self, peer: _ConnectionPoolKey) -> _PooledConnection | None:
         for index in reversed(range(len(self._idle))):
             if self._idle[index].peer == peer:
                 return self._idle.pop(index)
         return None
 
-    async def _connect(self, peer: _Peer, endpoint: ResolvedEndpoint) -> _Connection:
+    async def _connect(
+        self, peer: _ConnectionPoolKey, endpoint: ResolvedEndpoint
+    ) -> _PooledConnection:
         resources = AsyncExitStack()
-        tunnel = await resources.enter_async_context(open_tunnel(self.backend, endpoint))
+        tunnel = await resources.enter_async_context(
+            open_tunnel_to_endpoint(self.backend, endpoint)
+        )
         client = resources.enter_context(closing(HttpClient(peer.destination, tunnel)))
-        return _Connection(peer, client, resources)
+        return _PooledConnection(peer, client, resources)
 
-    async def _exchange(
-        self, connection: _Connection, request: Request, timeout_s: int
+    async def _send_and_release_connection(
+        self, connection: _PooledConnection, request: Request, timeout_s: int
     ) -> Response:
         try:
             return await connection.client.send(request, token="", timeout_s=timeout_s)

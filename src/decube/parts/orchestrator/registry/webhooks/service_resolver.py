@@ -113,7 +113,7 @@ async def resolve_host(name: str, port: int, *, allows_loopback: bool) -> Resolv
     return ResolvedEndpoint(first_allowed_ip(addresses, allows_loopback=allows_loopback), port)
 
 
-def open_tunnel(
+def open_tunnel_to_endpoint(
     listers: ServiceBackend, endpoint: ResolvedEndpoint
 ) -> AbstractAsyncContextManager[socket.socket | None]:
     """Open a tunnel to an endpoint's pod via its node agent; yield None to connect directly."""

@@ -81,11 +81,11 @@ class NodeTable:
         columns = [self.get_or_add_resource_index(name) for name in allocatable]
         self.allocatable[row] = 0
         self.allocatable[row, columns] = list(allocatable.values())
-        taints = tuple(map(_taint_without_time, node.spec.taints))
+        taints = tuple(map(_taint_without_time_added, node.spec.taints))
         if taints not in self.taint_sets:
             self.taint_sets.append(taints)
         self.taint_set_index[row] = self.taint_sets.index(taints)
-        self._invalidate_cached_results()
+        self._invalidate_node_derived_caches()
 
     def remove(self, name: str) -> None:
         """Mark a node as deleted."""
@@ -93,7 +93,7 @@ class NodeTable:
         if row is not None and self.exists[row]:
             self.exists[row] = False
             self.nodes[row] = _NO_NODE
-            self._invalidate_cached_results()
+            self._invalidate_node_derived_caches()
 
     def get_or_add_node_index(self, name: str) -> int:
         """Return a node's index in the per-node arrays, allocating one if necessary."""
@@ -151,7 +151,7 @@ class NodeTable:
         sums[0] = 0
         return sums[domains].astype(np.int64)
 
-    def _invalidate_cached_results(self) -> None:
+    def _invalidate_node_derived_caches(self) -> None:
         self.version += 1
         self._domains.clear()
 
@@ -172,10 +172,10 @@ class NodeTable:
             np.pad(table, ((0, extra), (0, 0)))
             for table in (self.allocatable, self.requested, self.non_zero_requested)
         )
-        self._invalidate_cached_results()
+        self._invalidate_node_derived_caches()
 
 
-def _taint_without_time(taint: Taint) -> Taint:
+def _taint_without_time_added(taint: Taint) -> Taint:
     """Return a taint without `timeAdded`, so that equal taints of two nodes compare equal."""
     return {
         "key": taint.get("key", ""),

@@ -49,18 +49,18 @@ class MatchingPodCounter:
             del self.namespace_labels[name]
         else:
             self.namespace_labels[name] = labels
-        self._drop_selector_counts()
+        self._clear_pod_counts_by_selector()
 
     def count_added_or_removed_pod(self, pod: PodInfo, row: int, delta: int) -> None:
         """Count a pod that was added to a node (`delta` 1) or removed from it (-1)."""
-        self._grow_count_arrays()
+        self._grow_per_node_count_arrays()
         rows = self._rows_by_pod.setdefault(pod, Counter())
         rows[row] += delta
         if not rows[row]:
             del rows[row]
         for counts in self._counts_for_selectors_matching_pod(pod):
             counts[row] += delta
-        for term in _affinity_terms_of(pod):
+        for term in _pod_affinity_terms(pod):
             if term not in self._by_term:
                 self._by_term[term] = np.zeros(self._size, np.int64)
                 self._terms_selecting.clear()
@@ -70,7 +70,7 @@ class MatchingPodCounter:
 
     def matching_pods_per_node(self, *selectors: PodSelector) -> NodeValues:
         """Return the number of pods on each node that match all the selectors."""
-        self._grow_count_arrays()
+        self._grow_per_node_count_arrays()
         counts = self._by_selectors.get(selectors)
         if counts is None:
             if len(self._by_selectors) >= _SELECTORS_MAX:
@@ -83,11 +83,11 @@ class MatchingPodCounter:
             self._selector_counts_of.clear()
         return counts
 
-    def term_counts_selecting_pod(
+    def affinity_term_counts_matching_pod(
         self, pod: PodInfo
     ) -> list[tuple[ExistingPodAffinityTerm, NodeValues]]:
         """Return existing pods' affinity terms that select a pod, with their counts per node."""
-        self._grow_count_arrays()
+        self._grow_per_node_count_arrays()
         terms = self._terms_selecting.get(pod)
         if terms is None:
             terms = self._terms_selecting[pod] = [
@@ -117,28 +117,28 @@ class MatchingPodCounter:
         del self._rows_by_pod[pod]
         self._selector_counts_of.pop(pod, None)
         self._terms_selecting.pop(pod, None)
-        for term in _affinity_terms_of(pod):
+        for term in _pod_affinity_terms(pod):
             if term in self._by_term and not self._by_term[term].any():
                 del self._by_term[term]
                 self._terms_selecting.clear()
 
-    def _drop_selector_counts(self) -> None:
+    def _clear_pod_counts_by_selector(self) -> None:
         """Drop the cached pod counts of all label selectors. They are rebuilt on next use."""
         self._by_selectors.clear()
         self._selector_counts_of.clear()
         self._terms_selecting.clear()
 
-    def _grow_count_arrays(self) -> None:
+    def _grow_per_node_count_arrays(self) -> None:
         """Grow the arrays of per-node pod counts to the size of the scheduler's node table."""
         if self._size == self._nodes.node_array_length:
             return
         padding = (0, self._nodes.node_array_length - self._size)
         self._size = self._nodes.node_array_length
         self._by_term = {term: np.pad(counts, padding) for term, counts in self._by_term.items()}
-        self._drop_selector_counts()
+        self._clear_pod_counts_by_selector()
 
 
-def _affinity_terms_of(pod: PodInfo) -> list[ExistingPodAffinityTerm]:
+def _pod_affinity_terms(pod: PodInfo) -> list[ExistingPodAffinityTerm]:
     return [
         ExistingPodAffinityTerm(term, is_required_anti_affinity)
         for terms, is_required_anti_affinity in (

@@ -24,7 +24,7 @@ class ImageLocalityPlugin:
         self._nodes = nodes
         self._version = -1
         self._scaled_sizes: dict[str, NodeValues] = {}
-        self._scores = PerPodResultCache(self._compute_node_scores)
+        self._scores = PerPodResultCache(self._compute_image_locality_scores)
 
     def score(self, pod: PodInfo, _feasible: NodeMask) -> NodeValues | None:
         """Score each node by the pod's images that it has. None if no node reports any image."""
@@ -48,7 +48,7 @@ class ImageLocalityPlugin:
             spread = np.count_nonzero(sizes) / nodes.node_count
             sizes[:] = (sizes * spread).astype(np.int64)
 
-    def _compute_node_scores(self, pod: PodInfo) -> NodeValues:
+    def _compute_image_locality_scores(self, pod: PodInfo) -> NodeValues:
         containers = (*pod.spec.init_containers, *pod.spec.containers)
         total = np.zeros(self._nodes.node_array_length, np.int64)
         for container in containers:

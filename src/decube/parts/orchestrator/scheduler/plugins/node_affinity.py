@@ -29,7 +29,7 @@ class NodeAffinityPlugin:
     def __init__(self, nodes: NodeTable) -> None:
         self._nodes = nodes
         self._matching = PerPodResultCache(self._nodes_matching_required_affinity)
-        self._weights = PerPodResultCache(self._sum_preferred_weights)
+        self._weights = PerPodResultCache(self._sum_preferred_affinity_weights)
 
     def matching_nodes(self, pod: PodInfo) -> NodeMask:
         """Return the nodes that satisfy a pod's `nodeSelector` and required node affinity."""
@@ -55,7 +55,7 @@ class NodeAffinityPlugin:
             return self._nodes.new_node_mask(value=True)
         return self._nodes_matching_affinity(required)
 
-    def _sum_preferred_weights(self, pod: PodInfo) -> NodeValues:
+    def _sum_preferred_affinity_weights(self, pod: PodInfo) -> NodeValues:
         weights = np.zeros(self._nodes.node_array_length, np.int64)
         for term in _preferred_affinity_terms(pod) or ():
             matcher = NodeTermMatcher(term.get("preference", {}))

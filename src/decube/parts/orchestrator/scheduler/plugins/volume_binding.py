@@ -83,7 +83,7 @@ class VolumeBindingPlugin:
         """Keep other pods from choosing the same volumes, like `AssumePodVolumes`."""
         storage = self._storage
         for claim, name in bindings:
-            if name and self._claim_holding_volume(storage.volumes[name]) is None:
+            if name and self._bound_or_assumed_claim_of_volume(storage.volumes[name]) is None:
                 storage.assumed_claims[name] = pod.namespace, claim
                 storage.version += 1
 
@@ -130,7 +130,7 @@ class VolumeBindingPlugin:
                 volume = self._storage.volumes.get(claim.spec.volume_name)
                 conflict |= ~self._nodes_matching_volume_affinity(volume)
             else:
-                bindable, has_capacity = self._bindable_and_capacity_masks(claim, chosen[name])
+                bindable, has_capacity = self._nodes_where_claim_can_bind(claim, chosen[name])
                 no_volume |= ~bindable
                 no_capacity |= bindable & ~has_capacity
         return (
@@ -153,7 +153,7 @@ class VolumeBindingPlugin:
             lambda node: matcher.matches(node.metadata.name, node.metadata.labels)
         )
 
-    def _bindable_and_capacity_masks(
+    def _nodes_where_claim_can_bind(
         self, claim: PersistentVolumeClaim, nodes_by_volume: Mapping[str, NodeMask]
     ) -> tuple[NodeMask, NodeMask]:
         """Return the nodes on which a claim can be bound, and the subset with enough storage."""
@@ -162,12 +162,12 @@ class VolumeBindingPlugin:
                 lambda node: node.metadata.name == selected_name
             )
             return selected, selected
-        bindable, has_capacity = self._provisionable_and_capacity_masks(claim)
+        bindable, has_capacity = self._nodes_that_can_provision_volume(claim)
         for accessible in nodes_by_volume.values():
             bindable, has_capacity = bindable | accessible, has_capacity | accessible
         return bindable, has_capacity
 
-    def _provisionable_and_capacity_masks(
+    def _nodes_that_can_provision_volume(
         self, claim: PersistentVolumeClaim
     ) -> tuple[NodeMask, NodeMask]:
         """Return the nodes for which a volume can be provisioned, and the subset with capacity."""
@@ -210,8 +210,8 @@ class VolumeBindingPlugin:
         selector = None if claim.spec.selector is None else claim.spec.selector.selector()
         reserved, free = [], []
         for volume in self._storage.volumes.values():
-            holder = self._claim_holding_volume(volume)
-            if holder not in (None, key) or not _satisfies_claim(volume, claim):
+            holder = self._bound_or_assumed_claim_of_volume(volume)
+            if holder not in (None, key) or not _volume_satisfies_claim(volume, claim):
                 continue
             if holder == key:
                 reserved.append(volume)
@@ -221,7 +221,7 @@ class VolumeBindingPlugin:
             reserved or free, key=lambda volume: _storage_size_nanobytes(volume.spec.capacity)
         )
 
-    def _claim_holding_volume(self, volume: PersistentVolume) -> ObjectKey | None:
+    def _bound_or_assumed_claim_of_volume(self, volume: PersistentVolume) -> ObjectKey | None:
         """Return the key of the PVC in a PV's `claimRef`, or else of the PVC assumed for it."""
         if (reference := volume.spec.claim_ref) is not None:
             return reference.namespace, reference.name
@@ -231,7 +231,7 @@ class VolumeBindingPlugin:
         return key if claim and claim.spec.volume_name in ("", volume.metadata.name) else None
 
 
-def _satisfies_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+def _volume_satisfies_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
     offered, requested = volume.spec, claim.spec
     return (
         volume.status.phase in ("", "Available")

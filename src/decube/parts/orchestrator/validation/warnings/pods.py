@@ -58,7 +58,7 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
         yield from _volume_warnings(volume, f"{spec_path}.volumes[{index}]")
     yield from _address_and_pull_secret_warnings(spec, spec_path)
     yield from fractional_byte_warnings(spec.get("overhead", {}), f"{spec_path}.overhead")
-    for container_path, container in _containers_with_paths(spec, spec_path):
+    for container_path, container in _containers_with_field_paths(spec, spec_path):
         yield from _container_warnings(container, container_path)
     yield from _port_warnings(spec, spec_path)
     if spec.get("terminationGracePeriodSeconds", 0) < 0:
@@ -68,7 +68,7 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
         )
 
 
-def _containers_with_paths(spec: PodSpec, path: str) -> Iterator[tuple[str, Container]]:
+def _containers_with_field_paths(spec: PodSpec, path: str) -> Iterator[tuple[str, Container]]:
     for index, container in enumerate(spec.get("initContainers", ())):
         yield f"{path}.initContainers[{index}]", container
     for index, container in enumerate(spec["containers"] or ()):
@@ -114,7 +114,7 @@ def _annotation_warnings(spec: PodSpec) -> Iterator[tuple[str, str]]:
     pod_context = spec.get("securityContext", {})
     if "seccompProfile" not in pod_context:
         yield "seccomp.security.alpha.kubernetes.io/pod", _SECCOMP
-    for _, container in _containers_with_paths(spec, ""):
+    for _, container in _containers_with_field_paths(spec, ""):
         context, name = container.get("securityContext", {}), container["name"]
         if "seccompProfile" not in context:
             yield f"container.seccomp.security.alpha.kubernetes.io/{name}", _SECCOMP
@@ -158,7 +158,7 @@ def _port_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     """Warn about ports with the same number or name, also in different containers."""
     by_number: dict[tuple[int, str], list[tuple[str, ContainerPort]]] = {}
     path_by_name: dict[str, str] = {}
-    for container_path, container in _containers_with_paths(spec, path):
+    for container_path, container in _containers_with_field_paths(spec, path):
         for index, port in enumerate(container.get("ports", ())):
             port_path, name = f"{container_path}.ports[{index}]", port.get("name", "")
             if "hostIP" in port and "hostPort" not in port:
@@ -200,15 +200,17 @@ def _volume_warnings(volume: Volume, path: str) -> Iterator[str]:
         sources = volume["projected"].get("sources") or []
         if not all(sources):
             yield f"{subject} (Projected) has no sources provided"
-        files = (file for source in sources for file in _files_of_volume_source(source))
-        for first, second in _overlapping_files(files):
+        files = (file for source in sources for file in _file_paths_of_volume_source(source))
+        for first, second in _find_overlapping_file_paths(files):
             overlap = '"{}" ({}) with "{}" ({})'.format(*first, *second)
             yield f"{subject} (Projected): overlapping paths: {overlap}"
-    for (file_path, source), (other_path, _) in _overlapping_files(_files_of_volume_source(volume)):
+    for (file_path, source), (other_path, _) in _find_overlapping_file_paths(
+        _file_paths_of_volume_source(volume)
+    ):
         yield f'{subject} ({source}): overlapping paths: "{file_path}" with "{other_path}"'
 
 
-def _files_of_volume_source(source: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _file_paths_of_volume_source(source: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the paths that a volume or a projection names, each with a description of it."""
     for field, kind in (("configMap", "ConfigMap"), ("secret", "Secret"), ("downwardAPI", "")):
         content = source.get(field, {})
@@ -224,7 +226,7 @@ def _files_of_volume_source(source: Mapping[str, Any]) -> Iterator[tuple[str, st
         )
 
 
-def _overlapping_files(
+def _find_overlapping_file_paths(
     files: Iterator[tuple[str, str]],
 ) -> Iterator[tuple[tuple[str, str], tuple[str, str]]]:
     """Yield each volume file with the earlier files whose path is equal, a parent or a child."""

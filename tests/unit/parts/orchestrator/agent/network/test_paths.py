@@ -19,13 +19,17 @@ from decube.parts.orchestrator.agent.network.paths.mtu import (
     find_underlay_mtu,
     tunnel_overhead_bytes,
 )
-from decube.parts.orchestrator.agent.network.paths.peers import Peer, parse_peer
-from decube.parts.orchestrator.agent.network.paths.plan import LocalNode, PathPlan, plan_paths
+from decube.parts.orchestrator.agent.network.paths.peers import PeerNode, parse_peer
+from decube.parts.orchestrator.agent.network.paths.plan import (
+    InterNodeRoutingPlan,
+    LocalNode,
+    plan_routes_to_peers,
+)
 from decube.parts.orchestrator.agent.network.paths.prober import PeerProbeState
 
 LOCAL: Final = LocalNode("172.30.0.1", ("10.240.1.0/24",), ("10.240.0.0/12",), "auto", 1450)
-NEAR: Final = Peer("near", ("172.30.0.2",), ("10.240.2.0/24",), "auto")
-FAR: Final = Peer("far", ("172.31.0.3",), ("10.240.3.0/24",), "auto")
+NEAR: Final = PeerNode("near", ("172.30.0.2",), ("10.240.2.0/24",), "auto")
+FAR: Final = PeerNode("far", ("172.31.0.3",), ("10.240.3.0/24",), "auto")
 HOST: Final = ObservedNetwork(
     links={"lo": Link("lo", "", mtu=65536), "eth0": Link("eth0", "", mtu=9001)},
     addresses=(Address("eth0", "172.30.0.1/24"), Address("lo", "192.0.2.1/32")),
@@ -33,8 +37,8 @@ HOST: Final = ObservedNetwork(
 )
 
 
-def plan(*peers: Peer, mode: str = "auto", **verdicts: bool) -> PathPlan:
-    return plan_paths(LOCAL._replace(mode=mode), peers, verdicts, HOST)
+def plan(*peers: PeerNode, mode: str = "auto", **verdicts: bool) -> InterNodeRoutingPlan:
+    return plan_routes_to_peers(LOCAL._replace(mode=mode), peers, verdicts, HOST)
 
 
 def test_the_tunnel_is_that_of_older_agents() -> None:
@@ -77,7 +81,7 @@ def test_no_route_cuts_the_machine_off_from_a_lan_in_the_pod_network() -> None:
         addresses=(Address("eth0", "10.240.2.7/16"),),
         routes=(Route("0.0.0.0/0", "eth0", "10.240.3.1"),),
     )
-    planned = plan_paths(LOCAL._replace(address="10.240.2.7"), (NEAR, FAR), {}, host)
+    planned = plan_routes_to_peers(LOCAL._replace(address="10.240.2.7"), (NEAR, FAR), {}, host)
     assert planned.errors == {
         "near": "its podCIDR 10.240.2.0/24 would hide this machine's address 10.240.2.7",
         "far": "its podCIDR 10.240.3.0/24 would hide this machine's router 10.240.3.1",
@@ -101,7 +105,7 @@ def test_only_repeated_evidence_changes_a_verdict(rounds: str, *, verdict: bool 
     peer = PeerProbeState(target, 0.0)
     for outcome in rounds.split():
         peer.responses.update(responses[outcome])
-        peer.conclude_round()
+        peer.evaluate_probe_round()
     assert peer.is_direct_working is verdict
 
 
@@ -151,7 +155,7 @@ def test_the_older_node_keeps_its_wireguard_key() -> None:
     older = NEAR._replace(public_key=b"key", creation_timestamp="2026-01-01T00:00:00Z")
     newer = FAR._replace(public_key=b"key", creation_timestamp="2026-01-02T00:00:00Z")
     host = ObservedNetwork(links={"decube2": Link("decube2", "wireguard")})
-    planned = plan_paths(LOCAL._replace(mode="wireguard"), (newer, older), {}, host)
+    planned = plan_routes_to_peers(LOCAL._replace(mode="wireguard"), (newer, older), {}, host)
     assert planned.wireguard_peers[b"key"].allowed_cidrs == set(NEAR.pod_cidrs)
     assert planned.errors == {"far": "its WireGuard key is also that of near"}
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from decube.containers.types import ContainerInstance, Resources
-from decube.parts.orchestrator.agent.pods.allocation import AllocationFile
+from decube.parts.orchestrator.agent.pods.allocation import AllocationCheckpointFile
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
-from decube.parts.orchestrator.model.resize import resources_of
+from decube.parts.orchestrator.model.resize import resources_by_container
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -39,20 +39,22 @@ def running(*ids: str) -> PodRuntimeState:
 
 
 def test_a_resize_in_progress_survives_and_can_be_replaced(tmp_path: Path) -> None:
-    allocation = AllocationFile(tmp_path).read(pod("20"))
+    allocation = AllocationCheckpointFile(tmp_path).read(pod("20"))
     allocation.start_resize(pod("10"), running("a0", "b0"))
-    AllocationFile(tmp_path).write(allocation)
-    allocation = AllocationFile(tmp_path).read(pod("99"))
-    assert allocation.resources == resources_of(pod("10"))
-    assert allocation.actuated_resources() == resources_of(pod("20"))
+    AllocationCheckpointFile(tmp_path).write(allocation)
+    allocation = AllocationCheckpointFile(tmp_path).read(pod("99"))
+    assert allocation.resources == resources_by_container(pod("10"))
+    assert allocation.actuated_resources() == resources_by_container(pod("20"))
     assert allocation.resize.restarting == {"b0"}
-    assert allocation.resize.widen(Resources(memory_bytes=20)).memory_bytes == 40
+    assert allocation.resize.pod_limits_during_resize(Resources(memory_bytes=20)).memory_bytes == 40
     allocation.start_resize(pod("20"), running("a0", "b1"))
     assert (allocation.resize.outdated.keys(), allocation.resize.restarting) == ({"b1"}, {"b1"})
-    allocation.forget_replaced_containers(running("a0", "b2"))
-    assert allocation.actuated_resources() == resources_of(pod("20"))
+    allocation.drop_exited_containers_from_resize(running("a0", "b2"))
+    assert allocation.actuated_resources() == resources_by_container(pod("20"))
 
 
 def test_a_damaged_file_means_that_the_spec_is_allocated(tmp_path: Path) -> None:
     (tmp_path / "allocation.json").touch()
-    assert AllocationFile(tmp_path).read(pod("20")).resources == resources_of(pod("20"))
+    assert AllocationCheckpointFile(tmp_path).read(pod("20")).resources == resources_by_container(
+        pod("20")
+    )

@@ -12,7 +12,7 @@ from decube.containers.features import RuntimeFeatures
 from decube.containers.types import Resources
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.runtime.isolation import (
-    ensure_id_range,
+    ensure_user_namespace_id_range,
     verify_runtime_isolates_pod,
 )
 from decube.parts.orchestrator.agent.runtime.resources import (
@@ -86,11 +86,11 @@ def test_both_versions_of_cgroups_and_systemd_get_the_same_limits() -> None:
 
 
 def test_pods_keep_their_own_ids_until_their_directory_is_removed(tmp_path: Path) -> None:
-    first, second = (ensure_id_range(tmp_path / uid) for uid in "ab")
+    first, second = (ensure_user_namespace_id_range(tmp_path / uid) for uid in "ab")
     assert first.first + first.length <= second.first
     shutil.rmtree(tmp_path / "a")
-    assert ensure_id_range(tmp_path / "b") == second
-    assert ensure_id_range(tmp_path / "c") == first
+    assert ensure_user_namespace_id_range(tmp_path / "b") == second
+    assert ensure_user_namespace_id_range(tmp_path / "c") == first
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Literal
 
 from decube.containers.types import ContainerInstance, ContainerUser
-from decube.parts.orchestrator.agent.runtime.reported_state import with_reported_instances
+from decube.parts.orchestrator.agent.runtime.reported_state import add_containers_from_pod_status
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState, WaitingReason
 from decube.parts.orchestrator.agent.runtime.status import PodStatusInputs, generate_pod_status
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -48,7 +48,7 @@ def instance(name: str, code: int | None = None, attempt: int = 0) -> ContainerI
 
 
 def synced(old: Pod, *instances: ContainerInstance, inputs: PodStatusInputs = INPUTS) -> Pod:
-    state = with_reported_instances(old, PodRuntimeState([], [*instances]), NOW_NS)
+    state = add_containers_from_pod_status(old, PodRuntimeState([], [*instances]), NOW_NS)
     now = datetime.fromtimestamp(NOW_NS // 10**9, UTC)
     return {**old, "status": generate_pod_status(old, state, inputs, now)}
 

@@ -17,9 +17,9 @@ from decube.parts.orchestrator.agent.volumes.projected import (
     write_volume_files_atomically,
 )
 from decube.parts.orchestrator.agent.volumes.sources import (
+    allows_selinux_relabel,
     huge_page_size_of_medium,
     is_recursive_read_only,
-    may_relabel,
     verify_node_affinity,
     verify_volume_mode,
 )
@@ -90,11 +90,11 @@ def test_files_of_the_host_and_of_nfs_keep_their_selinux_labels() -> None:
     claim: Any = {"persistentVolumeClaim": {}}
     of_host: Any = {"metadata": {}, "spec": {"hostPath": {}}}
     provisioned = of_host | {"metadata": {"annotations": {PROVISIONED_BY: LOCAL_PROVISIONER}}}
-    assert may_relabel({"emptyDir": {}}, None)
-    assert may_relabel(claim, provisioned)
-    assert not may_relabel(claim, of_host)
-    assert not may_relabel({"hostPath": {}}, None)
-    assert not may_relabel({"nfs": {}}, None)
+    assert allows_selinux_relabel({"emptyDir": {}}, None)
+    assert allows_selinux_relabel(claim, provisioned)
+    assert not allows_selinux_relabel(claim, of_host)
+    assert not allows_selinux_relabel({"hostPath": {}}, None)
+    assert not allows_selinux_relabel({"nfs": {}}, None)
 
 
 def test_a_medium_of_huge_pages_needs_one_requested_size() -> None:

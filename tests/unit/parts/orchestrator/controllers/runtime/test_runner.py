@@ -23,8 +23,8 @@ from decube.store.types import KeyRange, RangeRequest, Revision
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.controllers.runtime.plan import Plan
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.model.api import ReplicaSet
     from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store, Watch
@@ -106,7 +106,7 @@ class Counting(ReplicaSetController):
 
     plans = 0
 
-    def plan(self, item: ReplicaSet, snapshot: Snapshot) -> Plan:
+    def plan(self, item: ReplicaSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         self.plans += 1
         return super().plan(item, snapshot)
 

@@ -12,7 +12,7 @@ from tests.support.store.backends import embedded
 from decube.kit.errors import Corrupt
 from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSetController
 from decube.parts.orchestrator.controllers.runtime.plan import DeleteStep
-from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import DeleteOptions
@@ -97,7 +97,9 @@ async def test_after_a_restart_no_plan_takes_an_unreadable_object_for_absent() -
                 lambda: plane.events("PersistentVolumeClaim", "UnreadablePod"), "an event"
             )
             await plane.until(lambda: plane.all("DaemonSet") and plane.all("Pod"), "the caches")
-            snapshot = Snapshot(lambda kind: plane.caches.for_kind(kind).cache, plane.clock.now())
+            snapshot = CacheSnapshot(
+                lambda kind: plane.caches.for_kind(kind).cache, plane.clock.now()
+            )
             with pytest.raises(Corrupt, match="nodes web is unreadable"):
                 snapshot.get(kind_named("Node"), "", "web")
             steps = DaemonSetController().plan(plane.all("DaemonSet")[0], snapshot).steps

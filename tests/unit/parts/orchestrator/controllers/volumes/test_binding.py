@@ -7,7 +7,7 @@ from typing import Any
 
 from tests.support.orchestrator.controllers import Json, snapshot_of
 
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, UpdateStep
+from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, UpdateStep
 from decube.parts.orchestrator.controllers.volumes.binding import (
     ClaimBindingController,
     VolumeStatusController,
@@ -52,7 +52,7 @@ def storage_class(**fields: str) -> Json:
     return {**head, "provisioner": "example.com/disks", **fields}
 
 
-def plan(item: Json, *others: Json) -> Plan:
+def plan(item: Json, *others: Json) -> ReconcilePlan:
     return ClaimBindingController().plan(item, snapshot_of(NOW, item, *others))
 
 

@@ -7,7 +7,9 @@ import pytest
 
 from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
 from decube.parts.orchestrator.model.kinds import ResourceKind
-from decube.parts.orchestrator.registry.admission.expressions.definitions import find_type_errors
+from decube.parts.orchestrator.registry.admission.expressions.definitions import (
+    find_policy_type_check_errors,
+)
 from decube.parts.orchestrator.registry.custom.cel_types import cel_type_of_kind
 
 TEXT = {"type": "string"}
@@ -37,6 +39,6 @@ def test_an_expression_suits_the_schema(expression: str, error: str) -> None:
     custom = CustomResourceVersion("things.example.com", msgspec.Raw(msgspec.json.encode(SCHEMA)))
     kind = ResourceKind("example.com", "v1", "things", "Thing", True, (), custom=custom)  # noqa: FBT003
     policy = {"spec": {"validations": [{"expression": expression}]}}
-    found = "".join(find_type_errors(policy, cel_type_of_kind(kind), None).values())
+    found = "".join(find_policy_type_check_errors(policy, cel_type_of_kind(kind), None).values())
     assert error in found
     assert bool(error) is bool(found)

@@ -14,15 +14,18 @@ from decube.kit.errors import Unavailable, system_reason
 from decube.kit.process.subprocesses import run_program
 from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.agent.network.firewall import firewalld, iptables, nftables
-from decube.parts.orchestrator.agent.network.firewall.kernel import HostFilterReader
+from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallReader
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFilters
-    from decube.parts.orchestrator.agent.network.firewall.traffic import ClosedChain, PodTraffic
+    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallState
+    from decube.parts.orchestrator.agent.network.firewall.traffic import (
+        AllowedPodTraffic,
+        DefaultDropChain,
+    )
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 _POLL_PERIOD_S: Final = 2.0
@@ -43,15 +46,17 @@ _SERVER_PORTS_REMEDY: Final = (
 class FirewallController:
     """Keeps rules in the host's firewalls that allow pod and tunnel traffic."""
 
-    def __init__(self, traffic: PodTraffic, problems: NodeProblemTracker, clock: Clock) -> None:
+    def __init__(
+        self, traffic: AllowedPodTraffic, problems: NodeProblemTracker, clock: Clock
+    ) -> None:
         self._traffic = traffic
         self._problems = problems
         self._clock = clock
         self._has_new_traffic = asyncio.Event()
-        self._reader = HostFilterReader()
+        self._reader = HostFirewallReader()
         self._read_failures = 0
 
-    def update(self, traffic: PodTraffic) -> None:
+    def update(self, traffic: AllowedPodTraffic) -> None:
         """Set the pod and tunnel traffic that the firewalls must allow, and request a sync."""
         self._traffic = traffic
         self._has_new_traffic.set()
@@ -62,7 +67,7 @@ class FirewallController:
         retry_s, retry_at_s = _POLL_PERIOD_S, math.inf
         while True:
             self._has_new_traffic.clear()
-            filters = await self.read_filters() or filters
+            filters = await self.read_firewall_state() or filters
             is_due = (filters, self._traffic) != checked or self._clock.monotonic_s() > retry_at_s
             if filters is not None and is_due:
                 checked = (filters, self._traffic)
@@ -79,7 +84,7 @@ class FirewallController:
                     retry_s, retry_at_s = _POLL_PERIOD_S, math.inf
             await wait_at_most(self._has_new_traffic.wait(), _POLL_PERIOD_S)
 
-    async def read_filters(self) -> HostFilters | None:
+    async def read_firewall_state(self) -> HostFirewallState | None:
         """Return the host's firewall state, or None on failure. Report repeated failures."""
         try:
             filters = await self._reader.read()
@@ -93,55 +98,61 @@ class FirewallController:
         self._problems.clear(_UNREADABLE)
         return filters
 
-    async def _sync(self, filters: HostFilters, traffic: PodTraffic) -> bool:
+    async def _sync(self, filters: HostFirewallState, traffic: AllowedPodTraffic) -> bool:
         """Allow pod traffic in the firewalls; return whether one changed. Raises `Unavailable`."""
         try:
             async with asyncio.timeout(_SYNC_S_MAX):
                 has_changed = await sync_firewalls(filters, traffic)
-                closed = await find_closed_chains(filters, traffic)
+                closed = await find_chains_blocking_pods(filters, traffic)
         except TimeoutError as error:
             raise Unavailable("its program does not respond") from error
         if unmanaged := [chain for chain in closed if not chain.is_managed]:
-            self._problems.report(_BLOCKED, describe_remedy(unmanaged))
+            self._problems.report(_BLOCKED, describe_firewall_fix(unmanaged))
         else:
             self._problems.clear(_BLOCKED)
         return has_changed
 
 
-async def read_host_filters() -> HostFilters:
+async def read_host_firewall_state() -> HostFirewallState:
     """Return the firewall state of this thread's network namespace. Raises `Unavailable`."""
     try:
-        return await HostFilterReader().read()
+        return await HostFirewallReader().read()
     except OSError as error:
         raise Unavailable(f"cannot read the firewall: {system_reason(error)}") from error
 
 
-async def sync_firewalls(filters: HostFilters, traffic: PodTraffic | None) -> bool:
+async def sync_firewalls(filters: HostFirewallState, traffic: AllowedPodTraffic | None) -> bool:
     """Allow pod traffic in all firewalls, or with None remove those rules. Raises `Unavailable`.
 
     Returns whether that changed anything.
     """
     has_changed = False
-    for program, family in iptables.find_programs(filters):
+    for program, family in iptables.find_iptables_programs(filters):
         table = await iptables.read_filter_table(program, family)
         has_changed |= await iptables.sync_filter_table(table, traffic)
-    if firewalld.is_running(filters):
+    if firewalld.is_firewalld_running(filters):
         has_changed |= await firewalld.sync_zones(traffic)
     return has_changed
 
 
 async def remove_firewall_rules() -> None:
     """Remove the agent's rules from all firewalls. Raises `Unavailable`."""
-    await sync_firewalls(await read_host_filters(), None)
+    await sync_firewalls(await read_host_firewall_state(), None)
 
 
-async def find_closed_chains(filters: HostFilters, traffic: PodTraffic) -> list[ClosedChain]:
+async def find_chains_blocking_pods(
+    filters: HostFirewallState, traffic: AllowedPodTraffic
+) -> list[DefaultDropChain]:
     """Return the firewall chains that drop pod traffic by default. Raises `Unavailable`."""
-    closed = firewalld.list_closed_chains(traffic) if firewalld.is_running(filters) else []
+    closed = (
+        firewalld.list_default_drop_chains(traffic)
+        if firewalld.is_firewalld_running(filters)
+        else []
+    )
     of_iptables: set[tuple[str, str, str]] = set()
-    for program, family in iptables.find_programs(filters):
+    for program, family in iptables.find_iptables_programs(filters):
         table = await iptables.read_filter_table(program, family)
-        closed += iptables.list_closed_chains(table, traffic)
+        closed += iptables.list_default_drop_chains(table, traffic)
         of_iptables |= {(iptables.NFT_FAMILIES[family], "filter", name) for name in table.policies}
     listings: dict[tuple[str, str], str] = {}
     for chain in filters.chains:
@@ -150,11 +161,11 @@ async def find_closed_chains(filters: HostFilters, traffic: PodTraffic) -> list[
             continue
         if key not in listings:
             listings[key] = await run_program("nft", "--stateless", "list", "table", *key)
-        closed += filter(None, [nftables.find_closed_chain(chain, listings[key], traffic)])
+        closed += filter(None, [nftables.find_chain_blocking_pods(chain, listings[key], traffic)])
     return closed
 
 
-def describe_remedy(chains: Iterable[ClosedChain]) -> str:
+def describe_firewall_fix(chains: Iterable[DefaultDropChain]) -> str:
     """Tell an administrator which firewalls drop pod traffic, and how to change that."""
     chains = list(chains)
     remedies = dict.fromkeys(

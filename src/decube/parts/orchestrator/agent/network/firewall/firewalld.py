@@ -13,14 +13,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
-from decube.parts.orchestrator.agent.network.firewall.traffic import ClosedChain
+from decube.parts.orchestrator.agent.network.firewall.traffic import DefaultDropChain
 from decube.parts.orchestrator.agent.network.paths.plan import TUNNEL_LINKS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFilters
-    from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
+    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallState
+    from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 
 FIREWALLD_TABLE: Final = "firewalld"
 _TRUSTED: Final = "trusted"
@@ -37,12 +37,12 @@ class Zone(NamedTuple):
     own_rules: list[str]
 
 
-def is_running(filters: HostFilters) -> bool:
+def is_firewalld_running(filters: HostFirewallState) -> bool:
     """Return whether firewalld runs with its nftables backend; the other counts as iptables."""
     return any(chain.table == FIREWALLD_TABLE for chain in filters.chains)
 
 
-async def sync_zones(traffic: PodTraffic | None) -> bool:
+async def sync_zones(traffic: AllowedPodTraffic | None) -> bool:
     """Allow pod traffic in firewalld, or with None remove those settings. Raises `Unavailable`.
 
     Returns whether that changed anything.
@@ -70,14 +70,14 @@ def parse_zones(listing: str) -> dict[str, Zone]:
 
 
 def plan_commands(
-    zones: dict[str, Zone], default_zone: str, traffic: PodTraffic | None
+    zones: dict[str, Zone], default_zone: str, traffic: AllowedPodTraffic | None
 ) -> Iterator[list[str]]:
     """Yield the arguments of each call of `firewall-cmd`. One call has one kind of change."""
     # A link that the administrator has put into another zone stays there.
     assigned = {link for zone in zones.values() for link in zone.interfaces}
     for name, zone in zones.items():
         is_needed = name != _TRUSTED and (zone.is_active or name == default_zone)
-        rules = _tunnel_rules(traffic) if traffic and is_needed else []
+        rules = _tunnel_port_accept_rules(traffic) if traffic and is_needed else []
         if traffic and traffic.peer_ips is None:
             rules = zone.own_rules
         changes = {
@@ -93,7 +93,7 @@ def plan_commands(
                 yield [f"--zone={name}", *(f"--{option}={value}" for value in values)]
 
 
-def list_closed_chains(traffic: PodTraffic) -> list[ClosedChain]:
+def list_default_drop_chains(traffic: AllowedPodTraffic) -> list[DefaultDropChain]:
     """Return the chains of firewalld, which always drop by default."""
     links = " ".join(f"--add-interface={link}" for link in _LINKS)
     steps = (
@@ -103,12 +103,12 @@ def list_closed_chains(traffic: PodTraffic) -> list[ClosedChain]:
     )
     command = " && ".join(f"firewall-cmd {step}" for step in steps)
     return [
-        ClosedChain("firewalld", "input", command),
-        ClosedChain("firewalld", "forward", command),
+        DefaultDropChain("firewalld", "input", command),
+        DefaultDropChain("firewalld", "forward", command),
     ]
 
 
-def _tunnel_rules(traffic: PodTraffic) -> list[str]:
+def _tunnel_port_accept_rules(traffic: AllowedPodTraffic) -> list[str]:
     """Return the firewalld rich rules that allow tunnel traffic, exactly as it lists them."""
     return [
         f'{_OWN_RULE}family="{ip_family_of(ip).lower()}" source address="{ip}" '

@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.kit.net.ip_families import IP_FAMILIES, IPV4, first_of_family, ip_family_of
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
-from decube.parts.orchestrator.agent.network.firewall.traffic import ClosedChain
+from decube.parts.orchestrator.agent.network.firewall.traffic import DefaultDropChain
 from decube.parts.orchestrator.agent.network.paths.plan import VXLAN_PORT
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.kit.net.ip_families import IpFamily
-    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFilters
-    from decube.parts.orchestrator.agent.network.firewall.traffic import Hook, PodTraffic
+    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallState
+    from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic, Hook
 
 NFT_FAMILIES: Final[dict[IpFamily, str]] = {"IPv4": "ip", "IPv6": "ip6"}
 _BUILT_IN_CHAINS: Final[dict[str, Hook]] = {
@@ -48,7 +48,7 @@ class FilterTable(NamedTuple):
     """By chain, without `-A CHAIN`."""
 
 
-def find_programs(filters: HostFilters) -> Iterator[tuple[str, IpFamily]]:
+def find_iptables_programs(filters: HostFirewallState) -> Iterator[tuple[str, IpFamily]]:
     """Yield the installed iptables program for each table `filter` that the kernel has."""
     in_nftables = {chain.family for chain in filters.chains if chain.table == "filter"}
     for family in IP_FAMILIES:
@@ -78,7 +78,7 @@ def parse_filter_table(program: str, family: IpFamily, saved: str) -> FilterTabl
     return FilterTable(program, family, policies, rules)
 
 
-async def sync_filter_table(table: FilterTable, traffic: PodTraffic | None) -> bool:
+async def sync_filter_table(table: FilterTable, traffic: AllowedPodTraffic | None) -> bool:
     """Allow pod traffic in iptables, or with None remove the agent's chains. Raises `Unavailable`.
 
     Returns whether that changed anything.
@@ -89,15 +89,18 @@ async def sync_filter_table(table: FilterTable, traffic: PodTraffic | None) -> b
     return bool(commands)
 
 
-def plan_commands(table: FilterTable, traffic: PodTraffic | None) -> list[str]:
+def plan_commands(table: FilterTable, traffic: AllowedPodTraffic | None) -> list[str]:
     """Return the input of `iptables-restore --noflush`, nothing if the table is as desired."""
     commands: list[str] = []
     for chain, hook in _BUILT_IN_CHAINS.items():
         own, current = _OWN_PREFIX + chain, table.rules.get(chain, [])
         # Once there, the chain stays: ufw accepts everything for a moment while it reloads.
-        if own not in table.policies and not _is_closed(table, chain):
+        if own not in table.policies and not _chain_drops_by_default(table, chain):
             continue
-        jump, desired = f"-j {own}", _accept_rules(hook, table.family, traffic) if traffic else []
+        jump, desired = (
+            f"-j {own}",
+            _pod_traffic_accept_rules(hook, table.family, traffic) if traffic else [],
+        )
         if traffic and traffic.peer_ips is None:
             desired = table.rules.get(own) or desired
         unhook = [f"-D {chain} {jump}"] * current.count(jump)
@@ -110,7 +113,7 @@ def plan_commands(table: FilterTable, traffic: PodTraffic | None) -> list[str]:
         defaults = (
             index
             for index, rule in enumerate(others)
-            if _UFW_DEFAULTS.match(rule) or _drops_everything(table, rule)
+            if _UFW_DEFAULTS.match(rule) or _rule_drops_all_packets(table, rule)
         )
         position = next(defaults, len(others))
         if current != [*others[:position], jump, *others[position:]]:
@@ -118,14 +121,16 @@ def plan_commands(table: FilterTable, traffic: PodTraffic | None) -> list[str]:
     return commands
 
 
-def list_closed_chains(table: FilterTable, traffic: PodTraffic) -> Iterator[ClosedChain]:
+def list_default_drop_chains(
+    table: FilterTable, traffic: AllowedPodTraffic
+) -> Iterator[DefaultDropChain]:
     """Yield the built-in chains that drop by default."""
     if not (pods := first_of_family(traffic.cluster_cidrs, table.family)):
         return
     port = traffic.tunnel_port
     firewall = "ufw" if is_ufw(table) else "iptables"
     for chain, hook in _BUILT_IN_CHAINS.items():
-        if not _is_closed(table, chain):
+        if not _chain_drops_by_default(table, chain):
             continue
         if firewall == "ufw":
             commands = {
@@ -140,7 +145,7 @@ def list_closed_chains(table: FilterTable, traffic: PodTraffic) -> Iterator[Clos
                 "output": [f"-d {pods}", f"-p udp --dport {port}"],
             }[hook]
             commands = [f"{table.program} -I {chain} {match} -j ACCEPT" for match in matches]
-        yield ClosedChain(firewall, hook, " && ".join(commands))
+        yield DefaultDropChain(firewall, hook, " && ".join(commands))
 
 
 def is_ufw(table: FilterTable) -> bool:
@@ -148,7 +153,9 @@ def is_ufw(table: FilterTable) -> bool:
     return any(_UFW_DEFAULTS.match(rule) for rule in table.rules.get("INPUT", ()))
 
 
-def _accept_rules(hook: Hook, family: IpFamily, traffic: PodTraffic) -> list[str]:
+def _pod_traffic_accept_rules(
+    hook: Hook, family: IpFamily, traffic: AllowedPodTraffic
+) -> list[str]:
     """Return the rules of one of the agent's chains, exactly as `iptables-save` writes them."""
     pods, bits = first_of_family(traffic.cluster_cidrs, family), 32 if family == IPV4 else 128
     peers = [f"{ip}/{bits}" for ip in traffic.peer_ips or () if ip_family_of(ip) == family]
@@ -171,19 +178,19 @@ def _accept_rules(hook: Hook, family: IpFamily, traffic: PodTraffic) -> list[str
     return [f"{match} -j ACCEPT" for match in (*(for_pods if pods else ()), *for_peers)]
 
 
-def _is_closed(table: FilterTable, chain: str) -> bool:
+def _chain_drops_by_default(table: FilterTable, chain: str) -> bool:
     return table.policies.get(chain) == "DROP" or any(
-        _drops_everything(table, rule) for rule in table.rules.get(chain, ())
+        _rule_drops_all_packets(table, rule) for rule in table.rules.get(chain, ())
     )
 
 
-def _drops_everything(table: FilterTable, rule: str) -> bool:
+def _rule_drops_all_packets(table: FilterTable, rule: str) -> bool:
     """Return whether no packet gets past a rule. iptables rejects loops of chains."""
     if not (match := _UNCONDITIONAL.match(rule)):
         return False
     for inner in table.rules.get(match[1], ()):
         if inner.endswith("-j RETURN"):
             return False
-        if _drops_everything(table, inner):
+        if _rule_drops_all_packets(table, inner):
             return True
     return match[1] in ("DROP", "REJECT")

@@ -22,7 +22,7 @@ from decube.kit.net.netlink import (
     decode_string,
     encode_string_attribute,
 )
-from decube.parts.orchestrator.service_proxy.nftables_monitor import read_generation
+from decube.parts.orchestrator.service_proxy.nftables_monitor import read_nftables_generation_id
 
 if TYPE_CHECKING:
     from decube.kit.net.ip_families import IpFamily
@@ -42,7 +42,7 @@ _IPT_GETINFO: Final = struct.Struct("=32s24x5I4xI")
 _IPT_GET_ENTRIES: Final = struct.Struct("32sI0Q")
 
 
-class _LegacyTables(NamedTuple):
+class _IptablesLegacyKernelApi(NamedTuple):
     """Where the kernel shows the tables of `iptables-legacy` in one IP family."""
 
     names: Path
@@ -53,10 +53,10 @@ class _LegacyTables(NamedTuple):
 
 
 _LEGACY_TABLES: Final = {
-    IPV4: _LegacyTables(
+    IPV4: _IptablesLegacyKernelApi(
         Path("/proc/thread-self/net/ip_tables_names"), socket.AF_INET, socket.IPPROTO_IP, 144
     ),
-    IPV6: _LegacyTables(
+    IPV6: _IptablesLegacyKernelApi(
         Path("/proc/thread-self/net/ip6_tables_names"), socket.AF_INET6, socket.IPPROTO_IPV6, 200
     ),
 }
@@ -72,7 +72,7 @@ class FilterChain(NamedTuple):
     is_policy_drop: bool
 
 
-class HostFilters(NamedTuple):
+class HostFirewallState(NamedTuple):
     """A snapshot of the host's firewalls. Two differ if a rule was added or removed meanwhile."""
 
     chains: tuple[FilterChain, ...] = ()
@@ -81,26 +81,30 @@ class HostFilters(NamedTuple):
     digest: int = 0
 
 
-class HostFilterReader:
+class HostFirewallReader:
     """Reads the host's firewall state, and rereads nftables only after its ruleset has changed."""
 
     def __init__(self) -> None:
         self._generation: int | None = None
-        self._nftables = HostFilters()
+        self._nftables = HostFirewallState()
 
-    async def read(self) -> HostFilters:
+    async def read(self) -> HostFirewallState:
         """Return the host's current firewall state. Raises `OSError`."""
         generation = None
         with suppress(OSError):  # This kernel has no nftables.
-            generation = read_generation()
+            generation = read_nftables_generation_id()
         if generation is not None and generation != self._generation:
             self._nftables, self._generation = await asyncio.to_thread(_read_nftables), generation
-        legacy = {family: found for family in IP_FAMILIES if (found := _read_legacy_table(family))}
+        legacy = {
+            family: found
+            for family in IP_FAMILIES
+            if (found := _read_iptables_legacy_table(family))
+        }
         digest = hash((self._nftables.digest, *legacy.values()))
-        return HostFilters(self._nftables.chains, tuple(legacy), digest)
+        return HostFirewallState(self._nftables.chains, tuple(legacy), digest)
 
 
-def _read_nftables() -> HostFilters:
+def _read_nftables() -> HostFirewallState:
     with NetlinkClient(NETLINK_NETFILTER) as kernel:
         payloads = kernel.dump(_NFT_MSG_GETCHAIN, _NFGENMSG.pack(0))
         chains = tuple(filter(None, map(_decode_filter_chain, payloads)))
@@ -109,7 +113,7 @@ def _read_nftables() -> HostFilters:
             name = encode_string_attribute(_NFTA_RULE_TABLE, table)
             rules = kernel.dump(_NFT_MSG_GETRULE, _NFGENMSG.pack(_NFT_FAMILIES[family]) + name)
             handles += (decode_attributes(r, _NFGENMSG.size)[_NFTA_RULE_HANDLE] for r in rules)
-    return HostFilters(chains, digest=hash(tuple(handles)))
+    return HostFirewallState(chains, digest=hash(tuple(handles)))
 
 
 def _decode_filter_chain(payload: bytes) -> FilterChain | None:
@@ -127,7 +131,7 @@ def _decode_filter_chain(payload: bytes) -> FilterChain | None:
     return FilterChain(family, table, name, hook, is_policy_drop=not any(policy))
 
 
-def _read_legacy_table(family: IpFamily) -> bytes:
+def _read_iptables_legacy_table(family: IpFamily) -> bytes:
     """Return the layout and the policies of the table `filter`, or b"" if there is none."""
     tables = _LEGACY_TABLES[family]
     names = []
@@ -137,15 +141,15 @@ def _read_legacy_table(family: IpFamily) -> bytes:
         return b""
     with socket.socket(tables.family, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
         request = _IPT_GETINFO.pack(b"filter", *[0] * 6)
-        info = _exchange_option(raw, tables.level, _IPT_SO_GET_INFO, request)
+        info = _getsockopt_with_input(raw, tables.level, _IPT_SO_GET_INFO, request)
         _, *policy_offsets, size = _IPT_GETINFO.unpack(info)
         request = _IPT_GET_ENTRIES.pack(b"filter", size) + bytes(size)
-        rules = _exchange_option(raw, tables.level, _IPT_SO_GET_ENTRIES, request)
+        rules = _getsockopt_with_input(raw, tables.level, _IPT_SO_GET_ENTRIES, request)
     start = _IPT_GET_ENTRIES.size + tables.verdict_offset
     return info + bytes(rules[start + policy_offsets[hook]] for hook in _HOOKS)
 
 
-def _exchange_option(raw: socket.socket, level: int, option: int, request: bytes) -> bytes:
+def _getsockopt_with_input(raw: socket.socket, level: int, option: int, request: bytes) -> bytes:
     """Call getsockopt(2) with an input, which `socket.getsockopt` cannot pass."""
     buffer = ctypes.create_string_buffer(request, len(request))
     length = ctypes.byref(ctypes.c_uint(len(request)))

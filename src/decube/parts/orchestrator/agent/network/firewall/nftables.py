@@ -17,13 +17,13 @@ from decube.kit.net.ip_families import ip_family_of
 from decube.kit.release import running_release, user_environment
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
 from decube.parts.orchestrator.agent.network.firewall.iptables import NFT_FAMILIES
-from decube.parts.orchestrator.agent.network.firewall.traffic import ClosedChain
+from decube.parts.orchestrator.agent.network.firewall.traffic import DefaultDropChain
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.parts.orchestrator.agent.network.firewall.kernel import FilterChain
-    from decube.parts.orchestrator.agent.network.firewall.traffic import PodTraffic
+    from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 
 _VERDICT_FOR_ALL: Final = re.compile(
     r'\s*(?:counter |log |(?:prefix|comment) "[^"]*" |(?:level|flags) \S+ )*(accept|drop|reject)\b'
@@ -33,7 +33,9 @@ _POD_LINK: Final = re.compile(r'decube|\b[io]if(?:name)? !=|"\w?\*"|\bmark\b')
 _CIDR: Final = re.compile(r"[0-9a-f.:]+/\d+")
 
 
-def find_closed_chain(chain: FilterChain, listing: str, traffic: PodTraffic) -> ClosedChain | None:
+def find_chain_blocking_pods(
+    chain: FilterChain, listing: str, traffic: AllowedPodTraffic
+) -> DefaultDropChain | None:
     """Return a chain if it drops pod traffic. `listing` is `nft --stateless list table`."""
     networks = {
         family: cidr
@@ -50,7 +52,7 @@ def find_closed_chain(chain: FilterChain, listing: str, traffic: PodTraffic) -> 
     if next(verdicts, "drop" if chain.is_policy_drop else "accept") == "accept":
         return None
     rules = listing.partition("\n")[2] if _OTHER_OBJECT.search(body[1]) else body[1]
-    if _POD_LINK.search(rules) or _mentions_network(rules, traffic.cluster_cidrs):
+    if _POD_LINK.search(rules) or _rules_mention_any_cidr(rules, traffic.cluster_cidrs):
         return None
     matches = {
         "input": ['iifname "decube*"', f"udp dport {traffic.tunnel_port}"],
@@ -62,11 +64,11 @@ def find_closed_chain(chain: FilterChain, listing: str, traffic: PodTraffic) -> 
         matches += (f"{family} {direction}addr {cidr}" for direction in directions)
     place = f"{chain.family} {chain.table} {chain.name}"
     script = "; ".join(f"insert rule {place} {match} accept" for match in matches)
-    command = f"{nft_for_shell()} '{script}'"
-    return ClosedChain(f"the nftables chain {place}", chain.hook, command, is_managed=False)
+    command = f"{nft_command_for_admin()} '{script}'"
+    return DefaultDropChain(f"the nftables chain {place}", chain.hook, command, is_managed=False)
 
 
-def nft_for_shell() -> str:
+def nft_command_for_admin() -> str:
     """Return how an administrator calls `nft`: by its path, if only the release has one."""
     release = running_release()
     if release is None or shutil.which("nft", path=user_environment().get("PATH")):
@@ -74,7 +76,7 @@ def nft_for_shell() -> str:
     return shlex.quote(str(release / "libexec/nft"))
 
 
-def _mentions_network(rules: str, networks: Sequence[str]) -> bool:
+def _rules_mention_any_cidr(rules: str, networks: Sequence[str]) -> bool:
     for text in _CIDR.findall(rules):
         with suppress(ValueError):
             if any(ip_network(text, strict=False).overlaps(ip_network(own)) for own in networks):

@@ -12,13 +12,16 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
-from decube.parts.orchestrator.agent.network.firewall.nftables import nft_for_shell
+from decube.parts.orchestrator.agent.network.firewall.nftables import nft_command_for_admin
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
     from decube.kit.net.ip_families import IpFamily
-    from decube.parts.orchestrator.agent.network.firewall.kernel import FilterChain, HostFilters
+    from decube.parts.orchestrator.agent.network.firewall.kernel import (
+        FilterChain,
+        HostFirewallState,
+    )
 
 _LOCAL_LINKS: Final = r'"?(?:lo\b|decube|docker|br-|veth|virbr)'
 
@@ -73,17 +76,17 @@ _Verdict = Literal["may accept", "drop", "return"]
 
 
 async def find_closed_ports(
-    filters: HostFilters, ports: Sequence[Port], family: IpFamily
+    filters: HostFirewallState, ports: Sequence[Port], family: IpFamily
 ) -> list[ClosedPorts]:
     """Return each firewall that closes some of the ports. Raises `Unavailable`."""
     found, nft_family = [], iptables.NFT_FAMILIES[family]
-    programs = [program for program, of in iptables.find_programs(filters) if of == family]
+    programs = [program for program, of in iptables.find_iptables_programs(filters) if of == family]
     for program in programs:
         table = await iptables.read_filter_table(program, family)
         is_policy_drop = table.policies.get("INPUT") == "DROP"
         chains = _ChainEvaluator(table.rules, _IPTABLES)
         if closed := chains.closed_ports("INPUT", ports, is_policy_drop=is_policy_drop):
-            found.append(_describe_iptables(table, closed))
+            found.append(_iptables_fix_for_closed_ports(table, closed))
     for chain in filters.chains:
         is_read = programs and (chain.family, chain.table, chain.name) == (
             nft_family,
@@ -103,7 +106,7 @@ async def find_closed_ports(
         }
         chains = _ChainEvaluator(rules, _NFTABLES)
         if closed := chains.closed_ports(chain.name, ports, is_policy_drop=chain.is_policy_drop):
-            found.append(_describe_nftables(chain, closed))
+            found.append(_nftables_fix_for_closed_ports(chain, closed))
     return found
 
 
@@ -119,13 +122,17 @@ class _ChainEvaluator:
     ) -> list[Port]:
         """Return the ports to which a base chain accepts no connection."""
         closing = ("drop", "return") if is_policy_drop else ("drop",)
-        return [port for port in ports if self._evaluate(chain, port) in closing]
+        return [port for port in ports if self._evaluate_chain_for_port(chain, port) in closing]
 
-    def _evaluate(self, chain: str, port: Port) -> _Verdict:
+    def _evaluate_chain_for_port(self, chain: str, port: Port) -> _Verdict:
         may_have_returned = False
         for rule in self._rules.get(chain, ()):
-            target, is_certain = self._match(rule, port)
-            verdict = self._evaluate(target, port) if target in self._rules else target.lower()
+            target, is_certain = self._match_rule_against_port(rule, port)
+            verdict = (
+                self._evaluate_chain_for_port(target, port)
+                if target in self._rules
+                else target.lower()
+            )
             if verdict in ("accept", "vmap", "may accept"):
                 return "may accept"
             if verdict in ("drop", "reject") and is_certain and not may_have_returned:
@@ -133,7 +140,7 @@ class _ChainEvaluator:
             may_have_returned |= target.lower() == "return"
         return "return"
 
-    def _match(self, rule: str, port: Port) -> tuple[str, bool]:
+    def _match_rule_against_port(self, rule: str, port: Port) -> tuple[str, bool]:
         """Return a rule's target, or "" if it cannot match, and whether it certainly matches."""
         syntax = self._syntax
         rule = re.sub(syntax.ignored, "", rule)
@@ -141,7 +148,7 @@ class _ChainEvaluator:
             return "", False
         conditions: dict[str, Callable[[str], bool]] = {
             syntax.protocol: lambda protocol: protocol == port.protocol,
-            syntax.ports: lambda listed: _contains(listed, port.number),
+            syntax.ports: lambda listed: _port_list_contains(listed, port.number),
         }
         for pattern, is_met in conditions.items():
             if not all(map(is_met, re.findall(pattern, rule))):
@@ -151,12 +158,12 @@ class _ChainEvaluator:
         return (verdict[1], not rule[: verdict.start()].strip()) if verdict else ("", False)
 
 
-def _contains(listed: str, number: int) -> bool:
+def _port_list_contains(listed: str, number: int) -> bool:
     ranges = re.findall(r"(\d+)(?:[:-](\d+))?", listed)
     return any(int(first) <= number <= int(last or first) for first, last in ranges)
 
 
-def _describe_iptables(table: iptables.FilterTable, ports: list[Port]) -> ClosedPorts:
+def _iptables_fix_for_closed_ports(table: iptables.FilterTable, ports: list[Port]) -> ClosedPorts:
     if iptables.is_ufw(table):
         return ClosedPorts("ufw", ports, " && ".join(f"ufw allow {port}" for port in ports))
     commands = (
@@ -166,7 +173,7 @@ def _describe_iptables(table: iptables.FilterTable, ports: list[Port]) -> Closed
     return ClosedPorts("iptables", ports, " && ".join(commands))
 
 
-def _describe_nftables(chain: FilterChain, ports: list[Port]) -> ClosedPorts:
+def _nftables_fix_for_closed_ports(chain: FilterChain, ports: list[Port]) -> ClosedPorts:
     if chain.table == FIREWALLD_TABLE:
         options = " ".join(f"--add-port={port}" for port in ports)
         command = f"firewall-cmd --permanent {options} && firewall-cmd --reload"
@@ -175,4 +182,6 @@ def _describe_nftables(chain: FilterChain, ports: list[Port]) -> ClosedPorts:
     script = "; ".join(
         f"insert rule {place} {protocol} dport {number} accept" for number, protocol in ports
     )
-    return ClosedPorts(f"the nftables chain {place}", ports, f"{nft_for_shell()} '{script}'")
+    return ClosedPorts(
+        f"the nftables chain {place}", ports, f"{nft_command_for_admin()} '{script}'"
+    )

@@ -9,7 +9,7 @@ from decube.parts.orchestrator.agent.network.paths.plan import VXLAN_PORT
 Hook = Literal["input", "forward", "output"]
 
 
-class PodTraffic(NamedTuple):
+class AllowedPodTraffic(NamedTuple):
     """The pod CIDRs, peer node IPs and tunnel port that host firewalls must allow."""
 
     cluster_cidrs: tuple[str, ...]
@@ -18,7 +18,7 @@ class PodTraffic(NamedTuple):
     tunnel_port: int = VXLAN_PORT
 
 
-class ClosedChain(NamedTuple):
+class DefaultDropChain(NamedTuple):
     """A chain of a firewall that drops whatever its rules do not accept."""
 
     firewall: str

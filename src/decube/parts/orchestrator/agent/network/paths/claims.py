@@ -10,37 +10,39 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.agent.network.paths.peers import Peer
+    from decube.parts.orchestrator.agent.network.paths.peers import PeerNode
 
 _Bound = tuple[int, int]
 """An IP as its version and its number, so that both families sort in one list."""
 
 
-class NodeClaims:
+class PodCidrAndKeyOwnership:
     """Resolves conflicts between Nodes: the first to claim a pod CIDR or WireGuard key owns it.
 
     This node's own pod CIDRs come before all others, because its bridge has their routes.
     """
 
     def __init__(self, own_pod_cidrs: Iterable[str]) -> None:
-        self._ranges = sorted((*_bounds_of(cidr), cidr, "this node") for cidr in own_pod_cidrs)
+        self._ranges = sorted(
+            (*_first_and_last_ip_of_cidr(cidr), cidr, "this node") for cidr in own_pod_cidrs
+        )
         """The first and last IP, the CIDR and the owner of each range. No two overlap."""
         self._key_owners: dict[bytes, str] = {}
 
-    def claim_pod_cidrs(self, peer: Peer) -> str:
+    def claim_pod_cidrs(self, peer: PeerNode) -> str:
         """Grant a peer all its pod CIDRs and return "", or else none and the reason."""
         for cidr in peer.pod_cidrs:
-            first, last = _bounds_of(cidr)
+            first, last = _first_and_last_ip_of_cidr(cidr)
             index = bisect_left(self._ranges, first, key=lambda granted: granted[1])
             if index < len(self._ranges) and self._ranges[index][0] <= last:
                 _, _, other, owner = self._ranges[index]
                 relation = "is also that" if other == cidr else f"overlaps {other}"
                 return f"its podCIDR {cidr} {relation} of {owner}"
         for cidr in peer.pod_cidrs:
-            insort(self._ranges, (*_bounds_of(cidr), cidr, peer.name))
+            insort(self._ranges, (*_first_and_last_ip_of_cidr(cidr), cidr, peer.name))
         return ""
 
-    def claim_public_key(self, peer: Peer) -> str:
+    def claim_public_key(self, peer: PeerNode) -> str:
         """Grant a peer its WireGuard key and return "", or else the reason."""
         if not peer.public_key:
             remedy = "its conditions say why" if peer.mode else "start or upgrade its agent"
@@ -50,6 +52,6 @@ class NodeClaims:
 
 
 @lru_cache(4096)
-def _bounds_of(cidr: str) -> tuple[_Bound, _Bound]:
+def _first_and_last_ip_of_cidr(cidr: str) -> tuple[_Bound, _Bound]:
     network = ip_network(cidr)
     return (network.version, int(network[0])), (network.version, int(network[-1]))

@@ -17,12 +17,12 @@ from decube.parts.orchestrator.agent.network.paths import mtu
 from decube.parts.orchestrator.agent.network.paths.plan import (
     WIREGUARD_LINK,
     LocalNode,
-    plan_paths,
+    plan_routes_to_peers,
     tunnel_port,
 )
 from decube.parts.orchestrator.agent.network.paths.prober import PathProber
 from decube.parts.orchestrator.agent.network.paths.wireguard import WireGuardDevice
-from decube.parts.orchestrator.agent.network.reconciler import NetworkContribution
+from decube.parts.orchestrator.agent.network.reconciler import DesiredNetworkProvider
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
 
 if TYPE_CHECKING:
@@ -31,8 +31,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.model.cluster_networks import ClusterNetworks
     from decube.parts.orchestrator.agent.network.desired import DesiredNetwork, ObservedNetwork
-    from decube.parts.orchestrator.agent.network.paths.peers import Peer
-    from decube.parts.orchestrator.agent.network.paths.plan import PathPlan
+    from decube.parts.orchestrator.agent.network.paths.peers import PeerNode
+    from decube.parts.orchestrator.agent.network.paths.plan import InterNodeRoutingPlan
     from decube.parts.orchestrator.agent.network.reconciler import HostNetworkReconciler
     from decube.parts.orchestrator.model.pod_tunnel import TunnelMode
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
@@ -43,14 +43,14 @@ _UNREACHABLE: Final = NodeProblem(NETWORK_DEGRADED, "NodesUnreachable")
 _log = structlog.get_logger("decube.agent")
 
 
-class PathInputs(NamedTuple):
+class NodeRoutingInputs(NamedTuple):
     """This node's IPs and pod CIDRs, the tunnel mode and the peer nodes, for planning routes."""
 
     addresses: tuple[str, ...]
     pod_cidrs: tuple[str, ...]
     mode: TunnelMode | None
     """None until the mode and the peers are known."""
-    peers: Mapping[str, Peer]
+    peers: Mapping[str, PeerNode]
 
 
 class NodePathController:
@@ -73,21 +73,23 @@ class NodePathController:
         self._problems = problems
         self._configured_mtu = configured_mtu
         self._prober = PathProber(self._on_probe_round, clock)
-        self._inputs: PathInputs | None = None
-        self._plan: PathPlan | None = None
+        self._inputs: NodeRoutingInputs | None = None
+        self._plan: InterNodeRoutingPlan | None = None
         self._verdicts: dict[str, bool] = {}
         self._underlay_mtu = mtu.ETHERNET_MTU
         self._applied_pod_mtu = 0
         impact = "the pods of some nodes cannot be reached"
         reconciler.add(
-            NetworkContribution(_ROUTES_FAILED, impact, self._plan_paths, self._configure)
+            DesiredNetworkProvider(
+                _ROUTES_FAILED, impact, self._plan_paths, self._configure_probes_mtu_and_wireguard
+            )
         )
 
-    def update(self, inputs: PathInputs) -> None:
+    def update(self, inputs: NodeRoutingInputs) -> None:
         """Store the current state of this node and its peers, and request a sync of the routes."""
         for name, peer in self._inputs.peers.items() if self._inputs else ():
             if not peer.is_ready:
-                self._prober.forget_silence(name)
+                self._prober.reset_peer_timeout(name)
         self._inputs = inputs
         self._reconciler.request_sync()
 
@@ -97,12 +99,12 @@ class NodePathController:
 
     def pod_mtu(self, observed: ObservedNetwork) -> int:
         """Return the MTU of pods. It leaves room for a tunnel, which any path may come to need."""
-        if not self._configured_mtu and not self._mode and BRIDGE in observed.links:
-            return self._at_least_minimum(observed.links[BRIDGE].mtu)
-        return self._at_least_minimum(self._configured_mtu or self._tunnel_mtu(observed))
+        if not self._configured_mtu and not self._tunnel_mode and BRIDGE in observed.links:
+            return self._raise_to_ipv6_minimum_mtu(observed.links[BRIDGE].mtu)
+        return self._raise_to_ipv6_minimum_mtu(self._configured_mtu or self._tunnel_mtu(observed))
 
     @property
-    def _mode(self) -> TunnelMode | None:
+    def _tunnel_mode(self) -> TunnelMode | None:
         return None if self._inputs is None else self._inputs.mode
 
     @property
@@ -114,10 +116,12 @@ class NodePathController:
     def _tunnel_mtu(self, observed: ObservedNetwork) -> int:
         address = self._tunnel_address
         self._underlay_mtu = mtu.find_underlay_mtu(address, observed) or self._underlay_mtu
-        derived = self._underlay_mtu - mtu.tunnel_overhead_bytes(self._mode or "auto", address)
-        return self._at_least_minimum(min(derived, self._configured_mtu or derived))
+        derived = self._underlay_mtu - mtu.tunnel_overhead_bytes(
+            self._tunnel_mode or "auto", address
+        )
+        return self._raise_to_ipv6_minimum_mtu(min(derived, self._configured_mtu or derived))
 
-    def _at_least_minimum(self, size: int) -> int:
+    def _raise_to_ipv6_minimum_mtu(self, size: int) -> int:
         """Raise an MTU to the IPv6 minimum if the cluster uses IPv6; the kernel then fragments."""
         return max(size, mtu.IPV6_MTU_MIN) if IPV6 in self._networks.families else size
 
@@ -132,17 +136,19 @@ class NodePathController:
             inputs.mode,
             self._tunnel_mtu(observed),
         )
-        self._plan = plan_paths(local, list(inputs.peers.values()), self._verdicts, observed)
+        self._plan = plan_routes_to_peers(
+            local, list(inputs.peers.values()), self._verdicts, observed
+        )
         return self._plan.network
 
-    async def _configure(self, observed: ObservedNetwork) -> None:
+    async def _configure_probes_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
         """Configure probes, pod MTU and WireGuard after the routes. Raises `Unavailable`."""
         if (plan := self._plan) is None:
             return
         self._prober.set_targets(plan.probe_targets)
         errors = {f"node {name}": error for name, error in plan.errors.items()}
-        self._problems.report_or_clear_for_objects(_NO_PATH, errors)
-        await self._resize_pods(observed)
+        self._problems.report_or_clear_object_errors(_NO_PATH, errors)
+        await self._update_pod_interface_mtu(observed)
         if not any(link.name == WIREGUARD_LINK for link in plan.network.links):
             return
         if WIREGUARD_LINK not in observed.links:
@@ -154,7 +160,7 @@ class NodePathController:
         finally:
             self._on_wireguard_key(self._wireguard.public_key)
 
-    async def _resize_pods(self, observed: ObservedNetwork) -> None:
+    async def _update_pod_interface_mtu(self, observed: ObservedNetwork) -> None:
         size = self.pod_mtu(observed)
         ports = [
             link.name
@@ -163,7 +169,7 @@ class NodePathController:
         ]
         self._applied_pod_mtu = size
         if ports:
-            await asyncio.to_thread(mtu.resize_pod_interfaces, ports, size)
+            await asyncio.to_thread(mtu.set_pod_interface_mtu, ports, size)
 
     def _on_probe_round(self) -> None:
         verdicts = self._prober.verdicts()
@@ -177,8 +183,8 @@ class NodePathController:
         peers = self._inputs.peers if self._inputs else {}
         silent = {
             f"node {name}": "it is Ready, but does not respond to probes"
-            for name in self._prober.silent_peers()
+            for name in self._prober.unresponsive_peers()
             if name in peers and peers[name].is_ready
         }
-        remedy = f"allow UDP port {tunnel_port(self._mode or 'auto')} between the nodes"
-        self._problems.report_or_clear_for_objects(_UNREACHABLE, silent, remedy)
+        remedy = f"allow UDP port {tunnel_port(self._tunnel_mode or 'auto')} between the nodes"
+        self._problems.report_or_clear_object_errors(_UNREACHABLE, silent, remedy)

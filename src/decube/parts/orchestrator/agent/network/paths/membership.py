@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.network.paths.peers import Peer
+    from decube.parts.orchestrator.agent.network.paths.peers import PeerNode
     from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.model.pod_tunnel import TunnelMode
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
@@ -53,7 +53,7 @@ class PodNetworkMembership:
     ) -> None:
         self.mode: TunnelMode | None = None
         """None until a server has told both the mode and the peers."""
-        self.peers: dict[str, Peer] = {}
+        self.peers: dict[str, PeerNode] = {}
         self._api = api
         self._node = node
         self._on_change = on_change
@@ -75,11 +75,15 @@ class PodNetworkMembership:
 
     async def run(self) -> None:
         """Watch Nodes and the tunnel mode, and annotate this Node. Raises `Unauthenticated`."""
-        await run_all(self._follow_nodes(), self._follow_setting(), self._publish_annotations())
+        await run_all(
+            self._watch_peer_nodes(),
+            self._watch_tunnel_mode_config_map(),
+            self._publish_node_annotations(),
+        )
 
-    async def _follow_nodes(self) -> None:
-        informer, before = Informer(self._api, NODES, transform=_without_details), self.peers
-        peers: dict[str, Peer] = {}
+    async def _watch_peer_nodes(self) -> None:
+        informer, before = Informer(self._api, NODES, transform=_strip_node_for_cache), self.peers
+        peers: dict[str, PeerNode] = {}
         self._invalid_nodes, self._own_annotations = {}, None
         async for changes in informer.changes():
             for (_, name), node in changes:
@@ -90,14 +94,14 @@ class PodNetworkMembership:
                     peers[name] = peer
                 else:
                     peers.pop(name, None)
-            self._problems.report_or_clear_for_objects(_INVALID_ADDRESS, self._invalid_nodes)
+            self._problems.report_or_clear_object_errors(_INVALID_ADDRESS, self._invalid_nodes)
             self._has_listed_nodes = True
             if peers != before:
                 self.peers = before = dict(sorted(peers.items()))
                 self._on_change()
-            self._update_mode()
+            self._update_tunnel_mode()
 
-    def _parse_peer(self, name: str, node: Node | None) -> Peer | None:
+    def _parse_peer(self, name: str, node: Node | None) -> PeerNode | None:
         """Return the peer for a Node that has an address and real pods."""
         self._invalid_nodes.pop(f"node {name}", None)
         if node is None or is_simulated(node):
@@ -109,24 +113,24 @@ class PodNetworkMembership:
             return None
         return peer if peer.addresses and peer.pod_cidrs else None
 
-    async def _follow_setting(self) -> None:
+    async def _watch_tunnel_mode_config_map(self) -> None:
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
             try:
                 async for found in watch_object(self._api, CONFIG_MAPS, *TUNNEL_CONFIG_MAP):
                     backoff.reset()
                     self._configured_mode = (found or {}).get("data", {}).get(TUNNEL_MODE_KEY, "")
-                    self._update_mode()
+                    self._update_tunnel_mode()
             except Denied:  # The server predates the setting.
                 self._configured_mode = self._configured_mode or ""
-                self._update_mode()
+                self._update_tunnel_mode()
                 await self._clock.sleep(_OLD_SERVER_RETRY_S)
             except Unauthenticated:
                 raise
             except DecubeError:
                 await backoff.pause()
 
-    def _update_mode(self) -> None:
+    def _update_tunnel_mode(self) -> None:
         """Choose the tunnel mode. A missing or invalid setting never turns encryption off."""
         configured = self._configured_mode
         if configured is None or not self._has_listed_nodes:
@@ -147,7 +151,7 @@ class PodNetworkMembership:
             self._is_publication_due.set()
             self._on_change()
 
-    async def _publish_annotations(self) -> None:
+    async def _publish_node_annotations(self) -> None:
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
             await self._is_publication_due.wait()
@@ -177,7 +181,7 @@ class PodNetworkMembership:
         return {name: value for name, value in desired.items() if current.get(name) != value}
 
 
-def _without_details(node: Node) -> Node:
+def _strip_node_for_cache(node: Node) -> Node:
     """Drop most of a Node before it is cached: every agent has all of them in memory."""
     metadata, status = node["metadata"], node.get("status", {})
     return {

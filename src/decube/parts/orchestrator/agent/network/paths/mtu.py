@@ -60,7 +60,7 @@ def tunnel_overhead_bytes(mode: TunnelMode, address: str) -> int:
     )
 
 
-def resize_pod_interfaces(ports: Iterable[str], mtu: int) -> None:
+def set_pod_interface_mtu(ports: Iterable[str], mtu: int) -> None:
     """Set the MTU of these veth devices and of their ends in pods. Blocks. Raises `OSError`.
 
     CNI sets it only for new pods, and a bridge silently drops what does not fit into a port.

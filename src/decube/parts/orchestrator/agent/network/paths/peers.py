@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 WIREGUARD_KEY_BYTES: Final = 32
 
 
-class Peer(NamedTuple):
+class PeerNode(NamedTuple):
     """A node of the pod network. IPs and CIDRs are in canonical form."""
 
     name: str
@@ -34,13 +34,13 @@ class Peer(NamedTuple):
     creation_timestamp: str = ""
 
 
-def parse_peer(node: Node) -> Peer:
+def parse_peer(node: Node) -> PeerNode:
     """Extract the addresses and annotations of a Node. Raises `ValueError`."""
     spec, annotations = node.get("spec", {}), annotations_of(node)
     addresses = node.get("status", {}).get("addresses") or ()
     internal = (entry for entry in addresses if entry.get("type") == "InternalIP")
     pod_cidrs = spec.get("podCIDRs") or filter(None, [spec.get("podCIDR", "")])
-    return Peer(
+    return PeerNode(
         name_of(node),
         tuple(_parse_ip(entry.get("address", "")) for entry in internal),
         tuple(str(ip_network(cidr)) for cidr in pod_cidrs),

@@ -26,14 +26,14 @@ from decube.parts.orchestrator.agent.network.desired import (
     Route,
     VxlanConfig,
 )
-from decube.parts.orchestrator.agent.network.paths.claims import NodeClaims
+from decube.parts.orchestrator.agent.network.paths.claims import PodCidrAndKeyOwnership
 from decube.parts.orchestrator.agent.network.uplink import Uplink
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from decube.parts.orchestrator.agent.network.desired import ObservedNetwork
-    from decube.parts.orchestrator.agent.network.paths.peers import Peer
+    from decube.parts.orchestrator.agent.network.paths.peers import PeerNode
     from decube.parts.orchestrator.model.pod_tunnel import TunnelMode
 
 VXLAN_LINK: Final = "decube1"
@@ -84,7 +84,7 @@ class WireGuardPeer(NamedTuple):
     allowed_cidrs: frozenset[str]
 
 
-class PathPlan(NamedTuple):
+class InterNodeRoutingPlan(NamedTuple):
     """Everything that this node needs to reach the pods of its peers."""
 
     network: DesiredNetwork
@@ -95,20 +95,20 @@ class PathPlan(NamedTuple):
     """Why there is no path, by the name of the peer."""
 
 
-def plan_paths(
+def plan_routes_to_peers(
     local: LocalNode,
-    peers: Sequence[Peer],
+    peers: Sequence[PeerNode],
     is_direct_working: Mapping[str, bool],
     observed: ObservedNetwork,
-) -> PathPlan:
+) -> InterNodeRoutingPlan:
     """Plan direct or tunnel routes to all peer nodes. Without a probe result, a route stays.
 
     Of two peers with overlapping pod CIDRs or the same WireGuard key, only the older gets a path.
     """
-    errors, claims, reachable = {}, NodeClaims(local.pod_cidrs), []
+    errors, claims, reachable = {}, PodCidrAndKeyOwnership(local.pod_cidrs), []
     uplink = Uplink([local.address], observed)
     for peer in sorted(peers, key=lambda peer: (peer.creation_timestamp, peer.name)):
-        if error := _admit_peer(local, peer, claims, uplink):
+        if error := _claim_peer_cidrs_and_key(local, peer, claims, uplink):
             errors[peer.name] = error
         else:
             reachable.append(peer)
@@ -122,7 +122,9 @@ def tunnel_port(mode: TunnelMode) -> int:
     return WIREGUARD_PORT if mode == "wireguard" else VXLAN_PORT
 
 
-def _admit_peer(local: LocalNode, peer: Peer, claims: NodeClaims, uplink: Uplink) -> str:
+def _claim_peer_cidrs_and_key(
+    local: LocalNode, peer: PeerNode, claims: PodCidrAndKeyOwnership, uplink: Uplink
+) -> str:
     """Claim a peer node's pod CIDRs and key. Return why it gets no route, or ""."""
     for cidr in peer.pod_cidrs:
         # A node can register with any podCIDR, such as 0.0.0.0/0.
@@ -131,10 +133,10 @@ def _admit_peer(local: LocalNode, peer: Peer, claims: NodeClaims, uplink: Uplink
     # Before the other checks: a peer without a path still owns its range.
     if conflict := claims.claim_pod_cidrs(peer):
         return conflict
-    if not _endpoint_of(peer, local):
+    if not _peer_tunnel_endpoint_ip(peer, local):
         return f"it has no {ip_family_of(local.address)} address"
     for cidr in peer.pod_cidrs:
-        if conflict := uplink.find_conflict(cidr):
+        if conflict := uplink.find_cidr_conflict(cidr):
             return f"its podCIDR {conflict}"
     return claims.claim_public_key(peer) if local.mode == "wireguard" else ""
 
@@ -150,28 +152,38 @@ def _is_in_pod_network(pod_cidr: str, cluster_cidrs: tuple[str, ...]) -> bool:
 
 def _plan_vxlan(
     local: LocalNode,
-    peers: Sequence[Peer],
+    peers: Sequence[PeerNode],
     is_direct_working: Mapping[str, bool],
     observed: ObservedNetwork,
-) -> PathPlan:
-    subnets = _AttachedSubnets(observed)
+) -> InterNodeRoutingPlan:
+    subnets = _DirectlyConnectedSubnets(observed)
     in_tunnel = {route.destination for route in observed.routes if route.link == VXLAN_LINK}
-    routes = list(_discard_replies_to_probes(local)) if peers else []
+    routes = list(_unreachable_routes_for_probe_ips(local)) if peers else []
     neighbours: list[Neighbour] = []
     fdb_entries: dict[str, FdbEntry] = {}
     targets = {}
     # The Node of a replaced machine can still have an IP that DHCP has given to another.
-    live_ips = {local.address, *(_endpoint_of(peer, local) for peer in peers if peer.is_ready)}
+    live_ips = {
+        local.address,
+        *(_peer_tunnel_endpoint_ip(peer, local) for peer in peers if peer.is_ready),
+    }
     for peer in peers:
-        gateways = subnets.gateways_of(peer) if local.mode == "auto" or not peer.mode else {}
-        endpoint, mac = _endpoint_of(peer, local), _vtep_mac(peer.pod_cidrs)
+        gateways = (
+            subnets.direct_gateways_for_peer(peer) if local.mode == "auto" or not peer.mode else {}
+        )
+        endpoint, mac = _peer_tunnel_endpoint_ip(peer, local), _vtep_mac(peer.pod_cidrs)
         if peer.mode and (peer.is_ready or endpoint not in live_ips):
             control = ProbeRoute(local.address, endpoint, endpoint, endpoint)
-            targets[peer.name] = ProbeTarget(control, tuple(_pod_probes(local, gateways)))
+            targets[peer.name] = ProbeTarget(
+                control, tuple(_pod_network_probe_routes(local, gateways))
+            )
             if not is_direct_working.get(peer.name, in_tunnel.isdisjoint(gateways)):
                 # Reverse path filters would drop the probes that find out when it works again.
                 routes += (
-                    Route(_host_cidr(_derive_ips(cidr).probe_source), gateway=gateway)
+                    Route(
+                        _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source),
+                        gateway=gateway,
+                    )
                     for cidr, gateway in gateways.items()
                 )
                 gateways = {}
@@ -179,7 +191,7 @@ def _plan_vxlan(
             if cidr in gateways:
                 routes.append(Route(cidr, gateway=gateways[cidr]))
                 continue
-            vtep = _link_local_ip(mac) if is_ipv6(cidr) else _derive_ips(cidr).vtep
+            vtep = _link_local_ip(mac) if is_ipv6(cidr) else _reserved_ips_of_pod_cidr(cidr).vtep
             routes.append(Route(cidr, VXLAN_LINK, vtep, is_onlink=not is_ipv6(cidr)))
             neighbours.append(Neighbour(VXLAN_LINK, vtep, mac))
             fdb_entries[mac] = FdbEntry(VXLAN_LINK, mac, endpoint)
@@ -195,23 +207,25 @@ def _plan_vxlan(
         owned_links=TUNNEL_LINKS,
         route_protocol=PEER_ROUTE_PROTOCOL,
     )
-    return PathPlan(network, targets, {}, {})
+    return InterNodeRoutingPlan(network, targets, {}, {})
 
 
-def _plan_wireguard(local: LocalNode, peers: Sequence[Peer], observed: ObservedNetwork) -> PathPlan:
+def _plan_wireguard(
+    local: LocalNode, peers: Sequence[PeerNode], observed: ObservedNetwork
+) -> InterNodeRoutingPlan:
     # Without a path, pod traffic must not take the default route, where it is not encrypted.
     routes = [Route(cidr, is_unreachable=True) for cidr in local.cluster_cidrs]
-    routes += _discard_replies_to_probes(local)
+    routes += _unreachable_routes_for_probe_ips(local)
     # Only once the device exists: a route that cannot be set would leave the old one in place.
     has_link = WIREGUARD_LINK in observed.links
     targets, wireguard_peers = {}, {}
     for peer in peers if has_link else ():
         routes += (Route(cidr, WIREGUARD_LINK) for cidr in peer.pod_cidrs)
         wireguard_peers[peer.public_key] = WireGuardPeer(
-            _endpoint_of(peer, local), WIREGUARD_PORT, frozenset(peer.pod_cidrs)
+            _peer_tunnel_endpoint_ip(peer, local), WIREGUARD_PORT, frozenset(peer.pod_cidrs)
         )
-        bridges = {cidr: _derive_ips(cidr).bridge for cidr in peer.pod_cidrs}
-        if control := next(_pod_probes(local, bridges), None):
+        bridges = {cidr: _reserved_ips_of_pod_cidr(cidr).bridge for cidr in peer.pod_cidrs}
+        if control := next(_pod_network_probe_routes(local, bridges), None):
             targets[peer.name] = ProbeTarget(control)
     network = DesiredNetwork(
         links=(Link(WIREGUARD_LINK, "wireguard", mtu=local.tunnel_mtu),),
@@ -220,10 +234,10 @@ def _plan_wireguard(local: LocalNode, peers: Sequence[Peer], observed: ObservedN
         owned_links=TUNNEL_LINKS,
         route_protocol=PEER_ROUTE_PROTOCOL,
     )
-    return PathPlan(network, targets, wireguard_peers, {})
+    return InterNodeRoutingPlan(network, targets, wireguard_peers, {})
 
 
-class _AttachedSubnets:
+class _DirectlyConnectedSubnets:
     """The subnets in which the host reaches other hosts without a router."""
 
     def __init__(self, observed: ObservedNetwork) -> None:
@@ -233,7 +247,7 @@ class _AttachedSubnets:
             if address.link != "lo" and not address.link.startswith("decube")
         }
 
-    def gateways_of(self, peer: Peer) -> dict[str, str]:
+    def direct_gateways_for_peer(self, peer: PeerNode) -> dict[str, str]:
         """Return the peer's IP for each of its pod CIDRs that can be routed directly."""
         gateways = {}
         for cidr in peer.pod_cidrs:
@@ -244,7 +258,7 @@ class _AttachedSubnets:
         return gateways
 
 
-class _DerivedIps(NamedTuple):
+class _ReservedPodCidrIps(NamedTuple):
     """The IPs in a node's pod CIDR that no pod gets."""
 
     vtep: str
@@ -253,34 +267,40 @@ class _DerivedIps(NamedTuple):
 
 
 @lru_cache(4096)
-def _derive_ips(pod_cidr: str) -> _DerivedIps:
+def _reserved_ips_of_pod_cidr(pod_cidr: str) -> _ReservedPodCidrIps:
     network = ip_network(pod_cidr)
     first, last = network.network_address, network.broadcast_address
-    return _DerivedIps(str(first), str(first + (first != last)), str(last))
+    return _ReservedPodCidrIps(str(first), str(first + (first != last)), str(last))
 
 
-def _pod_probes(local: LocalNode, next_hops: Mapping[str, str]) -> Iterator[ProbeRoute]:
+def _pod_network_probe_routes(
+    local: LocalNode, next_hops: Mapping[str, str]
+) -> Iterator[ProbeRoute]:
     """Yield a probe between pod addresses for each pod CIDR of a peer, through its next hop."""
     for cidr, next_hop in next_hops.items():
         if own_cidr := first_of_family(local.pod_cidrs, ip_family_of(cidr)):
-            own, other = _derive_ips(own_cidr), _derive_ips(cidr)
+            own, other = _reserved_ips_of_pod_cidr(own_cidr), _reserved_ips_of_pod_cidr(cidr)
             yield ProbeRoute(own.probe_source, other.bridge, next_hop, other.probe_source)
 
 
-def _discard_replies_to_probes(local: LocalNode) -> Iterator[Route]:
+def _unreachable_routes_for_probe_ips(local: LocalNode) -> Iterator[Route]:
     """Yield `unreachable` routes that keep ICMPv6 replies to probes off the pod bridge."""
     for cidr in filter(is_ipv6, local.pod_cidrs):
-        yield Route(_host_cidr(_derive_ips(cidr).probe_source), is_unreachable=True)
+        yield Route(
+            _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source), is_unreachable=True
+        )
 
 
-def _endpoint_of(peer: Peer, local: LocalNode) -> str:
+def _peer_tunnel_endpoint_ip(peer: PeerNode, local: LocalNode) -> str:
     return first_of_family(peer.addresses, ip_family_of(local.address))
 
 
 def _vtep_addresses(local: LocalNode, link: str) -> tuple[Address, ...]:
     """Return the host's source address in a tunnel. IPv6 picks that of the bridge by itself."""
     cidrs = (cidr for cidr in local.pod_cidrs if not is_ipv6(cidr))
-    return tuple(Address(link, _host_cidr(_derive_ips(cidr).vtep)) for cidr in cidrs)
+    return tuple(
+        Address(link, _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).vtep)) for cidr in cidrs
+    )
 
 
 @lru_cache(4096)
@@ -299,5 +319,5 @@ def _link_local_ip(mac: str) -> str:
     return str(IPv6Address(_LINK_LOCAL_PREFIX | int(mac.replace(":", ""), 16)))
 
 
-def _host_cidr(ip: str) -> str:
+def _single_ip_cidr(ip: str) -> str:
     return f"{ip}/{128 if is_ipv6(ip) else 32}"

@@ -61,7 +61,7 @@ class ProbeSocket:
         family = socket_family_of(route.source)
         sender = self._senders.get(family) or self._open_sockets(family)
         with suppress(OSError):  # No route, or a firewall: the probe is lost like any other.
-            sender.sendto(_encode_packet(route, probe), (route.next_hop, 0))
+            sender.sendto(_encode_probe_packet(route, probe), (route.next_hop, 0))
 
     def close(self) -> None:
         """Close the sockets. The next `send` opens new ones."""
@@ -73,14 +73,14 @@ class ProbeSocket:
         with ExitStack() as opened:
             sender = opened.enter_context(socket.socket(family, kind, socket.IPPROTO_RAW))
             receiver = opened.enter_context(socket.socket(family, kind, socket.IPPROTO_UDP))
-            _receive_only_probes(receiver)
-            loop.add_reader(receiver.fileno(), self._receive, receiver)
+            _attach_probe_bpf_filter(receiver)
+            loop.add_reader(receiver.fileno(), self._receive_probes, receiver)
             opened.callback(loop.remove_reader, receiver.fileno())
             self._open.push(opened.pop_all())
         self._senders[family] = sender
         return sender
 
-    def _receive(self, receiver: socket.socket) -> None:
+    def _receive_probes(self, receiver: socket.socket) -> None:
         for _ in range(_READS_PER_EVENT_MAX):
             try:
                 datagram, (source, *_) = receiver.recvfrom(_DATAGRAM_BYTES_MAX)
@@ -91,7 +91,7 @@ class ProbeSocket:
                 self._on_probe(source, Probe(*_PAYLOAD.unpack(payload)[1:]))
 
 
-def _receive_only_probes(receiver: socket.socket) -> None:
+def _attach_probe_bpf_filter(receiver: socket.socket) -> None:
     """Attach a classic BPF filter, so that the kernel drops all other UDP datagrams."""
     is_ipv4 = receiver.family == socket.AF_INET
     program = (
@@ -110,7 +110,7 @@ def _receive_only_probes(receiver: socket.socket) -> None:
 
 
 @lru_cache(512)
-def _encode_packet(route: ProbeRoute, probe: Probe) -> bytes:
+def _encode_probe_packet(route: ProbeRoute, probe: Probe) -> bytes:
     """Encode a probe with its UDP and IP headers."""
     addresses = ip_address(route.source).packed + ip_address(route.destination).packed
     payload, protocol = _PAYLOAD.pack(_MAGIC, *probe), socket.IPPROTO_UDP

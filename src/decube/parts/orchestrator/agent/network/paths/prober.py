@@ -55,7 +55,7 @@ class PeerProbeState:
     unanswered_rounds: int = 0
     _streak: tuple[bool, int] = (False, 0)
 
-    def conclude_round(self) -> None:
+    def evaluate_probe_round(self) -> None:
         """Update whether the peer node is directly reachable, from one round of probe responses."""
         responses, self.responses, self.is_urgent = self.responses, set(), False
         self.unanswered_rounds = 0 if responses else self.unanswered_rounds + 1
@@ -75,7 +75,7 @@ class PathProber:
     def __init__(self, on_round: Callable[[], None], clock: Clock) -> None:
         self._on_round = on_round
         self._clock = clock
-        self._socket = ProbeSocket(self._on_probe)
+        self._socket = ProbeSocket(self._handle_received_probe)
         self._nonce = os.urandom(_NONCE_BYTES)
         self._peers: dict[str, PeerProbeState] = {}
         """The peer whose turn is next comes first."""
@@ -104,7 +104,7 @@ class PathProber:
             if peer.is_direct_working is not None
         }
 
-    def silent_peers(self) -> list[str]:
+    def unresponsive_peers(self) -> list[str]:
         """Return the peers that have responded to no probe for a long time."""
         limit_s = self._clock.monotonic_s() - _SILENCE_S
         return [
@@ -113,7 +113,7 @@ class PathProber:
             if peer.unanswered_rounds >= _ROUNDS_PER_VERDICT and peer.heard_at_s < limit_s
         ]
 
-    def forget_silence(self, name: str) -> None:
+    def reset_peer_timeout(self, name: str) -> None:
         """Restart the timeout after which a peer node counts as unresponsive."""
         if peer := self._peers.get(name):
             peer.heard_at_s = self._clock.monotonic_s()
@@ -145,9 +145,9 @@ class PathProber:
                 self._socket.send(route, request)
         await self._clock.sleep(_RESPONSE_WAIT_S)
         for peer in chosen.values():
-            peer.conclude_round()
+            peer.evaluate_probe_round()
 
-    def _on_probe(self, source: str, probe: Probe) -> None:
+    def _handle_received_probe(self, source: str, probe: Probe) -> None:
         if source not in self._by_source:
             return
         peer, route = self._by_source[source]

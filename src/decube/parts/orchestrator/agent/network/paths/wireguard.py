@@ -65,11 +65,11 @@ class WireGuardDevice:
     def sync(self, peers: Mapping[bytes, WireGuardPeer]) -> None:
         """Update the WireGuard device's key, port and peers. Blocks. Raises `OSError`."""
         with NetlinkClient(NETLINK_GENERIC) as kernel:
-            family = _resolve_family(kernel)
+            family = _resolve_netlink_family_id(kernel)
             device = _read_device(kernel, family)
             key = self._private_key or device.private_key or os.urandom(WIREGUARD_KEY_BYTES)
             if (device.private_key, device.port) != (key, WIREGUARD_PORT):
-                _set_device(
+                _configure_wireguard_device(
                     kernel,
                     family,
                     encode_attribute(_WGDEVICE_A_PRIVATE_KEY, key)
@@ -79,27 +79,27 @@ class WireGuardDevice:
             self._private_key, self.public_key = device.private_key, device.public_key
             for public_key in (*(device.peers.keys() - peers.keys()), *peers):
                 if (peer := peers.get(public_key)) != device.peers.get(public_key):
-                    _set_device(kernel, family, _encode_peer(public_key, peer))
+                    _configure_wireguard_device(kernel, family, _encode_peer(public_key, peer))
 
 
-def _resolve_family(kernel: NetlinkClient) -> int:
+def _resolve_netlink_family_id(kernel: NetlinkClient) -> int:
     name = encode_string_attribute(_CTRL_ATTR_FAMILY_NAME, "wireguard")
     (response,) = kernel.request(_GENL_ID_CTRL, _HEADER.pack(_CTRL_CMD_GETFAMILY, 1) + name)
     return int(_U16.unpack(decode_attributes(response, _HEADER.size)[_CTRL_ATTR_FAMILY_ID])[0])
 
 
-def _encode_command(command: int) -> bytes:
+def _encode_wireguard_command(command: int) -> bytes:
     return _HEADER.pack(command, 1) + encode_string_attribute(_WGDEVICE_A_IFNAME, WIREGUARD_LINK)
 
 
-def _set_device(kernel: NetlinkClient, family: int, attributes: bytes) -> None:
-    kernel.request(family, _encode_command(_WG_CMD_SET_DEVICE) + attributes)
+def _configure_wireguard_device(kernel: NetlinkClient, family: int, attributes: bytes) -> None:
+    kernel.request(family, _encode_wireguard_command(_WG_CMD_SET_DEVICE) + attributes)
 
 
 def _read_device(kernel: NetlinkClient, family: int) -> _DeviceState:
     device: dict[int, bytes] = {}
     peers: dict[bytes, WireGuardPeer] = {}
-    for payload in kernel.dump(family, _encode_command(_WG_CMD_GET_DEVICE)):
+    for payload in kernel.dump(family, _encode_wireguard_command(_WG_CMD_GET_DEVICE)):
         attributes = decode_attributes(payload, _HEADER.size)
         device = device or attributes
         for entry in decode_attribute_list(attributes.get(_WGDEVICE_A_PEERS, b"")):
@@ -147,18 +147,20 @@ def _encode_peer(public_key: bytes, peer: WireGuardPeer | None) -> bytes:
 def _encode_socket_address(ip: str, port: int) -> bytes:
     """Encode a `sockaddr_in6` or `sockaddr_in`."""
     packed = ip_address(ip).packed
-    return _encode_family(ip) + struct.pack("!H4x16s4x" if is_ipv6(ip) else "!H4s8x", port, packed)
+    return _encode_ip_address_family(ip) + struct.pack(
+        "!H4x16s4x" if is_ipv6(ip) else "!H4s8x", port, packed
+    )
 
 
 def _encode_allowed_ip(cidr: str) -> bytes:
     network = ip_network(cidr)
     return encode_nested_attribute(
         0,
-        encode_attribute(_WGALLOWEDIP_A_FAMILY, _encode_family(cidr)),
+        encode_attribute(_WGALLOWEDIP_A_FAMILY, _encode_ip_address_family(cidr)),
         encode_attribute(_WGALLOWEDIP_A_IPADDR, network.network_address.packed),
         encode_attribute(_WGALLOWEDIP_A_CIDR_MASK, bytes([network.prefixlen])),
     )
 
 
-def _encode_family(ip_or_cidr: str) -> bytes:
+def _encode_ip_address_family(ip_or_cidr: str) -> bytes:
     return _U16.pack(socket_family_of(ip_or_cidr))

@@ -10,7 +10,7 @@ from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import User
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.cel.kubernetes.authorizer import (
-    AccessQuestion,
+    AuthorizationQuery,
     Authorizer,
     ResourceCheck,
 )
@@ -26,21 +26,23 @@ if TYPE_CHECKING:
 _LOOP_TIMEOUT_S: Final = 30.0
 
 
-def authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> dict[str, object]:
+def cel_authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> dict[str, object]:
     """Return the CEL `authorizer` variables for a request. Call this on the event loop."""
     loop, loop_thread = asyncio.get_running_loop(), threading.get_ident()
     user = attributes.options.user
 
-    async def ask_on_loop(question: AccessQuestion) -> bool:
-        return _is_allowed(guard, user, question)
+    async def authorize_on_event_loop(question: AuthorizationQuery) -> bool:
+        return _is_authorized_by_rbac(guard, user, question)
 
-    def is_allowed(question: AccessQuestion) -> bool:
+    def is_allowed(question: AuthorizationQuery) -> bool:
         if threading.get_ident() == loop_thread:
-            return _is_allowed(guard, user, question)
+            return _is_authorized_by_rbac(guard, user, question)
         # A long evaluation runs in a thread, but the roles belong to the loop.
-        return asyncio.run_coroutine_threadsafe(ask_on_loop(question), loop).result(_LOOP_TIMEOUT_S)
+        return asyncio.run_coroutine_threadsafe(authorize_on_event_loop(question), loop).result(
+            _LOOP_TIMEOUT_S
+        )
 
-    request = AccessQuestion(
+    request = AuthorizationQuery(
         group=attributes.kind.group,
         resource=attributes.kind.resource,
         subresource=attributes.options.subresource,
@@ -48,12 +50,12 @@ def authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> dict[
         name=attributes.name,
     )
     return {
-        "authorizer": Authorizer(is_allowed, AccessQuestion()),
+        "authorizer": Authorizer(is_allowed, AuthorizationQuery()),
         "authorizer.requestResource": ResourceCheck(is_allowed, request),
     }
 
 
-def _is_allowed(guard: Guard, user: User | None, question: AccessQuestion) -> bool:
+def _is_authorized_by_rbac(guard: Guard, user: User | None, question: AuthorizationQuery) -> bool:
     """Return whether RBAC allows an action; always True for built-in controllers (no user)."""
     if question.service_account is not None:
         namespace, name = question.service_account

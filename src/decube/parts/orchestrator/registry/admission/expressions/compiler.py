@@ -15,8 +15,12 @@ from decube.parts.orchestrator.cel.kubernetes.environment import (
     BASE_ENVIRONMENT,
     UNTYPED_ENVIRONMENT,
 )
-from decube.parts.orchestrator.cel.kubernetes.mutations import JSON_PATCH, OBJECT, with_patch_types
-from decube.parts.orchestrator.cel.language.program import Program, check_expression
+from decube.parts.orchestrator.cel.kubernetes.mutations import (
+    JSON_PATCH,
+    OBJECT,
+    add_mutation_types_to_environment,
+)
+from decube.parts.orchestrator.cel.language.program import Program, parse_and_type_check
 from decube.parts.orchestrator.cel.language.syntax import CompileError
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
@@ -26,8 +30,8 @@ from decube.parts.orchestrator.cel.language.types import (
     STRING,
     TIMESTAMP,
     Type,
-    list_of,
-    map_of,
+    list_type_of,
+    map_type_of,
     struct,
 )
 from decube.parts.orchestrator.cel.language.values import EvaluationError
@@ -54,57 +58,59 @@ _RESULT_TYPES: Final[Mapping[Role, tuple[Type, ...]]] = {
     "message": (STRING,),
     "auditAnnotation": (STRING, NULL),
     "applyConfiguration": (OBJECT,),
-    "jsonPatch": (list_of(JSON_PATCH),),
+    "jsonPatch": (list_type_of(JSON_PATCH),),
 }
 _MUTATIONS: Final = ("applyConfiguration", "jsonPatch")
 _log = structlog.get_logger("decube.kubernetes")
 
 
-def _struct(name: str, strings: str, **fields: Type) -> Type:
+def _kubernetes_cel_struct_type(name: str, strings: str, **fields: Type) -> Type:
     return struct(f"kubernetes.{name}", {**dict.fromkeys(strings.split(), STRING), **fields}.get)
 
 
-_STRINGS: Final = list_of(STRING)
-_KIND: Final = _struct("GroupVersionKind", "group version kind")
-_RESOURCE: Final = _struct("GroupVersionResource", "group version resource")
-_REQUEST: Final = _struct(
+_STRINGS: Final = list_type_of(STRING)
+_KIND: Final = _kubernetes_cel_struct_type("GroupVersionKind", "group version kind")
+_RESOURCE: Final = _kubernetes_cel_struct_type("GroupVersionResource", "group version resource")
+_REQUEST: Final = _kubernetes_cel_struct_type(
     "AdmissionRequest",
     "subResource requestSubResource name namespace operation",
     kind=_KIND,
     resource=_RESOURCE,
     requestKind=_KIND,
     requestResource=_RESOURCE,
-    userInfo=_struct("UserInfo", "username uid", groups=_STRINGS, extra=map_of(STRING, _STRINGS)),
+    userInfo=_kubernetes_cel_struct_type(
+        "UserInfo", "username uid", groups=_STRINGS, extra=map_type_of(STRING, _STRINGS)
+    ),
     dryRun=BOOL,
     options=DYN,
 )
-_NAMESPACE: Final = _struct(
+_NAMESPACE: Final = _kubernetes_cel_struct_type(
     "Namespace",
     "",
-    metadata=_struct(
+    metadata=_kubernetes_cel_struct_type(
         "NamespaceMetadata",
         "name generateName namespace UID resourceVersion",
-        labels=map_of(STRING, STRING),
-        annotations=map_of(STRING, STRING),
+        labels=map_type_of(STRING, STRING),
+        annotations=map_type_of(STRING, STRING),
         creationTimestamp=TIMESTAMP,
         deletionTimestamp=TIMESTAMP,
         deletionGracePeriodSeconds=INT,
         generation=INT,
         finalizers=_STRINGS,
     ),
-    spec=_struct("NamespaceSpec", "", finalizers=_STRINGS),
-    status=_struct(
+    spec=_kubernetes_cel_struct_type("NamespaceSpec", "", finalizers=_STRINGS),
+    status=_kubernetes_cel_struct_type(
         "NamespaceStatus",
         "phase",
-        conditions=list_of(
-            _struct(
+        conditions=list_type_of(
+            _kubernetes_cel_struct_type(
                 "NamespaceCondition", "status type message reason", lastTransitionTime=TIMESTAMP
             )
         ),
     ),
 )
 _AUTHORIZERS: Final = {"authorizer": AUTHORIZER, "authorizer.requestResource": RESOURCE_CHECK}
-_UNTYPED: Final = with_patch_types(UNTYPED_ENVIRONMENT).with_variables(
+_UNTYPED: Final = add_mutation_types_to_environment(UNTYPED_ENVIRONMENT).with_variables(
     dict.fromkeys(("object", "oldObject", "params", "request", "namespaceObject", "variables"), DYN)
     | _AUTHORIZERS
 )
@@ -140,63 +146,75 @@ class ExpressionCompiler:
 
     def compile(self, source: str, role: Role) -> Program:
         """Compile and type-check a CEL expression. Raises `InvalidExpression`."""
-        return _compile(source, self._environment(role, self._variable_types), _RESULT_TYPES[role])
+        return _compile_and_check_result_type(
+            source, self._build_cel_environment(role, self._variable_types), _RESULT_TYPES[role]
+        )
 
     def declare_variable(self, name: str, source: str) -> None:
         """Compile a policy variable and declare it for later use. Raises `InvalidExpression`."""
         declared = DYN
         try:
-            declared = _variable_type(self.compile(source, "variable").result_type)
+            declared = _cel_type_of_policy_variable(self.compile(source, "variable").result_type)
         finally:
             self._variable_types[name] = declared
 
-    def stored_program(self, source: str, role: Role) -> Program | str:
+    def program_for_stored_expression(self, source: str, role: Role) -> Program | str:
         """Return the cached CEL program of a stored expression, or its compile error message."""
         if (source, role) not in self._stored:
-            self.stored_variables()
-            self._stored[source, role] = self._compile_stored(source, role, self._variable_types)
+            self.compiled_policy_variables()
+            self._stored[source, role] = self._compile_with_untyped_fallback(
+                source, role, self._variable_types
+            )
         return self._stored[source, role]
 
-    def stored_variables(self) -> Mapping[str, Program | str]:
+    def compiled_policy_variables(self) -> Mapping[str, Program | str]:
         """Return the cached CEL program, or the compile error, of each policy variable by name."""
         if self._variables is None:
             # Another thread may do the same, so only the finished dictionaries are shared.
             programs: dict[str, Program | str] = {}
             declared: dict[str, Type] = {}
             for name, source in self._definitions:
-                program = programs[name] = self._compile_stored(source, "variable", declared)
+                program = programs[name] = self._compile_with_untyped_fallback(
+                    source, "variable", declared
+                )
                 declared[name] = (
-                    DYN if isinstance(program, str) else _variable_type(program.result_type)
+                    DYN
+                    if isinstance(program, str)
+                    else _cel_type_of_policy_variable(program.result_type)
                 )
             self._variable_types, self._variables = declared, programs
         return self._variables
 
-    def _compile_stored(
+    def _compile_with_untyped_fallback(
         self, source: str, role: Role, variables: Mapping[str, Type]
     ) -> Program | str:
         """Compile a stored CEL expression, retrying without type checks; else return the error."""
         try:
-            return _compile(source, self._environment(role, variables), _RESULT_TYPES[role])
+            return _compile_and_check_result_type(
+                source, self._build_cel_environment(role, variables), _RESULT_TYPES[role]
+            )
         except InvalidExpression as error:
             _log.warning(
                 "a stored expression is invalid: correct it", owner=self._owner, error=str(error)
             )
             try:
-                return _compile(source, _UNTYPED, ())
+                return _compile_and_check_result_type(source, _UNTYPED, ())
             except InvalidExpression:
                 return str(error)
 
-    def _environment(self, role: Role, variables: Mapping[str, Type]) -> Environment:
+    def _build_cel_environment(self, role: Role, variables: Mapping[str, Type]) -> Environment:
         declared = self._declared if role == "message" else self._declared | _AUTHORIZERS
         if role != "matchCondition":
             declared = {**declared, "variables": struct("kubernetes.variables", variables.get)}
         environment = BASE_ENVIRONMENT.with_variables(declared)
-        return with_patch_types(environment) if role in _MUTATIONS else environment
+        return add_mutation_types_to_environment(environment) if role in _MUTATIONS else environment
 
 
-def _compile(source: str, environment: Environment, result_types: tuple[Type, ...]) -> Program:
+def _compile_and_check_result_type(
+    source: str, environment: Environment, result_types: tuple[Type, ...]
+) -> Program:
     try:
-        checked = check_expression(source, environment)
+        checked = parse_and_type_check(source, environment)
         if result_types and checked.root.type not in result_types:
             names = " ".join(allowed.full_name for allowed in result_types)
             expected = f"one of [{names}]" if len(result_types) > 1 else names
@@ -210,8 +228,10 @@ def _compile(source: str, environment: Environment, result_types: tuple[Type, ..
         raise InvalidExpression(f"program instantiation failed: {error}") from error
 
 
-def _variable_type(result: Type) -> Type:
+def _cel_type_of_policy_variable(result: Type) -> Type:
     """Return a policy variable's CEL type: `dyn` unless it is a primitive, null, list or map."""
     if result.kind in ("list", "map"):
-        return Type(result.kind, result.name, tuple(map(_variable_type, result.parameters)))
+        return Type(
+            result.kind, result.name, tuple(map(_cel_type_of_policy_variable, result.parameters))
+        )
     return result if result.kind in ("primitive", "null") else DYN

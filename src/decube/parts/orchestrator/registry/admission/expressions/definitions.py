@@ -29,11 +29,11 @@ _POLICY_FIELDS: Final[tuple[tuple[str, str, Role], ...]] = (
 _MUTATIONS: Final[tuple[Role, ...]] = ("applyConfiguration", "jsonPatch")
 
 
-def find_expression_errors(item: Object) -> FieldErrorList:
+def find_cel_compile_errors(item: Object) -> FieldErrorList:
     """Return the CEL compile errors of an admission policy or a webhook configuration."""
     errors, spec = FieldErrorList(), item.get("spec") or {}
     compiler = ExpressionCompiler("", params_type=DYN if spec.get("paramKind") else None)
-    for path, source, role, name in _expressions_of(item):
+    for path, source, role, name in _cel_expressions_with_paths(item):
         try:
             if role == "variable":
                 compiler.declare_variable(name, source)
@@ -49,13 +49,13 @@ def find_expression_errors(item: Object) -> FieldErrorList:
     return errors
 
 
-def find_type_errors(
+def find_policy_type_check_errors(
     policy: AnyObject, object_type: Type, params_type: Type | None
 ) -> Mapping[str, str]:
     """Type-check a policy's CEL validations against one kind; return the errors by field path."""
     compiler, errors = ExpressionCompiler("", (), params_type, object_type), {}
     with suppress(CostLimitExceeded):
-        for path, source, role, name in _expressions_of(dict(policy)):
+        for path, source, role, name in _cel_expressions_with_paths(dict(policy)):
             try:
                 if role == "variable":
                     compiler.declare_variable(name, source)
@@ -67,7 +67,7 @@ def find_type_errors(
     return errors
 
 
-def _expressions_of(item: Object) -> Iterator[tuple[str, str, Role, str]]:
+def _cel_expressions_with_paths(item: Object) -> Iterator[tuple[str, str, Role, str]]:
     """Yield the field path, text, role and name (if any) of each CEL expression in an object."""
     spec = item.get("spec") or {}
     sections = [

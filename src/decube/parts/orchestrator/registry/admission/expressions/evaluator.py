@@ -5,19 +5,23 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.cel.execution import run_metered
+from decube.parts.orchestrator.cel.execution import run_with_step_limit
 from decube.parts.orchestrator.cel.kubernetes.environment import (
     CALL_COST_MAX,
     COST_BUDGET,
     OUT_OF_BUDGET,
-    usable_message,
+    message_expression_result_or_empty,
 )
-from decube.parts.orchestrator.cel.kubernetes.mutations import to_json
+from decube.parts.orchestrator.cel.kubernetes.mutations import mutation_result_to_json
 from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
 from decube.parts.orchestrator.cel.language.types import DYN, struct
-from decube.parts.orchestrator.cel.language.values import CustomMap, EvaluationError, type_of
+from decube.parts.orchestrator.cel.language.values import (
+    EvaluationError,
+    MapWithCustomOperators,
+    type_of,
+)
 from decube.parts.orchestrator.registry.admission.expressions.authorization import (
-    authorizer_variables,
+    cel_authorizer_variables,
 )
 from decube.parts.orchestrator.registry.admission.expressions.compiler import (
     ExpressionCompiler,
@@ -60,7 +64,7 @@ class ExpressionEvaluator:
         self._guard = guard
         self._compiler = ExpressionCompiler(owner, variables, DYN if has_params else None)
 
-    def inputs_for(
+    def cel_variables_for_request(
         self,
         attributes: AdmissionAttributes,
         kind: ResourceKind,
@@ -77,7 +81,7 @@ class ExpressionEvaluator:
             "request": {**fields, "uid": "", "userInfo": user},
             "params": params,
             "namespaceObject": namespace,
-            **authorizer_variables(attributes, self._guard),
+            **cel_authorizer_variables(attributes, self._guard),
         }
 
     async def evaluate(
@@ -90,7 +94,9 @@ class ExpressionEvaluator:
         if not sources:
             return []
         try:
-            return await run_metered(partial(self._evaluate_all, sources, role, inputs))
+            return await run_with_step_limit(
+                partial(self._evaluate_within_cost_budget, sources, role, inputs)
+            )
         except CostLimitExceeded:
             return [ExpressionResult(error=OUT_OF_BUDGET)] * len(sources)
 
@@ -105,14 +111,16 @@ class ExpressionEvaluator:
         errors = list(dict.fromkeys(result.error for result in results if result.error))
         return not errors, f"[{', '.join(errors)}]" if len(errors) > 1 else "".join(errors)
 
-    def _evaluate_all(
+    def _evaluate_within_cost_budget(
         self, sources: Sequence[str], role: Role, inputs: Mapping[str, Value]
     ) -> list[ExpressionResult]:
         budget = _MATCH_CONDITIONS_BUDGET if role == "matchCondition" else COST_BUDGET
-        activation = _Activation(self._compiler.stored_variables(), inputs, budget)
+        activation = _LazyPolicyVariables(
+            self._compiler.compiled_policy_variables(), inputs, budget
+        )
         results = []
         for source in sources:
-            program = self._compiler.stored_program(source, role)
+            program = self._compiler.program_for_stored_expression(source, role)
             if isinstance(program, str):
                 results.append(ExpressionResult(error=f"compilation error: {program}"))
                 continue
@@ -122,24 +130,24 @@ class ExpressionEvaluator:
                     ExpressionResult(error=f"expression '{source}' resulted in error: {error}")
                 )
             else:
-                results.append(_convert_result(value, role))
+                results.append(_cel_value_to_expression_result(value, role))
         return results
 
 
-def _convert_result(value: Value, role: Role) -> ExpressionResult:
+def _cel_value_to_expression_result(value: Value, role: Role) -> ExpressionResult:
     if role == "message":
-        return ExpressionResult(usable_message(value))
+        return ExpressionResult(message_expression_result_or_empty(value))
     if role == "matchCondition" and type(value) is not bool:
         return ExpressionResult(error=f"must evaluate to bool but got {type_of(value).name}")
     if role not in ("applyConfiguration", "jsonPatch"):
         return ExpressionResult(value)
     try:
-        return ExpressionResult(to_json(value))
+        return ExpressionResult(mutation_result_to_json(value))
     except (EvaluationError, RecursionError) as error:
         return ExpressionResult(error=str(error))
 
 
-class _Activation(CustomMap):
+class _LazyPolicyVariables(MapWithCustomOperators):
     """A policy's CEL `variables` map: evaluates each variable lazily, within a cost budget."""
 
     cel_type = struct("kubernetes.variables")

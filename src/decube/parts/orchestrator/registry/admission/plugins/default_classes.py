@@ -8,8 +8,8 @@ from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASS
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.volumes import (
     DEFAULT_STORAGE_CLASS_ANNOTATIONS,
-    default_class_name,
     needs_default_storage_class,
+    newest_default_class_name,
 )
 from decube.parts.orchestrator.registry.strategies.networking import INGRESS_CLASS_ANNOTATION
 
@@ -49,4 +49,4 @@ async def set_default_ingress_class(ingress: Ingress, listers: ObjectLister | No
 async def _default_class_name(kind: ResourceKind, listers: ObjectLister | None) -> str:
     """Return the name of the newest default StorageClass or IngressClass, or "" if none."""
     classes = [] if listers is None else await listers.list_objects(kind)
-    return default_class_name(classes, _DEFAULT_ANNOTATIONS[kind])
+    return newest_default_class_name(classes, _DEFAULT_ANNOTATIONS[kind])

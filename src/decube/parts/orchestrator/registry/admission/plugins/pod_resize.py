@@ -30,7 +30,7 @@ async def validate_resize_fits_node(pod: Pod, listers: ObjectLister | None) -> N
         raise forbidden(PODS, name_of(pod), f'node "{node_name}" not found')
     if (system := labels_of(node).get(LABEL_OS, "linux")) != "linux":
         reason = f'pod resize is only supported on linux nodes, node "{node_name}" is "{system}"'
-        raise _rejection(pod, "UnsupportedPlatform", reason)
+        raise _resize_forbidden_error(pod, "UnsupportedPlatform", reason)
     allocatable = parse_resources(node.get("status", {}).get("allocatable"))
     requests, offered = map(
         resource_quantities_as_integers, (pod_requests(pod["spec"]), allocatable)
@@ -42,10 +42,10 @@ async def validate_resize_fits_node(pod: Pod, listers: ObjectLister | None) -> N
     ]
     if shortages:
         reason = f"node didn't have enough allocatable resources: {'; '.join(shortages)}"
-        raise _rejection(pod, "NodeCapacity", reason)
+        raise _resize_forbidden_error(pod, "NodeCapacity", reason)
 
 
-def _rejection(pod: Pod, cause: str, reason: str) -> StatusError:
+def _resize_forbidden_error(pod: Pod, cause: str, reason: str) -> StatusError:
     """Return the 403 error for a pod resize, with a `cause` that a vertical autoscaler can read."""
     error = forbidden(PODS, name_of(pod), reason)
     error.details["causes"] = [{"reason": cause}]

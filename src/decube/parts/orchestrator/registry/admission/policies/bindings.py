@@ -57,7 +57,7 @@ class PolicyWithBindings(Generic[PolicyT, BindingT]):
         """The name of the policy."""
         return name_of(self.source)
 
-    def counts_failure(self, error: str) -> bool:
+    def should_fail_on_error(self, error: str) -> bool:
         """Return whether a policy error fails the request: `failurePolicy` is not `Ignore`.
 
         Logs the first ignored error, so that a policy does not stop working unnoticed.
@@ -109,10 +109,10 @@ def _join_policies_with_bindings(
         if bound:
             constraints = policy["spec"]["matchConstraints"]
             matcher = RequestMatcher(constraints.get("resourceRules") or (), constraints)
-            yield PolicyWithBindings(policy, matcher, bound, _new_evaluator(policy, guard))
+            yield PolicyWithBindings(policy, matcher, bound, _new_cel_evaluator(policy, guard))
 
 
-def _new_evaluator(policy: AnyPolicy, guard: Guard) -> ExpressionEvaluator:
+def _new_cel_evaluator(policy: AnyPolicy, guard: Guard) -> ExpressionEvaluator:
     from decube.parts.orchestrator.registry.admission.expressions.evaluator import (  # noqa: PLC0415 - only policies need CEL
         ExpressionEvaluator,
     )

@@ -195,7 +195,9 @@ class MutatingPolicyDispatcher:
             attributes, invocation.kind, self._listers.converter
         )
         expressions = invocation.policy.expressions
-        return expressions.inputs_for(converted, invocation.kind, invocation.params, namespace)
+        return expressions.cel_variables_for_request(
+            converted, invocation.kind, invocation.params, namespace
+        )
 
     async def _object_after_mutation(
         self, invocation: _PolicyInvocation, mutation: Mutation, attributes: AdmissionAttributes
@@ -224,7 +226,7 @@ def _add_policy_failure(
     failures: list[_Failure], policy: _Policy, binding: str, message: str, reason: Reason
 ) -> None:
     """Record the failure of a policy, unless its `failurePolicy` is `Ignore`."""
-    if policy.counts_failure(message):
+    if policy.should_fail_on_error(message):
         source = f"policy '{policy.name}' with binding '{binding}'"
         failures.append((f"{source} denied request: {message}", reason))
 

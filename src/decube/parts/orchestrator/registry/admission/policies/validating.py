@@ -83,7 +83,9 @@ class ValidatingPolicyDispatcher:
         try:
             params = await collect_policy_params(policy.source, binding, attributes, self._listers)
         except BindingMisconfigured as error:
-            errors = _violations_of_errors(policy, [f"failed to configure binding: {error}"])
+            errors = _evaluation_errors_to_violations(
+                policy, [f"failed to configure binding: {error}"]
+            )
             return [violation._replace(always_denies=True) for violation in errors]
         converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)
         namespace = None
@@ -91,7 +93,7 @@ class ValidatingPolicyDispatcher:
             namespace = await require_namespace_object(attributes, self._listers)
         violations = []
         for param in params:
-            inputs = policy.expressions.inputs_for(converted, kind, param, namespace)
+            inputs = policy.expressions.cel_variables_for_request(converted, kind, param, namespace)
             violations += await _evaluate_policy(policy, inputs)
         return violations
 
@@ -101,7 +103,7 @@ async def _evaluate_policy(policy: _Policy, inputs: dict[str, Any]) -> list[_Pol
     spec, expressions = policy.source["spec"], policy.expressions
     is_match, error = await expressions.match(spec.get("matchConditions") or (), inputs)
     if not is_match:
-        return _violations_of_errors(policy, [error])
+        return _evaluation_errors_to_violations(policy, [error])
     rules = spec.get("validations") or ()
     results = await expressions.evaluate(
         [rule["expression"] for rule in rules], "validation", inputs
@@ -120,12 +122,14 @@ async def _evaluate_policy(policy: _Policy, inputs: dict[str, Any]) -> list[_Pol
     violations = []
     for rule, error in failed:
         if error:
-            violations += _violations_of_errors(policy, [error])
+            violations += _evaluation_errors_to_violations(policy, [error])
         else:
             message = messages.get(rule.get("messageExpression") or "")
-            violations.append(_build_violation(rule, message.value if message else ""))
+            violations.append(
+                _violation_for_failed_validation(rule, message.value if message else "")
+            )
     errors = await _log_audit_annotations(policy, inputs)
-    return list(dict.fromkeys([*violations, *_violations_of_errors(policy, errors)]))
+    return list(dict.fromkeys([*violations, *_evaluation_errors_to_violations(policy, errors)]))
 
 
 async def _log_audit_annotations(policy: _Policy, inputs: dict[str, Any]) -> list[str]:
@@ -140,12 +144,14 @@ async def _log_audit_annotations(policy: _Policy, inputs: dict[str, Any]) -> lis
     return [result.error for result in results]
 
 
-def _violations_of_errors(policy: _Policy, errors: list[str]) -> list[_PolicyViolation]:
+def _evaluation_errors_to_violations(policy: _Policy, errors: list[str]) -> list[_PolicyViolation]:
     """Convert CEL evaluation errors to policy violations, unless `failurePolicy` is `Ignore`."""
-    return [_PolicyViolation(error) for error in errors if error and policy.counts_failure(error)]
+    return [
+        _PolicyViolation(error) for error in errors if error and policy.should_fail_on_error(error)
+    ]
 
 
-def _build_violation(rule: Validation, message: str) -> _PolicyViolation:
+def _violation_for_failed_validation(rule: Validation, message: str) -> _PolicyViolation:
     """Describe a failed validation by its `messageExpression`, `message` or expression."""
     detail = message or (rule.get("message") or "").strip()
     detail = detail or f"failed expression: {rule['expression'].strip()}"

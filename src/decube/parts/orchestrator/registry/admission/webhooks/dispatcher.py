@@ -128,7 +128,8 @@ class WebhookDispatcher:
         if webhook.expressions is None:
             return kind, converted
         is_match, error = await webhook.expressions.match(
-            webhook.source["matchConditions"], webhook.expressions.inputs_for(converted, kind)
+            webhook.source["matchConditions"],
+            webhook.expressions.cel_variables_for_request(converted, kind),
         )
         if error and not webhook.fails_open:
             raise forbidden(attributes.kind, attributes.name, error)
@@ -243,7 +244,9 @@ class _WebhookLister:
                     (name_of(configuration), index),
                     source,
                     RequestMatcher(source.get("rules") or (), source),
-                    self._new_evaluator(source["name"]) if source.get("matchConditions") else None,
+                    self._new_match_condition_evaluator(source["name"])
+                    if source.get("matchConditions")
+                    else None,
                 )
                 for configuration in configurations
                 for index, source in enumerate(configuration.get("webhooks") or ())
@@ -251,7 +254,7 @@ class _WebhookLister:
             self._configurations = configurations
         return self._webhooks
 
-    def _new_evaluator(self, name: str) -> ExpressionEvaluator:
+    def _new_match_condition_evaluator(self, name: str) -> ExpressionEvaluator:
         from decube.parts.orchestrator.registry.admission.expressions.evaluator import (  # noqa: PLC0415 - only conditions need CEL
             ExpressionEvaluator,
         )

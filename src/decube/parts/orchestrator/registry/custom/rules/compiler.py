@@ -8,14 +8,14 @@ from decube.parts.orchestrator.cel.kubernetes.environment import (
     BASE_ENVIRONMENT,
     UNTYPED_ENVIRONMENT,
 )
-from decube.parts.orchestrator.cel.kubernetes.schema_types import SchemaNode
+from decube.parts.orchestrator.cel.kubernetes.schema_types import CelSchemaNode
 from decube.parts.orchestrator.cel.language.program import (
-    CheckedExpression,
     Program,
-    check_expression,
+    TypeCheckedExpression,
+    parse_and_type_check,
 )
 from decube.parts.orchestrator.cel.language.syntax import CompileError
-from decube.parts.orchestrator.cel.language.types import BOOL, DYN, STRING, optional_of
+from decube.parts.orchestrator.cel.language.types import BOOL, DYN, STRING, optional_type_of
 from decube.parts.orchestrator.cel.language.values import EvaluationError
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import VALIDATIONS
 
@@ -40,8 +40,8 @@ class InvalidExpression(Exception):
 
 
 def compile_expression(
-    rule: Object, field: str, schema: SchemaNode | None
-) -> tuple[CheckedExpression, Program]:
+    rule: Object, field: str, schema: CelSchemaNode | None
+) -> tuple[TypeCheckedExpression, Program]:
     """Compile a CRD validation rule's `rule` or `messageExpression`. Raises `InvalidExpression`.
 
     Like `compileRule`. Without a schema, `self` is `dyn`, and the result may have any type.
@@ -50,10 +50,10 @@ def compile_expression(
     self_type = DYN if schema is None else schema.type
     if self_type is None:
         raise InvalidExpression("compilation failed: rules need a schema with a type")
-    old_type = optional_of(self_type) if rule.get("optionalOldSelf") else self_type
+    old_type = optional_type_of(self_type) if rule.get("optionalOldSelf") else self_type
     environment = UNTYPED_ENVIRONMENT if schema is None else BASE_ENVIRONMENT
     try:
-        checked = check_expression(
+        checked = parse_and_type_check(
             rule[field], environment.with_variables({"self": self_type, "oldSelf": old_type})
         )
         if schema is not None and checked.root.type != result_type:
@@ -65,19 +65,19 @@ def compile_expression(
         raise InvalidExpression(f"{program} instantiation failed: {error}") from error
 
 
-class StoredExpression(NamedTuple):
+class CompiledRuleExpression(NamedTuple):
     """A compiled CEL expression of a CRD. After a compile `error`, `program` is untyped or None."""
 
     program: Program | None
     error: str = ""
 
 
-class StoredRule(NamedTuple):
+class CompiledValidationRule(NamedTuple):
     """A compiled entry of `x-kubernetes-validations`."""
 
     source: Object
-    condition: StoredExpression
-    message: StoredExpression
+    condition: CompiledRuleExpression
+    message: CompiledRuleExpression
 
 
 class RuleCompiler:
@@ -85,30 +85,39 @@ class RuleCompiler:
 
     def __init__(self, root: StructuralSchema) -> None:
         self.root = root
-        self._compiled: dict[StructuralSchema, tuple[SchemaNode, list[StoredRule]]] = {}
+        self._compiled: dict[
+            StructuralSchema, tuple[CelSchemaNode, list[CompiledValidationRule]]
+        ] = {}
 
-    def rules_of(self, schema: StructuralSchema) -> tuple[SchemaNode, list[StoredRule]]:
+    def compile_rules_of_schema(
+        self, schema: StructuralSchema
+    ) -> tuple[CelSchemaNode, list[CompiledValidationRule]]:
         """Return a schema node's CEL type information and its compiled validation rules."""
         if schema not in self._compiled:
-            node = SchemaNode(schema.source, is_root=schema is self.root)
+            node = CelSchemaNode(schema.source, is_root=schema is self.root)
             self._compiled[schema] = (
                 node,
                 [
-                    StoredRule(rule, *(_compile_stored(rule, field, node) for field in _FIELDS))
+                    CompiledValidationRule(
+                        rule,
+                        *(_compile_with_untyped_fallback(rule, field, node) for field in _FIELDS),
+                    )
                     for rule in schema.source[VALIDATIONS]
                 ],
             )
         return self._compiled[schema]
 
 
-def _compile_stored(rule: Object, field: str, schema: SchemaNode) -> StoredExpression:
+def _compile_with_untyped_fallback(
+    rule: Object, field: str, schema: CelSchemaNode
+) -> CompiledRuleExpression:
     """Compile a CEL expression of a stored CRD, retrying without type checks if that fails."""
     if not rule.get(field):
-        return StoredExpression(None)
+        return CompiledRuleExpression(None)
     try:
-        return StoredExpression(compile_expression(rule, field, schema)[1])
+        return CompiledRuleExpression(compile_expression(rule, field, schema)[1])
     except InvalidExpression as error:
         try:
-            return StoredExpression(compile_expression(rule, field, None)[1], str(error))
+            return CompiledRuleExpression(compile_expression(rule, field, None)[1], str(error))
         except InvalidExpression:
-            return StoredExpression(None, str(error))
+            return CompiledRuleExpression(None, str(error))

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.cel.language.meter import spend
+from decube.parts.orchestrator.cel.language.meter import spend_steps
 from decube.parts.orchestrator.cel.language.values import equals
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
 
-class Correlation:
+class OldAndNewValue:
     """The new and old value of a custom resource's field, with its schema, for ratcheting."""
 
     __slots__ = ("_is_unchanged", "new", "old", "schema")
@@ -29,45 +29,47 @@ class Correlation:
     def is_unchanged(self) -> bool:
         """Return whether the new value equals the old one and has no unknown fields."""
         if self._is_unchanged is None:
-            self._is_unchanged = self._compare()
+            self._is_unchanged = self._deep_equal_to_old_value()
         return self._is_unchanged
 
-    def _compare(self) -> bool:
+    def _deep_equal_to_old_value(self) -> bool:
         new, old = self.new, self.old
         if type(new) is not type(old):
             return False
         if isinstance(new, dict):
-            spend(10 * len(new))
+            spend_steps(10 * len(new))
             return new.keys() == old.keys() and all(
                 (child := self.schema.field_schema(name))
-                and Correlation(value, old[name], child).is_unchanged()
+                and OldAndNewValue(value, old[name], child).is_unchanged()
                 for name, value in new.items()
             )
         items = self.schema.items
-        if not isinstance(new, list) or items is None or not _map_keys(self.schema):
+        if not isinstance(new, list) or items is None or not _list_map_key_names(self.schema):
             return equals(new, old)
         return len(new) == len(old) and all(
-            Correlation(item, old_item, items).is_unchanged()
-            for item, old_item in zip(new, old_items(new, old, self.schema), strict=True)
+            OldAndNewValue(item, old_item, items).is_unchanged()
+            for item, old_item in zip(
+                new, match_old_list_items_by_key(new, old, self.schema), strict=True
+            )
         )
 
 
-def old_items(
+def match_old_list_items_by_key(
     items: list[JsonValue], old: JsonValue, schema: StructuralSchema
 ) -> Iterator[JsonValue]:
     """Yield for each new list item the old item with the same list map keys, or None."""
-    keys = _map_keys(schema)
+    keys = _list_map_key_names(schema)
     candidates = old if keys and isinstance(old, list) else []
-    spend(10 * (len(items) + len(candidates)))
-    by_key = {_key_of(item, keys): item for item in reversed(candidates)}
+    spend_steps(10 * (len(items) + len(candidates)))
+    by_key = {_list_item_key_values(item, keys): item for item in reversed(candidates)}
     for item in items:
-        yield by_key.get(key) if by_key and (key := _key_of(item, keys)) else None
+        yield by_key.get(key) if by_key and (key := _list_item_key_values(item, keys)) else None
 
 
-def _map_keys(schema: StructuralSchema) -> list[str]:
+def _list_map_key_names(schema: StructuralSchema) -> list[str]:
     return schema.source.get("x-kubernetes-list-map-keys") or []
 
 
-def _key_of(item: JsonValue, keys: list[str]) -> tuple[JsonValue, ...]:
+def _list_item_key_values(item: JsonValue, keys: list[str]) -> tuple[JsonValue, ...]:
     values = tuple(item.get(key) for key in keys) if isinstance(item, dict) else ()
     return values if all(isinstance(value, (str, int, float)) for value in values) else ()

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.documents.limits import shorten_for_message
-from decube.parts.orchestrator.cel.kubernetes.schema_types import REQUEST_BYTES_MAX, SchemaNode
+from decube.parts.orchestrator.cel.kubernetes.schema_types import REQUEST_BYTES_MAX, CelSchemaNode
 from decube.parts.orchestrator.cel.language.costs import UNBOUNDED
 from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
@@ -18,7 +18,7 @@ from decube.parts.orchestrator.registry.custom.rules.compiler import (
     RuleCompiler,
     compile_expression,
 )
-from decube.parts.orchestrator.registry.custom.rules.validator import RuleValidator
+from decube.parts.orchestrator.registry.custom.rules.validator import CelRuleValidator
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import VALIDATIONS
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ _PRECISE_FACTOR_MAX: Final = 1.5
 _SHOWN_FACTOR_MAX: Final = 100
 
 
-class _SchemaPart(NamedTuple):
+class _SubschemaWithPath(NamedTuple):
     """A node of a CRD's schema, with its path and maximum cardinality (None: unbounded)."""
 
     path: str
@@ -44,26 +44,26 @@ class _SchemaPart(NamedTuple):
     """The path of the first list above it whose items have no old values, or ""."""
 
 
-def find_rule_errors(root: StructuralSchema, path: str) -> FieldErrorList:
+def find_cel_rule_errors(root: StructuralSchema, path: str) -> FieldErrorList:
     """Return the errors of a CRD schema's CEL rules, and of the defaults that violate them."""
-    checker = _RuleChecker(root)
-    parts = list(_parts_with_rules(_SchemaPart(path, root, 1, "")))
+    checker = _CelRuleCompileAndCostChecker(root)
+    parts = list(_subschemas_with_cel_rules(_SubschemaWithPath(path, root, 1, "")))
     try:
         for part in parts:
-            checker.check_rules(part)
+            checker.compile_and_check_cel_rules(part)
     except CostLimitExceeded:
         checker.errors.forbidden(path, "the rules are too long to compile: shorten or remove some")
-    checker.check_total_cost(path)
+    checker.check_schema_cel_cost_limit(path)
     if checker.errors:
         return checker.errors
-    validator = RuleValidator(RuleCompiler(root))
+    validator = CelRuleValidator(RuleCompiler(root))
     for part in parts:
         if part.schema.default is not None and ".additionalProperties" not in part.path:
-            validator.validate_default(f"{part.path}.default", part.schema)
+            validator.validate_schema_default(f"{part.path}.default", part.schema)
     return validator.errors
 
 
-def _parts_with_rules(part: _SchemaPart) -> Iterator[_SchemaPart]:
+def _subschemas_with_cel_rules(part: _SubschemaWithPath) -> Iterator[_SubschemaWithPath]:
     """Yield each schema node that has CEL validation rules, or a descendant with such rules."""
     path, schema, count_max, uncorrelatable = part
     if not schema.has_cel_rules:
@@ -81,12 +81,12 @@ def _parts_with_rules(part: _SchemaPart) -> Iterator[_SchemaPart]:
         if source.get("x-kubernetes-list-type") != "map":
             uncorrelatable = uncorrelatable or path
     for step, child in children.items():
-        yield from _parts_with_rules(
-            _SchemaPart(f"{path}.{step}", child, count_max, uncorrelatable)
+        yield from _subschemas_with_cel_rules(
+            _SubschemaWithPath(f"{path}.{step}", child, count_max, uncorrelatable)
         )
 
 
-class _RuleChecker:
+class _CelRuleCompileAndCostChecker:
     """Compiles the CEL rules of a CRD's schema, and checks their estimated cost against limits."""
 
     def __init__(self, root: StructuralSchema) -> None:
@@ -94,18 +94,18 @@ class _RuleChecker:
         self._costs: dict[str, int] = {}
         self.errors = FieldErrorList()
 
-    def check_rules(self, part: _SchemaPart) -> None:
+    def compile_and_check_cel_rules(self, part: _SubschemaWithPath) -> None:
         if not (rules := part.schema.source.get(VALIDATIONS)):
             return
-        schema = SchemaNode(part.schema.source, is_root=part.schema is self._root)
+        schema = CelSchemaNode(part.schema.source, is_root=part.schema is self._root)
         count_max = part.count_max
         if count_max is None:
-            count_max = REQUEST_BYTES_MAX // (schema.min_bytes() + 1)
+            count_max = REQUEST_BYTES_MAX // (schema.min_serialized_size() + 1)
         for index, rule in enumerate(rules):
             path = f"{part.path}.{VALIDATIONS}[{index}]"
-            variables = self._check_expression(rule, "rule", path, schema, count_max)
+            variables = self._compile_and_check_cost(rule, "rule", path, schema, count_max)
             if variables is not None and rule.get("messageExpression"):
-                self._check_expression(rule, "messageExpression", path, schema, 1)
+                self._compile_and_check_cost(rule, "messageExpression", path, schema, 1)
             if "oldSelf" not in (variables or ()):
                 if (value := rule.get("optionalOldSelf")) is not None:
                     detail = "may not be set if oldSelf is not used in rule"
@@ -116,25 +116,28 @@ class _RuleChecker:
                     f"{path}.rule", rule["rule"], f"{detail} {part.uncorrelatable_path}"
                 )
 
-    def _check_expression(
-        self, rule: Object, field: str, rule_path: str, schema: SchemaNode, count_max: int
+    def _compile_and_check_cost(
+        self, rule: Object, field: str, rule_path: str, schema: CelSchemaNode, count_max: int
     ) -> frozenset[str] | None:
         """Compile a CEL expression and check its cost. Return its variables, None if invalid."""
         path = f"{rule_path}.{field}"
         try:
             checked, program = compile_expression(rule, field, schema)
         except InvalidExpression as error:
-            self.errors.invalid(path, _as_internal_rule(rule), str(error))
+            self.errors.invalid(path, _rule_with_go_field_names(rule), str(error))
             return None
-        cost = min(checked.estimate_cost(schema.size_of_path) * count_max, UNBOUNDED)
+        cost = min(checked.estimate_cost(schema.size_range_at_field_path) * count_max, UNBOUNDED)
         self._costs[path] = cost
         if cost > _EXPRESSION_COST_MAX:
             self.errors.forbidden(
-                path, _cost_message(f"estimated {field} cost", cost / _EXPRESSION_COST_MAX)
+                path,
+                _cost_budget_exceeded_message(
+                    f"estimated {field} cost", cost / _EXPRESSION_COST_MAX
+                ),
             )
         return program.variables
 
-    def check_total_cost(self, path: str) -> None:
+    def check_schema_cel_cost_limit(self, path: str) -> None:
         total = sum(self._costs.values())
         if total <= _SCHEMA_COST_MAX:
             return
@@ -145,10 +148,10 @@ class _RuleChecker:
                 detail = f"contributed to estimated rule cost total exceeding cost limit {scope}"
                 self.errors.forbidden(rule_path, detail)
         name = f"{VALIDATIONS} estimated rule cost total {scope}"
-        self.errors.forbidden(path, _cost_message(name, total / _SCHEMA_COST_MAX))
+        self.errors.forbidden(path, _cost_budget_exceeded_message(name, total / _SCHEMA_COST_MAX))
 
 
-def _cost_message(name: str, factor: float) -> str:
+def _cost_budget_exceeded_message(name: str, factor: float) -> str:
     shown = f"{factor:f}x" if factor < _PRECISE_FACTOR_MAX else f"{factor:.1f}x"
     if factor > _SHOWN_FACTOR_MAX:
         shown = "more than 100x"
@@ -159,7 +162,7 @@ def _cost_message(name: str, factor: float) -> str:
     )
 
 
-def _as_internal_rule(rule: Object) -> Object:
+def _rule_with_go_field_names(rule: Object) -> Object:
     """Return a validation rule with Go's field names, as Kubernetes' error messages show it."""
     defaults = {
         "rule": "",

@@ -14,23 +14,29 @@ from decube.parts.orchestrator.cel.kubernetes.environment import (
     CALL_COST_MAX,
     COST_BUDGET,
     OUT_OF_BUDGET,
-    usable_message,
+    message_expression_result_or_empty,
 )
 from decube.parts.orchestrator.cel.kubernetes.schema_values import to_cel_value
-from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, spend
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, spend_steps
 from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, NONE, OptionalValue
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
-from decube.parts.orchestrator.registry.custom.rules.correlation import Correlation, old_items
+from decube.parts.orchestrator.registry.custom.rules.correlation import (
+    OldAndNewValue,
+    match_old_list_items_by_key,
+)
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import (
     VALIDATIONS,
     resolve_field_path,
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.cel.kubernetes.schema_types import SchemaNode
+    from decube.parts.orchestrator.cel.kubernetes.schema_types import CelSchemaNode
     from decube.parts.orchestrator.cel.language.values import Value
     from decube.parts.orchestrator.model.metadata import JsonValue, Object
-    from decube.parts.orchestrator.registry.custom.rules.compiler import RuleCompiler, StoredRule
+    from decube.parts.orchestrator.registry.custom.rules.compiler import (
+        CompiledValidationRule,
+        RuleCompiler,
+    )
     from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
 _ROOT_PATH: Final = "<nil>"
@@ -38,7 +44,7 @@ _STOPPED: Final = "no further validation rules will be run"
 _STEPS_PER_VALUE: Final = 50
 
 
-class _Field(NamedTuple):
+class _FieldUnderValidation(NamedTuple):
     """A custom resource's field to validate, with its path, schema, new and old value.
 
     `ratchet` has the old and new value of the field, or of its nearest ancestor with an old value.
@@ -48,18 +54,23 @@ class _Field(NamedTuple):
     schema: StructuralSchema
     value: JsonValue
     old: JsonValue
-    ratchet: Correlation | None
+    ratchet: OldAndNewValue | None
 
 
-class _ValidationStopped(Exception):
+class _CelCostLimitReached(Exception):
     """Validation stopped because the CEL rules exceeded a cost limit."""
 
 
-class _Variables(dict[str, "Value"]):
+class _SelfAndOldSelfVariables(dict[str, "Value"]):
     """The CEL variables `self` and `oldSelf`, converted from JSON when a rule first reads them."""
 
     def __init__(
-        self, field: _Field, schema: SchemaNode, *, is_optional: bool, is_untyped: bool
+        self,
+        field: _FieldUnderValidation,
+        schema: CelSchemaNode,
+        *,
+        is_optional: bool,
+        is_untyped: bool,
     ) -> None:
         self._field, self._schema = field, schema
         self._is_optional, self._is_untyped = is_optional, is_untyped
@@ -75,7 +86,7 @@ class _Variables(dict[str, "Value"]):
         return value
 
 
-class RuleValidator:
+class CelRuleValidator:
     """Evaluates a CRD's CEL rules within one cost budget, and collects errors and warnings."""
 
     def __init__(self, compiler: RuleCompiler) -> None:
@@ -93,53 +104,67 @@ class RuleValidator:
     def validate_object(self, item: Object, old: Object | None) -> None:
         """Evaluate the CRD's CEL validation rules on a new or updated custom resource."""
         root = self._compiler.root
-        self._validate(
-            _Field("", root, item, old, None if old is None else Correlation(item, old, root))
+        self._validate_within_cost_budget(
+            _FieldUnderValidation(
+                "", root, item, old, None if old is None else OldAndNewValue(item, old, root)
+            )
         )
 
-    def validate_default(self, path: str, schema: StructuralSchema) -> None:
+    def validate_schema_default(self, path: str, schema: StructuralSchema) -> None:
         """Evaluate the CEL rules on a schema's `default`, both with and without `oldSelf`."""
         error_count = len(self.errors)
-        self._validate(_Field(path, schema, schema.default, schema.default, None))
+        self._validate_within_cost_budget(
+            _FieldUnderValidation(path, schema, schema.default, schema.default, None)
+        )
         if len(self.errors) == error_count:
-            self._validate(_Field(path, schema, schema.default, None, None))
+            self._validate_within_cost_budget(
+                _FieldUnderValidation(path, schema, schema.default, None, None)
+            )
 
-    def _validate(self, field: _Field) -> None:
+    def _validate_within_cost_budget(self, field: _FieldUnderValidation) -> None:
         try:
-            self._walk(field)
+            self._validate_field_recursively(field)
         except CostLimitExceeded:
-            self._add_failure(field, OUT_OF_BUDGET)
-        except _ValidationStopped:
+            self._add_invalid_field_error(field, OUT_OF_BUDGET)
+        except _CelCostLimitReached:
             return
 
-    def _walk(self, field: _Field) -> None:
-        spend(_STEPS_PER_VALUE)
+    def _validate_field_recursively(self, field: _FieldUnderValidation) -> None:
+        spend_steps(_STEPS_PER_VALUE)
         path, schema, value, old, _ = field
         if value is not None and schema.source.get(VALIDATIONS):
-            self._evaluate_rules(field)
+            self._evaluate_cel_rules_of_field(field)
         if isinstance(value, dict):
             old_fields = old if isinstance(old, dict) else {}
-            spend(len(value))
+            spend_steps(len(value))
             for name, item in value.items():
                 if (child := schema.field_schema(name)) is not None and child.has_cel_rules:
                     step = f".{name}" if name in schema.property_schemas else f"[{name}]"
                     # A change of version must not go unnoticed.
                     ratchet = None if not path and name in ("apiVersion", "kind") else field.ratchet
                     child_path = shorten_for_message(f"{path}{step}".removeprefix("."))
-                    self._walk(_child_field(child_path, child, item, old_fields.get(name), ratchet))
+                    self._validate_field_recursively(
+                        _child_field_to_validate(
+                            child_path, child, item, old_fields.get(name), ratchet
+                        )
+                    )
         elif isinstance(value, list) and (child := schema.items) and child.has_cel_rules:
-            for index, old_item in enumerate(old_items(value, old, schema)):
-                self._walk(
-                    _child_field(f"{path}[{index}]", child, value[index], old_item, field.ratchet)
+            for index, old_item in enumerate(match_old_list_items_by_key(value, old, schema)):
+                self._validate_field_recursively(
+                    _child_field_to_validate(
+                        f"{path}[{index}]", child, value[index], old_item, field.ratchet
+                    )
                 )
 
-    def _evaluate_rules(self, field: _Field) -> None:
-        schema, rules = self._compiler.rules_of(field.schema)
-        variables: dict[tuple[bool, bool], _Variables] = {}
+    def _evaluate_cel_rules_of_field(self, field: _FieldUnderValidation) -> None:
+        schema, rules = self._compiler.compile_rules_of_schema(field.schema)
+        variables: dict[tuple[bool, bool], _SelfAndOldSelfVariables] = {}
 
-        def variables_for(*, is_optional: bool, is_untyped: bool) -> _Variables:
+        def self_and_old_self_variables(
+            *, is_optional: bool, is_untyped: bool
+        ) -> _SelfAndOldSelfVariables:
             if (key := (is_optional, is_untyped)) not in variables:
-                variables[key] = _Variables(
+                variables[key] = _SelfAndOldSelfVariables(
                     field, schema, is_optional=is_optional, is_untyped=is_untyped
                 )
             return variables[key]
@@ -148,64 +173,84 @@ class RuleValidator:
             program, compile_error = rule.condition
             is_optional = bool(rule.source.get("optionalOldSelf"))
             if program is None:
-                self._add_failure(field, f"rule compile error: {compile_error}")
+                self._add_invalid_field_error(field, f"rule compile error: {compile_error}")
                 continue
             if compile_error:
-                self._warn_about_untyped_rule(field, rule)
+                self._warn_rule_failed_type_check(field, rule)
             is_transition = "oldSelf" in program.variables
             if is_transition and field.old is None and not is_optional:
                 continue
-            bound = variables_for(is_optional=is_optional, is_untyped=bool(compile_error))
+            bound = self_and_old_self_variables(
+                is_optional=is_optional, is_untyped=bool(compile_error)
+            )
             value, error, cost = program.evaluate(bound, CALL_COST_MAX)
-            self._charge(field, cost, OUT_OF_BUDGET)
+            self._deduct_from_cost_budget(field, cost, OUT_OF_BUDGET)
             if error is not None:
                 self._add_evaluation_error(field, rule, error)
             elif value is not True:
-                bound = variables_for(is_optional=False, is_untyped=bool(rule.message.error))
+                bound = self_and_old_self_variables(
+                    is_optional=False, is_untyped=bool(rule.message.error)
+                )
                 is_ratcheted = not is_transition and field.ratchet and field.ratchet.is_unchanged()
                 errors = self._ratcheted if is_ratcheted else self.errors
-                _add_violation(errors, field, rule.source, self._message(field, rule, bound))
+                _add_failed_rule_error(
+                    errors, field, rule.source, self._failed_rule_message(field, rule, bound)
+                )
 
-    def _message(self, field: _Field, rule: StoredRule, variables: _Variables) -> str:
+    def _failed_rule_message(
+        self,
+        field: _FieldUnderValidation,
+        rule: CompiledValidationRule,
+        variables: _SelfAndOldSelfVariables,
+    ) -> str:
         """Return the error message of a failed CEL rule, preferring its `messageExpression`."""
-        default = rule.source.get("message", "").strip() or f"failed rule: {_rule_name(rule)}"
+        default = (
+            rule.source.get("message", "").strip()
+            or f"failed rule: {_rule_message_or_expression(rule)}"
+        )
         if rule.message.program is None:
             return default
         value, error, cost = rule.message.program.evaluate(variables, CALL_COST_MAX)
         problem = "messageExpression evaluation failed due to running out of cost budget"
-        self._charge(field, cost, f"{problem}, {_STOPPED}")
+        self._deduct_from_cost_budget(field, cost, f"{problem}, {_STOPPED}")
         if isinstance(error, CostLimitExceeded):
             source = json.dumps(rule.source["messageExpression"], ensure_ascii=False)
             problem = f"call cost exceeds limit for messageExpression: {source}"
-            self._add_failure(field, f"{_STOPPED} due to {problem}")
-            raise _ValidationStopped
-        return usable_message(value) or default
+            self._add_invalid_field_error(field, f"{_STOPPED} due to {problem}")
+            raise _CelCostLimitReached
+        return message_expression_result_or_empty(value) or default
 
-    def _charge(self, field: _Field, cost: int, detail: str) -> None:
+    def _deduct_from_cost_budget(
+        self, field: _FieldUnderValidation, cost: int, detail: str
+    ) -> None:
         self._budget -= cost
         if self._budget < 0:
-            self._add_failure(field, detail)
-            raise _ValidationStopped
+            self._add_invalid_field_error(field, detail)
+            raise _CelCostLimitReached
 
-    def _add_evaluation_error(self, field: _Field, rule: StoredRule, error: Exception) -> None:
-        name = _rule_name(rule)
+    def _add_evaluation_error(
+        self, field: _FieldUnderValidation, rule: CompiledValidationRule, error: Exception
+    ) -> None:
+        name = _rule_message_or_expression(rule)
         if isinstance(error, CostLimitExceeded):
-            self._add_failure(
+            self._add_invalid_field_error(
                 field, f"'{error}': {_STOPPED} due to call cost exceeds limit for rule: {name}"
             )
-            raise _ValidationStopped
+            raise _CelCostLimitReached
         if str(error).startswith(NO_SUCH_OVERLOAD):
             problem = (
                 "call arguments did not match a supported operator, function or macro signature"
             )
-            self._add_failure(field, f"'{error}': {problem} for rule: {name}")
+            self._add_invalid_field_error(field, f"'{error}': {problem} for rule: {name}")
         else:
-            self._add_failure(field, f"{error} evaluating rule: {name}")
+            self._add_invalid_field_error(field, f"{error} evaluating rule: {name}")
 
-    def _add_failure(self, field: _Field, detail: str) -> None:
+    def _add_invalid_field_error(self, field: _FieldUnderValidation, detail: str) -> None:
         self.errors.invalid(field.path or _ROOT_PATH, field.schema.source.get("type", ""), detail)
 
-    def _warn_about_untyped_rule(self, field: _Field, rule: StoredRule) -> None:
+    def _warn_rule_failed_type_check(
+        self, field: _FieldUnderValidation, rule: CompiledValidationRule
+    ) -> None:
         problem = rule.condition.error.partition("\n")[0]
         self._untyped.setdefault(
             problem,
@@ -214,24 +259,26 @@ class RuleValidator:
         )
 
 
-def _child_field(
+def _child_field_to_validate(
     path: str,
     schema: StructuralSchema,
     value: JsonValue,
     old: JsonValue,
-    parent: Correlation | None,
-) -> _Field:
+    parent: OldAndNewValue | None,
+) -> _FieldUnderValidation:
     has_own_ratchet = parent is not None and old is not None
-    return _Field(
-        path, schema, value, old, Correlation(value, old, schema) if has_own_ratchet else parent
+    return _FieldUnderValidation(
+        path, schema, value, old, OldAndNewValue(value, old, schema) if has_own_ratchet else parent
     )
 
 
-def _rule_name(rule: StoredRule) -> str:
+def _rule_message_or_expression(rule: CompiledValidationRule) -> str:
     return str(rule.source.get("message") or rule.source["rule"]).strip()
 
 
-def _add_violation(errors: FieldErrorList, field: _Field, rule: Object, detail: str) -> None:
+def _add_failed_rule_error(
+    errors: FieldErrorList, field: _FieldUnderValidation, rule: Object, detail: str
+) -> None:
     """Add the field error for a failed CEL rule, using the rule's `reason` and `fieldPath`."""
     suffix = resolve_field_path(rule.get("fieldPath", ""), field.schema.source)
     path = ".".join(filter(None, (field.path, suffix))) or _ROOT_PATH

@@ -16,8 +16,8 @@ from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorL
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.string_formats import (
     FORMAT_CHECKS,
-    compile_search_function,
-    normalized_format,
+    compile_regex_search,
+    normalize_format_name,
     regex_program_size,
 )
 
@@ -110,10 +110,10 @@ class SchemaValidator:
         elif len(value) < min_length:
             detail = f"{path} in body should be at least {min_length} chars long"
             self._errors.invalid(field, value, detail)
-        elif pattern and compile_search_function(pattern)(value) is None:
+        elif pattern and compile_regex_search(pattern)(value) is None:
             self._errors.invalid(field, value, f"{path} in body should match '{pattern}'")
         format_name = schema.get("format", "")
-        check = FORMAT_CHECKS.get(normalized_format(format_name))
+        check = FORMAT_CHECKS.get(normalize_format_name(format_name))
         if check is not None and not check(value):
             detail = f'{path} in body must be of type {format_name}: "{value}"'
             self._errors.wrong_type(field, value, detail)

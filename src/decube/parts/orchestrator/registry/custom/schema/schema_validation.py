@@ -23,8 +23,8 @@ from decube.parts.orchestrator.registry.custom.schema.structural import (
 )
 from decube.parts.orchestrator.validation.string_formats import (
     UNSUPPORTED_FORMATS,
-    compile_search_function,
-    normalized_format,
+    compile_regex_search,
+    normalize_format_name,
 )
 
 if TYPE_CHECKING:
@@ -114,7 +114,7 @@ def _validate_keywords_and_cel_rules(schema: Object, path: str, errors: FieldErr
         errors.forbidden(f"{path}.items", "items must be a schema object and not an array")
     validate_cel_rule_definitions(schema, path, errors)
     name = schema.get("format", "")
-    if normalized_format(name) in UNSUPPORTED_FORMATS:
+    if normalize_format_name(name) in UNSUPPORTED_FORMATS:
         errors.forbidden(f"{path}.format", f"this server does not support the format {name}")
 
 
@@ -217,7 +217,7 @@ def _validate_pattern_and_combinators(
     """Validate the `pattern`, `allOf`, `anyOf`, `oneOf` and `not` of a CRD's schema."""
     if pattern := schema.get("pattern"):
         try:
-            compile_search_function(pattern)
+            compile_regex_search(pattern)
         except ValueError as error:
             detail = f"must be a valid regular expression, but isn't: {error}"
             errors.invalid(f"{path}.pattern", pattern, detail)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.validation.string_formats import (
     FORMAT_CHECKS,
-    normalized_format,
+    normalize_format_name,
 )
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ _FORMATS_BY_TYPE: Final = {
 def schema_warnings(schema: Object) -> Iterator[str]:
     """Warn about unknown formats and about sets of objects or lists, in a valid schema."""
     known_formats = _FORMATS_BY_TYPE.get(schema.get("type", ""), frozenset())
-    if "format" in schema and normalized_format(schema["format"]) not in known_formats:
+    if "format" in schema and normalize_format_name(schema["format"]) not in known_formats:
         yield f'unrecognized format "{schema["format"]}"'
     items = schema.get("items")
     item_type = items.get("type") if isinstance(items, dict) else None

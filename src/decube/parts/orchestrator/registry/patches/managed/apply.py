@@ -214,7 +214,7 @@ def apply_with_client_side_migration(
     annotations = annotations_of(result.item)
     if not annotations.get(LAST_APPLIED_ANNOTATION):
         return result
-    annotations = {**annotations, LAST_APPLIED_ANNOTATION: _encode_last_applied(config)}
+    annotations = {**annotations, LAST_APPLIED_ANNOTATION: _encode_last_applied_annotation(config)}
     metadata = {**result.item["metadata"], "annotations": annotations}
     return ApplyResult({**result.item, "metadata": metadata}, result.entries)
 
@@ -257,7 +257,7 @@ def _fields_unchanged_since_last_apply(live: Object, shape: MergeSchema) -> Fiel
     return fields
 
 
-def _encode_last_applied(config: Object) -> str:
+def _encode_last_applied_annotation(config: Object) -> str:
     metadata = dict(config.get("metadata") or {})
     if annotations := metadata.get("annotations"):
         metadata["annotations"] = {

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     recursive_difference,
     union,
     union_all,
-    with_sorted_steps,
+    with_sorted_path_elements,
 )
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     diff_fields,
@@ -99,7 +99,7 @@ def sorted_managed_fields(managers: Managers) -> list[ManagedEntry]:
     """Return `managedFields` entries in the order in which Kubernetes stores them."""
     return sorted(
         (
-            {**entry, "fieldsV1": with_sorted_steps(entry["fieldsV1"])}
+            {**entry, "fieldsV1": with_sorted_path_elements(entry["fieldsV1"])}
             for entry in managers.values()
         ),
         key=lambda entry: (
@@ -156,7 +156,9 @@ def set_managed_fields_on_create(
     if fields := _field_set_of_new_object(
         without_unmanaged_fields(item), object_type, writer.ignored
     ):
-        metadata["managedFields"] = [writer.managed_fields_entry(UPDATE, with_sorted_steps(fields))]
+        metadata["managedFields"] = [
+            writer.managed_fields_entry(UPDATE, with_sorted_path_elements(fields))
+        ]
 
 
 def _field_set_of_new_object(

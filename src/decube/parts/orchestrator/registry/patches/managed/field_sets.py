@@ -110,7 +110,7 @@ def _normalize_fields_v1_leaf(node: FieldSet) -> FieldSet:
     return MEMBER if node == _EXPLICIT_MEMBER else node
 
 
-def with_sorted_steps(fields: FieldSet) -> FieldSet:
+def with_sorted_path_elements(fields: FieldSet) -> FieldSet:
     """Return a `FieldsV1` set with its keys sorted as in Go, since clients compare the bytes."""
     ordered: FieldSet = msgspec.to_builtins(fields, order="sorted")
     return ordered

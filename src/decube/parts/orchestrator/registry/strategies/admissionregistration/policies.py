@@ -67,7 +67,7 @@ class ValidatingAdmissionPolicyStrategy(AdmissionConfigurationStrategy[Validatin
             errors.required("spec.validations", detail)
             errors.required("spec.auditAnnotations", detail)
         for index, rule in enumerate(spec.get("validations") or ()):
-            _validate_validation_rule(rule, f"spec.validations[{index}]", errors)
+            _validate_policy_validation(rule, f"spec.validations[{index}]", errors)
         _validate_audit_annotations(policy, errors)
 
 
@@ -100,7 +100,7 @@ class ValidatingAdmissionPolicyBindingStrategy(
             errors.required(path, "at least one validation action is required")
 
 
-def _validate_validation_rule(rule: Validation, path: str, errors: FieldErrorList) -> None:
+def _validate_policy_validation(rule: Validation, path: str, errors: FieldErrorList) -> None:
     if not (rule.get("expression") or "").strip():
         errors.required(f"{path}.expression", "expression is not specified")
     for name in ("messageExpression", "message"):
@@ -223,7 +223,7 @@ def _validate_common_policy_fields(spec: _PolicySpec, errors: FieldErrorList) ->
             errors.required("spec.matchConstraints.resourceRules")
     validate_match_conditions(spec.get("matchConditions") or (), "spec.matchConditions", errors)
     for index, variable in enumerate(spec.get("variables") or ()):
-        _validate_variable(variable, f"spec.variables[{index}]", errors)
+        _validate_policy_variable(variable, f"spec.variables[{index}]", errors)
 
 
 def _validate_common_binding_fields(spec: _BindingSpec, errors: FieldErrorList) -> None:
@@ -242,7 +242,7 @@ def _validate_match_resources(match: MatchResources, path: str, errors: FieldErr
             validate_rule_with_operations(rule, f"{path}.{name}[{index}]", errors)
 
 
-def _validate_variable(variable: Variable, path: str, errors: FieldErrorList) -> None:
+def _validate_policy_variable(variable: Variable, path: str, errors: FieldErrorList) -> None:
     name = variable.get("name") or ""
     if not name.strip():
         errors.required(f"{path}.name", "name is not specified")

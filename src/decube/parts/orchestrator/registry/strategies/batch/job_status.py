@@ -32,42 +32,48 @@ _PREREQUISITES: Final = {"Failed": "FailureTarget", "Complete": "SuccessCriteria
 def validate_job_status_transition(job: Job, old: Job, errors: FieldErrorList) -> None:
     """Validate that a Job's new status is consistent, and reverts no terminal state."""
     spec, status, old_status = job["spec"], job["status"], old.get("status", {})
-    _validate_conditions(status, old_status, errors)
-    _validate_times(spec, status, old_status, errors)
+    _validate_job_conditions(status, old_status, errors)
+    _validate_start_and_completion_time(spec, status, old_status, errors)
     _validate_pod_counts(spec, status, old_status, errors)
     _validate_uncounted_pods(status, errors)
-    _validate_indexes(spec, status, errors)
+    _validate_completed_failed_indexes(spec, status, errors)
 
 
-def _true_conditions(status: JobStatus) -> set[str]:
+def _true_condition_types(status: JobStatus) -> set[str]:
     return {item["type"] for item in status.get("conditions", ()) if item["status"] == "True"}
 
 
-def _is_finished(status: JobStatus) -> bool:
-    return not _true_conditions(status).isdisjoint(_PREREQUISITES)
+def _is_job_finished(status: JobStatus) -> bool:
+    return not _true_condition_types(status).isdisjoint(_PREREQUISITES)
 
 
-def _validate_conditions(status: JobStatus, old_status: JobStatus, errors: FieldErrorList) -> None:
-    def reject(detail: str) -> None:
+def _validate_job_conditions(
+    status: JobStatus, old_status: JobStatus, errors: FieldErrorList
+) -> None:
+    def add_conditions_error(detail: str) -> None:
         errors.invalid(_CONDITIONS, OMITTED, detail)
 
-    types, old_types = _true_conditions(status), _true_conditions(old_status)
+    types, old_types = _true_condition_types(status), _true_condition_types(old_status)
     for first, second in _CONTRADICTIONS:
         if {first, second} <= types:
-            reject(f"cannot set {first}=True and {second}=true conditions")
+            add_conditions_error(f"cannot set {first}=True and {second}=true conditions")
     for name, prerequisite in _PREREQUISITES.items():
         if name in types and prerequisite not in types:
-            reject(f"cannot set {name}=True condition without the {prerequisite}=true condition")
+            add_conditions_error(
+                f"cannot set {name}=True condition without the {prerequisite}=true condition"
+            )
     for name in _TERMINAL:
         if name in old_types - types:
-            reject(f"cannot disable the terminal {name}=True condition")
+            add_conditions_error(f"cannot disable the terminal {name}=True condition")
     if "SuccessCriteriaMet" in old_types - types:
-        reject("cannot disable the SuccessCriteriaMet=True condition")
+        add_conditions_error("cannot disable the SuccessCriteriaMet=True condition")
     if "Complete" in old_types and "SuccessCriteriaMet" in types - old_types:
-        reject("cannot set SuccessCriteriaMet=True for Job already has Complete=true conditions")
+        add_conditions_error(
+            "cannot set SuccessCriteriaMet=True for Job already has Complete=true conditions"
+        )
 
 
-def _validate_times(
+def _validate_start_and_completion_time(
     spec: JobSpec, status: JobStatus, old_status: JobStatus, errors: FieldErrorList
 ) -> None:
     start, end, path = (
@@ -75,7 +81,7 @@ def _validate_times(
         status.get("completionTime"),
         "status.completionTime",
     )
-    is_complete = "Complete" in _true_conditions(status)
+    is_complete = "Complete" in _true_condition_types(status)
     if end and not is_complete:
         errors.invalid(
             path, end, "cannot set completionTime when there is no Complete=True condition"
@@ -87,10 +93,14 @@ def _validate_times(
     if end and old_status.get("completionTime") not in (None, end):
         errors.invalid(path, end, IMMUTABLE)
     is_suspended = spec.get("suspend")
-    if _is_finished(status) and not start and not (is_suspended and spec.get("completions") == 0):
+    if (
+        _is_job_finished(status)
+        and not start
+        and not (is_suspended and spec.get("completions") == 0)
+    ):
         errors.required("status.startTime", "startTime is required for finished job")
     is_resuming = (
-        "Suspended" in _true_conditions(old_status)
+        "Suspended" in _true_condition_types(old_status)
         and find_condition(status.get("conditions"), "Suspended").get("status") == "False"
     )
     if old_status.get("startTime") not in (None, start) and not is_suspended and not is_resuming:
@@ -101,7 +111,7 @@ def _validate_pod_counts(
     spec: JobSpec, status: JobStatus, old_status: JobStatus, errors: FieldErrorList
 ) -> None:
     counts, old_counts = cast("Object", status), cast("Object", old_status)
-    for name in ("active", "terminating") if _is_finished(status) else ():
+    for name in ("active", "terminating") if _is_job_finished(status) else ():
         if counts.get(name, 0) > 0:
             errors.invalid(f"status.{name}", counts[name], f"{name}>0 is invalid for finished job")
     if "ready" in status and status["ready"] > status.get("active", 0):
@@ -125,11 +135,13 @@ def _validate_uncounted_pods(status: JobStatus, errors: FieldErrorList) -> None:
             elif uid in seen:
                 errors.duplicate(f"{path}.{name}[{index}]", uid)
             seen.add(uid)
-    if seen and _is_finished(status):
+    if seen and _is_job_finished(status):
         errors.invalid(path, uncounted, "must be empty for finished job")
 
 
-def _validate_indexes(spec: JobSpec, status: JobStatus, errors: FieldErrorList) -> None:
+def _validate_completed_failed_indexes(
+    spec: JobSpec, status: JobStatus, errors: FieldErrorList
+) -> None:
     completed, failed = status.get("completedIndexes", ""), status.get("failedIndexes", "")
     if completed and spec.get("completionMode") != "Indexed":
         detail = "cannot set non-empty completedIndexes when non-indexed completion mode"
@@ -144,7 +156,7 @@ def _validate_indexes(spec: JobSpec, status: JobStatus, errors: FieldErrorList) 
         if problem := completion_indexes_error(indexes, spec["completions"]):
             errors.invalid(f"status.{name}", indexes, f"error parsing {name}: {problem}")
         else:
-            intervals += _parse_intervals(indexes)
+            intervals += _parse_completion_index_ranges(indexes)
     for (_, last), (first, _) in pairwise(sorted(intervals)):
         if first <= last:
             detail = f"failedIndexes and completedIndexes overlap at index: {first}"
@@ -152,7 +164,7 @@ def _validate_indexes(spec: JobSpec, status: JobStatus, errors: FieldErrorList) 
             return
 
 
-def _parse_intervals(indexes: str) -> Iterator[tuple[int, int]]:
+def _parse_completion_index_ranges(indexes: str) -> Iterator[tuple[int, int]]:
     """Yield the first and last index of each range in Job completion indexes such as `1,3-5`."""
     for interval in filter(None, indexes.split(",")):
         first, _, last = interval.partition("-")

@@ -31,7 +31,7 @@ _DURATION_TERM: Final = re.compile(r"([0-9]*\.?[0-9]*)([^0-9.]*)")
 _DURATION_UNITS: Final = ("ns", "us", "µs", "μs", "ms", "s", "m", "h")
 
 
-class _Bounds(NamedTuple):
+class _CronFieldBounds(NamedTuple):
     """The allowed range of a cron field, and its `names`, such as `jan`, from `minimum` on."""
 
     minimum: int
@@ -40,17 +40,17 @@ class _Bounds(NamedTuple):
 
 
 _FIELD_BOUNDS: Final = (
-    _Bounds(0, 59),
-    _Bounds(0, 23),
-    _Bounds(1, 31),
-    _Bounds(
+    _CronFieldBounds(0, 59),
+    _CronFieldBounds(0, 23),
+    _CronFieldBounds(1, 31),
+    _CronFieldBounds(
         1, 12, ("jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec")
     ),
-    _Bounds(0, 6, ("sun", "mon", "tue", "wed", "thu", "fri", "sat")),
+    _CronFieldBounds(0, 6, ("sun", "mon", "tue", "wed", "thu", "fri", "sat")),
 )
 
 
-class _Field(NamedTuple):
+class _ParsedCronField(NamedTuple):
     """A parsed cron field: the values it matches, and whether it has `*` or `?` without a step."""
 
     values: frozenset[int]
@@ -63,7 +63,7 @@ class CronJobSchedule:
     def __init__(self, schedule: str, zone: str = "") -> None:
         """Parse `spec.schedule`. Raises `ValueError`, or `ZoneInfoNotFoundError` for the zone."""
         time_zone = ZoneInfo(zone or "UTC")
-        self._rule: timedelta | _SpecSchedule | CronSchedule
+        self._rule: timedelta | _CronExpressionSchedule | CronSchedule
         try:
             self._rule = parse_schedule(schedule, time_zone)
         except ValueError:
@@ -87,25 +87,25 @@ class CronJobSchedule:
         return after + ((now - after) // self._rule + 1) * self._rule
 
 
-def parse_schedule(schedule: str, zone: tzinfo = UTC) -> timedelta | _SpecSchedule:
+def parse_schedule(schedule: str, zone: tzinfo = UTC) -> timedelta | _CronExpressionSchedule:
     """Parse a CronJob's `schedule`, like cron's `ParseStandard`. Raises `ValueError`."""
     if len(schedule) > _LENGTH_MAX:
         raise ValueError(f"the expression has more than {_LENGTH_MAX} characters")
     if schedule.startswith(_EVERY):
-        return _parse_interval(schedule.removeprefix(_EVERY))
+        return _parse_at_every_duration(schedule.removeprefix(_EVERY))
     if schedule.startswith("@") and schedule not in MACROS:
         raise ValueError(f"unrecognized descriptor: {schedule}")
     fields = MACROS.get(schedule, schedule).split()
     if len(fields) != len(_FIELD_BOUNDS):
         found = f"found {len(fields)}: [{' '.join(fields)}]"
         raise ValueError(f"expected exactly {len(_FIELD_BOUNDS)} fields, {found}")
-    return _SpecSchedule(list(map(_parse_field, fields, _FIELD_BOUNDS)), zone)
+    return _CronExpressionSchedule(list(map(_parse_cron_field, fields, _FIELD_BOUNDS)), zone)
 
 
-class _SpecSchedule:
+class _CronExpressionSchedule:
     """A five-field cron expression in a time zone, like cron's `SpecSchedule`."""
 
-    def __init__(self, fields: list[_Field], zone: tzinfo) -> None:
+    def __init__(self, fields: list[_ParsedCronField], zone: tzinfo) -> None:
         self._minutes, self._hours, self._days, self._months, self._weekdays = fields
         self._zone = zone
 
@@ -113,7 +113,7 @@ class _SpecSchedule:
         """Yield the scheduled times after `start` in UTC, ascending, for a limited time span."""
         first_day, start_s = start.astimezone(self._zone).date(), start.timestamp()
         for days in range(_SEARCHED_DAYS_MAX):
-            for time_s in self._times_on(first_day + timedelta(days)):
+            for time_s in self._scheduled_times_on_day(first_day + timedelta(days)):
                 if time_s > start_s:
                     yield datetime.fromtimestamp(time_s, UTC)
 
@@ -122,62 +122,62 @@ class _SpecSchedule:
         last_day, until_s = until.astimezone(self._zone).date(), until.timestamp()
         # The interval can begin and end in the middle of a local day, and a day can have 23 hours.
         for days in range(min((until - after).days + 3, _SEARCHED_DAYS_MAX)):
-            for time_s in reversed(self._times_on(last_day - timedelta(days))):
+            for time_s in reversed(self._scheduled_times_on_day(last_day - timedelta(days))):
                 if time_s <= until_s:
                     latest = datetime.fromtimestamp(time_s, UTC)
                     return latest if latest > after else None
         return None
 
-    def _times_on(self, day: date) -> list[float]:
+    def _scheduled_times_on_day(self, day: date) -> list[float]:
         """Return the scheduled times on a local date, as ascending Unix timestamps."""
-        if not self._matches_day(day):
+        if not self._is_scheduled_on_day(day):
             return []
         midnight_s = datetime.combine(day, time(), UTC).timestamp()
         # There are two offsets around a change of the clocks. Each gives a candidate for a time.
-        offsets_s = {self._offset_s(midnight_s + days * _DAY_S) for days in (-1, 2)}
+        offsets_s = {self._utc_offset_s(midnight_s + days * _DAY_S) for days in (-1, 2)}
         return sorted(
             time_s
             for offset_s in offsets_s
             for hour in self._hours.values
             for minute in self._minutes.values
             for time_s in (midnight_s + hour * 3600 + minute * 60 - offset_s,)
-            if len(offsets_s) == 1 or self._offset_s(time_s) == offset_s
+            if len(offsets_s) == 1 or self._utc_offset_s(time_s) == offset_s
         )
 
-    def _matches_day(self, day: date) -> bool:
+    def _is_scheduled_on_day(self, day: date) -> bool:
         """Return whether a date matches the cron month and day fields, like `dayMatches`."""
         if day.month not in self._months.values:
             return False
         matches = day.day in self._days.values, day.isoweekday() % 7 in self._weekdays.values
         return all(matches) if self._days.has_star or self._weekdays.has_star else any(matches)
 
-    def _offset_s(self, time_s: float) -> float:
+    def _utc_offset_s(self, time_s: float) -> float:
         offset = datetime.fromtimestamp(time_s, self._zone).utcoffset()
         return offset.total_seconds() if offset else 0.0
 
 
-def _parse_field(field: str, bounds: _Bounds) -> _Field:
+def _parse_cron_field(field: str, bounds: _CronFieldBounds) -> _ParsedCronField:
     """Parse one comma-separated field of a cron expression, like cron's `getField`."""
-    terms = [_parse_term(term, bounds) for term in field.split(",") if term]
+    terms = [_parse_cron_range(term, bounds) for term in field.split(",") if term]
     values = frozenset(value for term in terms for value in term.values)
-    return _Field(values, any(term.has_star for term in terms))
+    return _ParsedCronField(values, any(term.has_star for term in terms))
 
 
-def _parse_term(term: str, bounds: _Bounds) -> _Field:
+def _parse_cron_range(term: str, bounds: _CronFieldBounds) -> _ParsedCronField:
     """Parse a cron range such as `3`, `mon-fri` or `*/2`, like cron's `getRange`."""
     span, *steps = term.split("/")
     low, *highs = span.split("-")
     is_star = low in ("*", "?")
-    first = bounds.minimum if is_star else _parse_value(low, bounds)
+    first = bounds.minimum if is_star else _parse_cron_number_or_name(low, bounds)
     if is_star or (steps and not highs):
         last = bounds.maximum
     elif len(highs) > 1:
         raise ValueError(f"too many hyphens: {term}")
     else:
-        last = _parse_value(highs[0], bounds) if highs else first
+        last = _parse_cron_number_or_name(highs[0], bounds) if highs else first
     if len(steps) > 1:
         raise ValueError(f"too many slashes: {term}")
-    step = _parse_number(steps[0]) if steps else 1
+    step = _parse_non_negative_int(steps[0]) if steps else 1
     if first < bounds.minimum:
         raise ValueError(f"beginning of range ({first}) below minimum ({bounds.minimum}): {term}")
     if last > bounds.maximum:
@@ -186,17 +186,19 @@ def _parse_term(term: str, bounds: _Bounds) -> _Field:
         raise ValueError(f"beginning of range ({first}) beyond end of range ({last}): {term}")
     if not step:
         raise ValueError(f"step of range should be a positive number: {term}")
-    return _Field(frozenset(range(first, last + 1, step)), is_star and step == 1)
+    return _ParsedCronField(frozenset(range(first, last + 1, step)), is_star and step == 1)
 
 
-def _parse_value(text: str, bounds: _Bounds) -> int:
+def _parse_cron_number_or_name(text: str, bounds: _CronFieldBounds) -> int:
     name = text.lower()
     return (
-        bounds.minimum + bounds.names.index(name) if name in bounds.names else _parse_number(text)
+        bounds.minimum + bounds.names.index(name)
+        if name in bounds.names
+        else _parse_non_negative_int(text)
     )
 
 
-def _parse_number(text: str) -> int:
+def _parse_non_negative_int(text: str) -> int:
     """Parse a number that is not negative, like `mustParseInt`."""
     problem = f'failed to parse int from {text}: strconv.Atoi: parsing "{text}"'
     if not _INTEGER.fullmatch(text):
@@ -208,7 +210,7 @@ def _parse_number(text: str) -> int:
     return number
 
 
-def _parse_interval(duration: str) -> timedelta:
+def _parse_at_every_duration(duration: str) -> timedelta:
     """Parse the duration of `@every`, like Go's `ParseDuration`: whole seconds, at least one."""
     problem = f"failed to parse duration {_EVERY}{duration}: time:"
     invalid = ValueError(f'{problem} invalid duration "{duration}"')

@@ -181,7 +181,7 @@ def _keep_only_ephemeral_container_changes(pod: Pod, old: Pod) -> None:
     spec.pop("ephemeralContainers", None)
     if containers:
         spec["ephemeralContainers"] = containers
-    _reset_all_but_spec(pod, old, spec)
+    _reset_to_old_pod_except_spec(pod, old, spec)
 
 
 def _keep_only_resource_changes(pod: Pod, old: Pod) -> None:
@@ -199,10 +199,10 @@ def _keep_only_resource_changes(pod: Pod, old: Pod) -> None:
         spec["resources"] = sent["resources"]
     if spec != old["spec"]:
         set_default_pod_level_resources(spec)
-    _reset_all_but_spec(pod, old, spec)
+    _reset_to_old_pod_except_spec(pod, old, spec)
 
 
-def _reset_all_but_spec(pod: Pod, old: Pod, spec: PodSpec) -> None:
+def _reset_to_old_pod_except_spec(pod: Pod, old: Pod, spec: PodSpec) -> None:
     """Reset a pod to its stored version, except for the given spec and its `managedFields`."""
     metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}
     fields = cast("Object", pod)

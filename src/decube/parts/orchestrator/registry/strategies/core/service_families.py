@@ -44,12 +44,12 @@ def resolve_ip_families(
     is_only_name = spec.get("clusterIP") == "None" and not spec.get("selector")
     default_policy = _REQUIRE_DUAL_STACK if is_only_name else _SINGLE_STACK
     policy = spec.setdefault("ipFamilyPolicy", old.get("ipFamilyPolicy", default_policy))
-    _validate_family_names(spec, errors)
+    _validate_ip_families_and_policy(spec, errors)
     _validate_cluster_ips(spec, errors)
     if errors:
         return
-    _apply_policy_to_second_family(spec, old, errors)
-    families = _families_with_those_of_cluster_ips(spec, cluster_families, errors)
+    _release_secondary_ip_family(spec, old, errors)
+    families = _infer_ip_families_from_cluster_ips(spec, cluster_families, errors)
     if errors:
         return
     available = IP_FAMILIES if is_only_name else cluster_families
@@ -79,7 +79,7 @@ def validate_ip_families_update(
         errors.invalid("spec.ipFamilies[0]", families, _IMMUTABLE)
 
 
-def _validate_family_names(spec: ServiceSpec, errors: FieldErrorList) -> None:
+def _validate_ip_families_and_policy(spec: ServiceSpec, errors: FieldErrorList) -> None:
     for index, family, is_repeated in enumerate_with_duplicate_flag(spec.get("ipFamilies", [])):
         if family not in IP_FAMILIES:
             errors.unsupported(f"spec.ipFamilies[{index}]", family, IP_FAMILIES)
@@ -116,7 +116,7 @@ def _validate_cluster_ips(spec: ServiceSpec, errors: FieldErrorList) -> None:
             errors.invalid(f"{_IPS_PATH}[{index}]", address, detail)
 
 
-def _apply_policy_to_second_family(
+def _release_secondary_ip_family(
     spec: ServiceSpec, old: ServiceSpec, errors: FieldErrorList
 ) -> None:
     """Drop a Service's unchanged secondary cluster IP and IP family if it becomes `SingleStack`.
@@ -138,7 +138,7 @@ def _apply_policy_to_second_family(
             errors.invalid(_POLICY_PATH, policy, detail)
 
 
-def _families_with_those_of_cluster_ips(
+def _infer_ip_families_from_cluster_ips(
     spec: ServiceSpec, cluster_families: Sequence[str], errors: FieldErrorList
 ) -> list[str]:
     """Return `ipFamilies`, with missing entries inferred from the Service's `clusterIPs`."""

@@ -197,7 +197,9 @@ def _validate_capacity(capacity: dict[str, str], errors: FieldErrorList) -> None
             errors.invalid(f"spec.capacity[{name}]", value, "must be greater than zero")
 
 
-def _validate_local_source(source: LocalVolumeSource, path: str, errors: FieldErrorList) -> None:
+def _validate_local_volume_source(
+    source: LocalVolumeSource, path: str, errors: FieldErrorList
+) -> None:
     if source["path"]:
         validate_path_has_no_backsteps(source["path"], f"{path}.path", errors)
     else:
@@ -222,7 +224,7 @@ def _validate_csi_source(
 
 
 _SOURCE_VALIDATORS: Final[dict[str, SourceValidator]] = {
-    "local": _validate_local_source,
+    "local": _validate_local_volume_source,
     "csi": _validate_csi_source,
 }
 
