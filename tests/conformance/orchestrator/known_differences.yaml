@@ -58,7 +58,7 @@ An apply drops a null that the schema of a custom resource does not allow, as a 
 Only Kubernetes rejects these:
 - '^HorizontalPodAutoscaler: create \.spec\.behavior\.scaleDown\.policies = \[\]'
 - '^CSINode: update \.spec\.drivers\[0\]\.(nodeID|topologyKeys)'
-- '^ClusterTrustBundle: update \.spec\.trustBundle'
+- '^ClusterTrustBundle: update \.spec\.trustBundle = .1-----BEGIN'
 - '^StorageClass: create \.allowedTopologies\[0\]( = \{\}|\.matchLabelExpressions (removed|= \[\]))'
 - '^ValidatingAdmissionPolicy: (status \.status\.typeChecking|(create|update) \.spec\.paramKind)'
 - '^VolumeAttachment: status \.status\.attachError\.errorCode = -1'
@@ -90,11 +90,13 @@ Tables differ in details that kubectl does not show, or show no Go struct:
 - ': scale as a table: \.body\.columnDefinitions'
 - '^IPAddress: .*\.cells: '
 - '^MutatingAdmissionPolicyBinding: .*&LabelSelector'
-The generation of a DaemonSet's template is an annotation in all representations:
+The generation of a DaemonSet's template is an ordinary annotation, also in tables and in writes of the status:
 - '^DaemonSet: .*deprecated\.daemonset\.template\.generation'
-A write through autoscaling/v1 stores no current utilization, and its response has no default target:
-- '^HorizontalPodAutoscaler: .*(current-metrics|currentCPUUtilizationPercentage|cpu: 70%|targetCPUUtilizationPercentage: real 80)'
-- '^HorizontalPodAutoscaler: (apply status: real 200|watch: \.types)'
+The response to a write through autoscaling/v1 has no default target:
+- '^HorizontalPodAutoscaler: .*targetCPUUtilizationPercentage: real 80'
+In autoscaling/v1 the annotation with the current metrics only shows the stored status, and does not override a write:
+- '^HorizontalPodAutoscaler: .*\.annotations.*autoscaling\.alpha\.kubernetes\.io/current-metrics'
+- '^HorizontalPodAutoscaler: status \.status.*\.currentCPUUtilizationPercentage: real 70'
 Namespaces, Events and CRDs are deleted like other kinds:
 - '^(Namespace|CustomResourceDefinition): .*deletionGracePeriodSeconds: real "ABSENT", ours 0'
 - '^(Namespace|CustomResourceDefinition|Event): delete with .*(Foreground|foregroundDeletion)'

@@ -126,7 +126,8 @@ def autoscaler_v1_to_v2(autoscaler: Object, old: Object | None = None) -> Object
     if "behavior" in stored["spec"]:
         spec["behavior"] = stored["spec"]["behavior"]
     status = {**stored.get("status", {}), **autoscaler.get("status", {})}
-    status.pop("currentCPUUtilizationPercentage", None)
+    if (current := status.pop("currentCPUUtilizationPercentage", None)) is not None:
+        status["currentMetrics"] = _with_cpu_utilization(status.get("currentMetrics", []), current)
     metadata = {**autoscaler["metadata"]}
     annotations = metadata.pop("annotations", {})
     if kept := {name: value for name, value in annotations.items() if name not in _V2_ANNOTATIONS}:
@@ -137,6 +138,19 @@ def autoscaler_v1_to_v2(autoscaler: Object, old: Object | None = None) -> Object
         "spec": spec,
         **({"status": status} if status else {}),
     }
+
+
+def _with_cpu_utilization(current_metrics: list[Object], percent: int) -> list[Object]:
+    """Return an HPA's `currentMetrics` with a CPU utilization, unchanged if they have that one."""
+    cpu = {"name": "cpu", "current": {"averageUtilization": percent}}
+    others = []
+    for metric in current_metrics:
+        resource = metric.get("resource") or {}
+        if resource.get("name") != "cpu" or "averageUtilization" not in resource["current"]:
+            others.append(metric)
+        elif resource["current"]["averageUtilization"] == percent:
+            return current_metrics
+    return [*others, {"type": "Resource", "resource": cpu}]
 
 
 def _is_cpu_utilization(metric: Object) -> bool:

@@ -53,3 +53,19 @@ def test_an_update_by_an_older_client_keeps_the_rest() -> None:
 def test_a_new_autoscaler_without_a_target_gets_the_default() -> None:
     result = autoscaler_v1_to_v2({"metadata": {}, "spec": {"maxReplicas": 5}})
     assert result["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"] == 80
+
+
+def test_an_older_client_writes_the_current_utilization() -> None:
+    """It was dropped although its writer owned it, so an apply of the same value had a conflict."""
+    current = {"averageUtilization": 10, "averageValue": "1"}
+    metrics = [
+        {"type": "Resource", "resource": {"name": name, "current": current}}
+        for name in ("cpu", "memory")
+    ]
+    stored = {**STORED, "status": {"currentMetrics": metrics}}
+    changed = autoscaler_v2_to_v1(stored)
+    assert autoscaler_v1_to_v2(changed, stored)["status"] == stored["status"]
+    changed["status"]["currentCPUUtilizationPercentage"] = 70
+    result = autoscaler_v1_to_v2(changed, stored)
+    assert autoscaler_v2_to_v1(result)["status"] == {"currentCPUUtilizationPercentage": 70}
+    assert metrics[1] in result["status"]["currentMetrics"]
