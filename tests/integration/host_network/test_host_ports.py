@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import socket
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack, closing, suppress
 from functools import partial
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, Final
@@ -110,12 +110,13 @@ def verify_that_pods_cannot_reach_loopback(client: LoopbackOnly) -> None:
         assert connects(client, "127.0.0.1", 9000)
 
 
+async def list_sandboxes(_: object) -> list[object]:
+    return [SimpleNamespace(uid="web", is_ready=True, labels={POD_UID_LABEL: "web"})]
+
+
 def test_host_ports_follow_their_pod_and_are_repaired(
     machines: dict[str, LoopbackOnly], tmp_path: Path
 ) -> None:
-    async def list_sandboxes(_: object) -> list[object]:
-        return [SimpleNamespace(uid="web", is_ready=True, labels={POD_UID_LABEL: "web"})]
-
     async def scenario(sender: socket.socket, receiver: socket.socket) -> None:
         problems, clock = NodeProblemTracker(), SystemClock()
         runtime: Any = SimpleNamespace(list_sandboxes=list_sandboxes)
@@ -150,3 +151,28 @@ def test_host_ports_follow_their_pod_and_are_repaired(
         with machines["outside"].entered():
             sender = sockets.enter_context(socket.socket(type=socket.SOCK_DGRAM))
         asyncio.run(scenario(sender, receiver))
+
+
+def test_rules_that_cannot_be_loaded_degrade_the_node_while_a_pod_needs_them(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def scenario() -> None:
+        problems, clock = NodeProblemTracker(), SystemClock()
+        runtime: Any = SimpleNamespace(list_sandboxes=list_sandboxes)
+        reconciler = HostNetworkReconciler(problems, clock)
+        controller = HostPortController(
+            runtime, reconciler, NETWORKS, problems, clock, data_directory=tmp_path
+        )
+        controller.track_pod(POD, POD_IPS)
+        task = asyncio.create_task(controller.run())
+        await until(lambda: problems.messages)
+        ((problem, message),) = problems.messages.items()
+        assert (problem.condition.name, problem.reason) == ("NetworkDegraded", "HostPortsFailed")
+        assert message.startswith("host ports may not work: cannot run nft")
+        controller.untrack_pod("web")
+        await until(lambda: not problems.messages)
+        await cancel_and_wait(task)
+
+    with closing(LoopbackOnly()) as network, network.entered():
+        monkeypatch.setenv("PATH", str(tmp_path))
+        asyncio.run(scenario())

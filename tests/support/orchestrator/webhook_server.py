@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+    from email.message import Message
 
     from tests.support.access.certificates import TestCa
 
@@ -23,7 +24,9 @@ class WebhookServer:
     def __init__(self, ca: TestCa) -> None:
         self.responders: dict[str, Responder] = {}
         self.received: list[tuple[str, dict[str, Any]]] = []
-        responders, received = self.responders, self.received
+        self.headers_by_path: dict[str, Message] = {}
+        """The headers of the last request to each path."""
+        responders, received, headers = self.responders, self.received, self.headers_by_path
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
@@ -32,6 +35,7 @@ class WebhookServer:
                 review = json.loads(text)
                 request = review["request"]
                 received.append((path, request))
+                headers[path] = self.headers
                 response = {"uid": request["uid"], "allowed": True, **responders[path](request)}
                 names = {name: review[name] for name in ("apiVersion", "kind")}
                 body = json.dumps({**names, "response": response}).encode()

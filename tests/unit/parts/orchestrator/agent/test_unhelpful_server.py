@@ -1,10 +1,11 @@
-"""What an agent reports when its server assigns no podCIDR, or rejects its watches."""
+"""What an agent reports when it gets no podCIDR, no watches, or no connection to logind."""
 
 from __future__ import annotations
 
 import asyncio
 import json
 from contextlib import closing
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -19,6 +20,8 @@ from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.agent.events import NodeEventRecorder
 from decube.parts.orchestrator.agent.network.cni_config import CniPaths, build_cni_config
 from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
+from decube.parts.orchestrator.agent.node_shutdown import NodeShutdownManager
+from decube.parts.orchestrator.agent.pods.manager import PodManager
 from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
 from decube.parts.orchestrator.agent.volumes.pod_directories import PodDirectoryStore
 from decube.parts.orchestrator.agent.volumes.projected_manager import ProjectedVolumeManager
@@ -88,3 +91,38 @@ async def test_a_rejected_watch_is_a_warning_of_the_pod(
     event = first_event.result()
     assert (event["type"], event["reason"]) == ("Warning", "FailedWatch")
     assert 'volume "settings" follows changes only every 10 minutes' in event["message"]
+
+
+@pytest.fixture
+def dead_bus(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the system bus a file on which nothing listens."""
+    (tmp_path / "bus").touch()
+    monkeypatch.setenv("DBUS_SYSTEM_BUS_ADDRESS", f"unix:path={tmp_path}/bus")
+
+
+def shutdown_manager(
+    api: KubernetesClient, recorder: NodeEventRecorder, grace_period_s: float
+) -> NodeShutdownManager:
+    unused: Any = SimpleNamespace(name="one")  # Only pods and a shutdown need more.
+    return NodeShutdownManager(PodManager(api, unused, (), dict), unused, recorder, grace_period_s)
+
+
+@pytest.mark.usefixtures("dead_bus")
+async def test_a_dead_system_bus_is_a_warning_of_the_node(
+    api: KubernetesClient, events: asyncio.Queue[dict[str, Any]]
+) -> None:
+    recorder = NodeEventRecorder(api, SystemClock(), "one")
+    first_event = asyncio.ensure_future(events.get())
+    async with asyncio.timeout(30):
+        await wait_for_any(shutdown_manager(api, recorder, 45).run(), recorder.run(), first_event)
+    event = first_event.result()
+    assert (event["type"], event["reason"]) == ("Warning", "GracefulShutdownDegraded")
+    assert event["involvedObject"]["kind"] == "Node"
+    assert event["message"].startswith("pods will not stop gracefully at a shutdown: ")
+
+
+@pytest.mark.usefixtures("dead_bus")
+async def test_a_shutdown_grace_period_of_zero_needs_no_bus(api: KubernetesClient) -> None:
+    manager = shutdown_manager(api, NodeEventRecorder(api, SystemClock(), "one"), 0)
+    async with asyncio.timeout(5):  # With a grace period, it would retry until it is cancelled.
+        await manager.run()

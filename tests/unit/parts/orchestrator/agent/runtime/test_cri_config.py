@@ -136,6 +136,14 @@ def test_names_of_a_pod() -> None:
     ).endswith("\n10.0.0.1\tone\n")
 
 
+def test_the_hosts_file_begins_with_the_kubelets_header() -> None:
+    own = pod_etc_hosts_content(pod(), DOMAIN)
+    assert own.startswith("# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n")
+    of_host = Path("/etc/hosts").read_text("utf-8", "replace")
+    shared = pod_etc_hosts_content(pod(hostNetwork=True), DOMAIN)
+    assert shared.startswith(f"# Kubernetes-managed hosts file (host network).\n{of_host}")
+
+
 def test_pods_inherit_the_search_domains_of_the_host_within_limits() -> None:
     host = DnsConfig(servers=("10.0.0.2",), searches=("lan", DOMAIN))
     own = {"searches": [f"d{number}" for number in range(32)], "nameservers": list("abc")}

@@ -92,6 +92,14 @@ async def test_webhooks_change_objects_and_are_reinvoked(webhooks: WebhookServer
     assert (request["operation"], request["namespace"]) == ("CREATE", "default")
 
 
+async def test_a_webhook_is_asked_for_json(webhooks: WebhookServer) -> None:
+    async with registry_with("Validating", webhooks.hook("/headers", lambda _: {})) as registry:
+        await create(registry)
+    headers = webhooks.headers_by_path["/headers"]
+    assert headers.get_all("accept") == ["application/json, */*"]
+    assert headers["content-type"] == "application/json"
+
+
 async def test_a_webhook_denies_a_request_in_kubernetes_words(webhooks: WebhookServer) -> None:
     status = {"message": "not today", "code": 403}
     hook = webhooks.hook("/deny", lambda _: {"allowed": False, "status": status})
