@@ -37,12 +37,12 @@ async def get(port: int, path: str) -> tuple[int, bytes]:
 
 async def test_livez_follows_the_rules_but_not_the_node(health: ProxyHealthServer) -> None:
     assert (await get(10256, "/livez"))[0] == 503
-    health.record_sync(IPV4, has_succeeded=True)
+    health.record_sync_result(IPV4, has_succeeded=True)
     health.update_node([(("", "one"), None)])
     status, body = await get(10256, "/livez")
     assert (status, json.loads(body)["healthy"]) == (200, True)
     assert (await get(10256, "/healthz"))[0] == 503
-    health.record_sync(IPV4, has_succeeded=False)
+    health.record_sync_result(IPV4, has_succeeded=False)
     assert (await get(10256, "/livez"))[0] == 503
 
 
