@@ -144,7 +144,7 @@ async def open_application(
     orchestrator = None
     if settings.orchestrator.enabled:
         orchestrator = await _create_orchestrator(node, dependencies)
-        orchestrator.part.api.share_metrics(metrics)
+        orchestrator.part.api.register_and_serve_metrics(metrics)
         metrics.register(orchestrator.part.health)
         real_pods.writer = orchestrator.part.flat_pods
         parts += (orchestrator.part, orchestrator.connection_details)

@@ -26,7 +26,10 @@ from decube.parts.orchestrator.agent.volumes.pod_directories import (
     PodDirectoryStore,
     remove_pod_directory,
 )
-from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, open_without_symlinks
+from decube.parts.orchestrator.agent.volumes.sub_paths import (
+    bind_sub_path,
+    open_or_create_without_symlinks,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -86,7 +89,7 @@ def test_a_link_that_is_swapped_in_does_not_change_a_sub_path(volume: Path, tmp_
     for path in ("data", "data/file", "data/new"):
         with (
             pytest.raises(OSError, match="symbolic links"),
-            open_without_symlinks(volume, Path(path)),
+            open_or_create_without_symlinks(volume, Path(path)),
         ):
             pass
     assert not (tmp_path / "host" / "new").exists()
@@ -107,7 +110,7 @@ def test_a_sub_path_is_mounted_anew_for_each_start(volume: Path, tmp_path: Path)
 async def test_a_sub_path_keeps_its_files_after_a_rollback(volume: Path, tmp_path: Path) -> None:
     """An earlier release deletes `pods/UID` without unmounting anything but its volumes."""
     directories = PodDirectoryStore(tmp_path / "agent")
-    bind_sub_path(volume, "data", directories.sub_path_target("uid", "app", 0))
+    bind_sub_path(volume, "data", directories.sub_path_mount_point("uid", "app", 0))
     shutil.rmtree(directories.pod_path("uid"), ignore_errors=True)
     assert (volume / "data" / "file").exists()
     assert directories.uids() == {"uid"}
@@ -137,7 +140,7 @@ async def test_an_older_agent_cannot_delete_files_through_a_sub_path(
     """After a downgrade, it removes a pod's directory without unmounting the bind mounts."""
     directories = PodDirectoryStore(tmp_path / "agent")
     directories.pod_path("uid").mkdir()
-    bind_sub_path(volume, "data", directories.sub_path_target("uid", "main", 0))
+    bind_sub_path(volume, "data", directories.sub_path_mount_point("uid", "main", 0))
     shutil.rmtree(directories.pod_path("uid"))
     assert directories.uids() == {"uid"}
     await directories.remove("uid")

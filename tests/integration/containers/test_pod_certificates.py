@@ -18,7 +18,7 @@ from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.events import NodeEventRecorder
-from decube.parts.orchestrator.agent.volumes.pod_certificates import PodCertificateIssuer
+from decube.parts.orchestrator.agent.volumes.pod_certificates import PodCertificateManager
 from decube.parts.orchestrator.model.kinds import POD_CERTIFICATE_REQUESTS
 
 if TYPE_CHECKING:
@@ -98,7 +98,9 @@ def test_a_certificate_is_refreshed_with_a_new_key(cluster: Cluster) -> None:
 
     async def keys() -> list[bytes]:
         api, clock, found = KubernetesClient(config), ManualClock(SystemClock().now()), []
-        issuer = PodCertificateIssuer(pod, SOURCE, api, NodeEventRecorder(api, clock, "one"), clock)
+        issuer = PodCertificateManager(
+            pod, SOURCE, api, NodeEventRecorder(api, clock, "one"), clock
+        )
         is_issued = asyncio.Event()
         task = asyncio.create_task(issuer.run(is_issued.set))
         for passed_s in (0, 2200):

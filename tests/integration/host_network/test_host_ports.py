@@ -20,7 +20,10 @@ from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.network import pod_network
 from decube.parts.orchestrator.agent.network.cni_config import CniPaths
 from decube.parts.orchestrator.agent.network.host_ports import HostPortController
-from decube.parts.orchestrator.agent.network.reconciler import HostNetworkReconciler, ensure_network
+from decube.parts.orchestrator.agent.network.reconciler import (
+    HostNetworkReconciler,
+    reconcile_host_network_once,
+)
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
@@ -56,7 +59,7 @@ def machines(tmp_path: Path) -> Iterator[dict[str, LoopbackOnly]]:
             attach(networks[name], name, "master decube0", add(*ips) + gateways)
         config = pod_network.PodNetworkConfig(CIDRS, NETWORKS, CniPaths(tmp_path, tmp_path))
         asyncio.run(
-            ensure_network(
+            reconcile_host_network_once(
                 partial(pod_network.plan_pod_bridge, config),
                 lambda _: pod_network.plan_loopback_cluster_ips(NETWORKS),
                 lambda _: pod_network.plan_bridge_netfilter(),

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.agent.network.pod_network import (
     plan_loopback_cluster_ips,
     plan_pod_bridge,
 )
-from decube.parts.orchestrator.agent.network.reconciler import ensure_network
+from decube.parts.orchestrator.agent.network.reconciler import reconcile_host_network_once
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 if TYPE_CHECKING:
@@ -44,7 +44,9 @@ def host() -> Iterator[None]:
 def ensure(directory: Path, cidrs: tuple[str, ...] = CIDRS) -> None:
     config = PodNetworkConfig(cidrs, NETWORKS, CniPaths(directory, directory))
     cluster_ips = plan_loopback_cluster_ips(NETWORKS)
-    asyncio.run(ensure_network(lambda _: cluster_ips, partial(plan_pod_bridge, config)))
+    asyncio.run(
+        reconcile_host_network_once(lambda _: cluster_ips, partial(plan_pod_bridge, config))
+    )
 
 
 def state() -> str:
@@ -120,9 +122,9 @@ def test_only_own_ips_outside_the_pod_cidrs_need_a_new_sandbox(tmp_path: Path) -
     tracker = PodCidrTracker(CniPaths(tmp_path, tmp_path), problems)
 
     async def move_pod() -> None:
-        assert not tracker.check_for_outdated_ips(["10.240.1.2"])
-        assert not tracker.check_for_outdated_ips(["10.240.7.2"])  # of another CNI plugin
-        assert tracker.check_for_outdated_ips(["10.240.1.2", "fd00:42:0:2::2"])
+        assert not tracker.detect_ips_from_former_pod_cidr(["10.240.1.2"])
+        assert not tracker.detect_ips_from_former_pod_cidr(["10.240.7.2"])  # of another CNI plugin
+        assert tracker.detect_ips_from_former_pod_cidr(["10.240.1.2", "fd00:42:0:2::2"])
         assert [problem.reason for problem in problems.messages] == ["PodCIDRChanged"]
         problems.changed.clear()
         (allocated / "fd00:42:0:2::2").unlink()
@@ -161,7 +163,7 @@ def test_a_first_router_advertisement_may_come_after_the_agent(tmp_path: Path) -
 def test_no_pod_of_an_ipv4_cluster_becomes_the_ipv6_router_of_the_host(tmp_path: Path) -> None:
     networks = ClusterNetworks("10.240.0.0/12", "10.96.0.0/12")
     config = PodNetworkConfig(CIDRS[:1], networks, CniPaths(tmp_path, tmp_path))
-    asyncio.run(ensure_network(partial(plan_pod_bridge, config)))
+    asyncio.run(reconcile_host_network_once(partial(plan_pod_bridge, config)))
     assert shell("cat /proc/sys/net/ipv6/conf/decube0/accept_ra").strip() == "0"
 
 

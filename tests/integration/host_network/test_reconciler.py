@@ -26,7 +26,7 @@ from decube.parts.orchestrator.agent.network.desired import (
 from decube.parts.orchestrator.agent.network.reconciler import (
     DesiredNetworkProvider,
     HostNetworkReconciler,
-    ensure_network,
+    reconcile_host_network_once,
 )
 from decube.parts.orchestrator.node_state.problems import (
     NETWORK_DEGRADED,
@@ -35,7 +35,7 @@ from decube.parts.orchestrator.node_state.problems import (
 )
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
 from decube.parts.orchestrator.service_proxy.nftables_monitor import (
-    track_own_nftables_transaction,
+    mark_nftables_transaction_as_own,
     watch_nftables_tables,
 )
 
@@ -106,7 +106,7 @@ async def running(desired: DesiredNetwork) -> AsyncIterator[NodeProblemTracker]:
 
 
 def ensure(desired: DesiredNetwork | None) -> None:
-    asyncio.run(ensure_network(lambda _: desired))
+    asyncio.run(reconcile_host_network_once(lambda _: desired))
 
 
 def test_every_disturbance_is_repaired_by_one_reconciliation() -> None:
@@ -197,7 +197,7 @@ def test_only_changes_of_other_programs_to_a_watched_table_are_noticed() -> None
             shell("nft add element ip ours ips '{ 10.0.0.1 }'")
             await until(ours.is_set)
             ours.clear()
-            with track_own_nftables_transaction():
+            with mark_nftables_transaction_as_own():
                 shell("nft add chain ip ours own; nft flush ruleset")
             await until(ours.is_set)
 

@@ -26,10 +26,10 @@ from decube.parts.orchestrator.agent.network.cni_config import BRIDGE, CniPaths
 from decube.parts.orchestrator.agent.network.firewall.controller import FirewallController
 from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.agent.network.paths.controller import (
-    NodePathController,
+    InterNodeRouteController,
     NodeRoutingInputs,
 )
-from decube.parts.orchestrator.agent.network.paths.membership import PodNetworkMembership
+from decube.parts.orchestrator.agent.network.paths.membership import PeerNodeTracker
 from decube.parts.orchestrator.agent.network.paths.peers import PeerNode
 from decube.parts.orchestrator.agent.network.paths.plan import tunnel_port
 from decube.parts.orchestrator.agent.network.pod_network import PodNetworkConfig, plan_pod_bridge
@@ -149,7 +149,7 @@ class NetworkNode:
         problems, clock, own, networks = self.problems, SystemClock(), self.peer, self._networks
         reconciler = HostNetworkReconciler(problems, clock)
         firewall = FirewallController(AllowedPodTraffic(networks.pod_cidrs), problems, clock)
-        membership: PodNetworkMembership | None = None
+        membership: PeerNodeTracker | None = None
 
         def update(mode: TunnelMode | None, peers: dict[str, PeerNode]) -> None:
             paths.update(NodeRoutingInputs(own.addresses, own.pod_cidrs, mode, peers))
@@ -164,7 +164,9 @@ class NetworkNode:
             if membership is not None:
                 membership.publish_public_key(key)
 
-        paths = NodePathController(networks, reconciler, problems, clock, on_wireguard_key=publish)
+        paths = InterNodeRouteController(
+            networks, reconciler, problems, clock, on_wireguard_key=publish
+        )
         bridge_failed = NodeProblem(NETWORK_UNAVAILABLE, "PodNetworkFailed")
         reconciler.add(DesiredNetworkProvider(bridge_failed, "no bridge", plan_bridge))
         if isinstance(peers, list):
@@ -172,7 +174,7 @@ class NetworkNode:
             await run_all(reconciler.run(), paths.run(), firewall.run())
             return
         with closing(KubernetesClient(peers)) as api:
-            membership = PodNetworkMembership(
+            membership = PeerNodeTracker(
                 api, own.name, lambda: update(membership.mode, membership.peers), problems, clock
             )
             update(None, {})

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from functools import cache
 
-from decube.parts.orchestrator.identity.token_key import TokenSigningKey, derive_token_key
+from decube.parts.orchestrator.identity.token_key import TokenSigningKey, derive_token_signing_key
 
 
 @cache
 def shared_token_key() -> TokenSigningKey:
     """Return the same key for all tests, because deriving one is slow on purpose."""
-    return derive_token_key("x" * 32)
+    return derive_token_signing_key("x" * 32)

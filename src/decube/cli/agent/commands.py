@@ -168,7 +168,7 @@ def _establish_identity(
     """Return the node's name and kubeconfig. `join` has the values of `--server` and `--token`."""
     from decube.parts.orchestrator.agent.node_name import (
         find_node_name,
-        require_certificate_for_name,
+        verify_certificate_matches_node,
     )
 
     file, own_file = kubeconfig or data_dir / "kubeconfig", data_dir / "kubeconfig"
@@ -176,7 +176,7 @@ def _establish_identity(
     _update_kubeconfig(file, *join, name, is_own=file == own_file)
     if not (kubeconfig or file.exists()):
         file = _find_local_kubeconfig(connection, data_dir)
-    require_certificate_for_name(file, name)
+    verify_certificate_matches_node(file, name)
     return name, file
 
 
@@ -278,12 +278,12 @@ def reset(
         decube agent reset
     """
     from decube.kit.process.directory_lock import lock_directory
-    from decube.parts.orchestrator.agent.reset import AgentPathConfig, reset_node
+    from decube.parts.orchestrator.agent.reset import AgentPaths, reset_node
 
     _reject_dev_node()
     confirm("remove all pods from this machine, and its access to the cluster", yes=yes)
     with lock_directory(data_dir, "an agent"):
-        asyncio.run(reset_node(AgentPathConfig(containerd, data_dir, log_dir, cni_dir)))
+        asyncio.run(reset_node(AgentPaths(containerd, data_dir, log_dir, cni_dir)))
     if output in ("json", "yaml"):
         print_object({"reset": True}, output)
     else:

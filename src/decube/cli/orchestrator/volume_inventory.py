@@ -10,11 +10,11 @@ from decube.parts.orchestrator.model.local_volumes import (
     VolumeDirectoryState,
     VolumeOwnershipRecord,
     is_local_volume,
-    is_volume_deletion_requested,
+    is_volume_data_deletion_requested,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
     node_name_of_volume,
-    orphaned_volumes_on_node,
+    orphaned_volume_directories,
     ownership_record_of_volume,
     volume_directory_state,
 )
@@ -42,7 +42,7 @@ class LocalVolume(NamedTuple):
         """`Orphaned`, `Deleting`, `Missing`, or the phase of its PersistentVolume."""
         if self.volume is None:
             return "Orphaned"
-        if is_volume_deletion_requested(self.volume):
+        if is_volume_data_deletion_requested(self.volume):
             return "Deleting"
         if volume_directory_state(self.volume) == VolumeDirectoryState.MISSING:
             return "Missing"
@@ -80,7 +80,7 @@ async def read_inventory(api: KubernetesClient) -> list[LocalVolume]:
         node_name = name_of(node)
         inventory += (
             LocalVolume(name, node_name, record, None)
-            for name, record in orphaned_volumes_on_node(node).items()
+            for name, record in orphaned_volume_directories(node).items()
             if used.isdisjoint({(node_name, name), ("", name)})
         )
     return sorted(inventory, key=lambda local: (local.node, local.name))

@@ -29,7 +29,7 @@ from decube.parts.orchestrator.controllers.runtime.runner import controller_task
 from decube.parts.orchestrator.health import ApiServerReadinessTracker, ControlPlaneHealthReporter
 from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_ca
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
-from decube.parts.orchestrator.identity.token_key import derive_token_key
+from decube.parts.orchestrator.identity.token_key import derive_token_signing_key
 from decube.parts.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -102,7 +102,7 @@ class KubernetesControlPlanePart(Part):
             self._leases, self._watch_caches, self._clock, PodTunnelDialer(links)
         )
         registry = self._registry = self._new_resource_registry(self._leases)
-        self._token_key = options.token_key or derive_token_key(identity.secret)
+        self._token_key = options.token_key or derive_token_signing_key(identity.secret)
         self._usage = ResourceUsageCache(self._clock)
         self._addresses = NetworkPolicyPeerIpPublisher(self._watch_caches)
         self._readiness = ApiServerReadinessTracker(

@@ -96,7 +96,7 @@ def previous_kubeconfig_path(file: Path) -> Path:
     return file.with_name(f"{file.name}.previous")
 
 
-def swap_in_previous_certificate(name: str, file: Path, now: datetime) -> bool:
+def roll_back_client_certificate(name: str, file: Path, now: datetime) -> bool:
     """Switch the node back to its previous certificate, if that is valid. Raises `Invalid`.
 
     A renewal while the cluster's clock was far ahead yields a certificate that is not valid yet.

@@ -18,7 +18,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.bootstrap import (
     REJOIN_HINT,
     renew_certificate,
-    swap_in_previous_certificate,
+    roll_back_client_certificate,
 )
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
 
@@ -91,7 +91,7 @@ class ClientCertificateManager:
         now = self._clock.now()
         if not self._node or self._validity is None or self._validity.is_valid(now):
             return
-        if swap_in_previous_certificate(self._node, self._file, now):
+        if roll_back_client_certificate(self._node, self._file, now):
             _log.warning("the clock has jumped: the node uses its other certificate")
             self.reload_certificate_if_changed()
 

@@ -42,7 +42,7 @@ class ApiEventSink:
         return [
             name_of(
                 await self._api.create(
-                    EVENTS, namespace_of(event), self._add_source_and_name_to_event(event)
+                    EVENTS, namespace_of(event), self._with_source_and_generate_name(event)
                 )
             )
             for event in events
@@ -56,7 +56,7 @@ class ApiEventSink:
             return False
         return True
 
-    def _add_source_and_name_to_event(self, event: Event) -> Event:
+    def _with_source_and_generate_name(self, event: Event) -> Event:
         prefix = f"{event['involvedObject']['name']}."
         return {
             **event,

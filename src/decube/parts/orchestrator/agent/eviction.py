@@ -70,7 +70,7 @@ _EVICTION: Final = PodKillRequest("Evicted", "", grace_s_max=1.0, is_eviction=Tr
 _log = structlog.get_logger("decube.agent")
 
 
-def detect_pressure_condition_types(directory: Path) -> frozenset[str]:
+def detect_node_pressure_conditions(directory: Path) -> frozenset[str]:
     """Return the node's current pressure conditions, such as `MemoryPressure`."""
     conditions = set()
     if read_host_memory_usage().available_bytes < _AVAILABLE_MEMORY_BYTES_MIN:
@@ -96,12 +96,12 @@ async def evict_pods_under_node_pressure(
     while True:
         await node.clock.sleep(_PRESSURE_CHECK_INTERVAL_S)
         for condition in (MEMORY_PRESSURE, DISK_PRESSURE, PID_PRESSURE):
-            if condition not in detect_pressure_condition_types(directory):
+            if condition not in detect_node_pressure_conditions(directory):
                 continue
             try:
                 if condition == DISK_PRESSURE:
                     await reclaim_disk()
-                    if DISK_PRESSURE not in detect_pressure_condition_types(directory):
+                    if DISK_PRESSURE not in detect_node_pressure_conditions(directory):
                         continue
                 await _evict_pod_to_relieve_pressure(node, condition, manager)
             except DecubeError as error:
@@ -165,7 +165,7 @@ async def enforce_storage_limits(node: PodWorkerDependencies, manager: PodManage
             stats = await node.runtime.list_stats() if limited else []
             for pod in limited:
                 if message := await asyncio.to_thread(
-                    _measure_storage_for_eviction_message, node, pod, stats
+                    _find_storage_limit_violation, node, pod, stats
                 ):
                     manager.kill_pod(pod, _EVICTION._replace(message=message))
         except DecubeError as error:
@@ -178,7 +178,7 @@ def _is_running_with_storage_limits(pod: Pod) -> bool:
     return bool(_empty_dir_size_limits(pod)) or any(_container_storage_limits(pod).values())
 
 
-def _measure_storage_for_eviction_message(
+def _find_storage_limit_violation(
     node: PodWorkerDependencies, pod: Pod, all_stats: Iterable[ContainerStats]
 ) -> str:
     """Measure a pod's ephemeral storage. Return the eviction message, "" if within limits."""

@@ -40,7 +40,7 @@ def mount_hugetlbfs(target: Path, page_bytes: int) -> None:
     _call_mount_syscall(b"nodev", target, b"hugetlbfs", options=options)
 
 
-def bind_mount_descriptor(descriptor: int, target: Path, *, is_private: bool) -> None:
+def bind_mount_file_descriptor(descriptor: int, target: Path, *, is_private: bool) -> None:
     """Bind-mount an open file or directory, whatever its path has become. Raises `OSError`.
 
     Unless `is_private`, later mounts below the source and the target propagate between them.

@@ -104,7 +104,7 @@ class NodeAddressTracker:
         self._problems = problems
         self._clock = clock
         self._file = data_directory / INTERFACES_FILE
-        self._interfaces = _read_saved_interfaces(self._file)
+        self._interfaces = _read_saved_node_ip_interfaces(self._file)
         self._resolved_servers: list[str] = []
         self._changed = asyncio.Event()
         self.addresses: tuple[str, ...] = ()
@@ -136,7 +136,7 @@ class NodeAddressTracker:
                 await self._clock.sleep(_PAUSE_S)
                 await wait_at_most(is_due.wait(), _RESYNC_PERIOD_S)
 
-    async def resolve_server_names(self) -> None:
+    async def resolve_api_server_hostnames(self) -> None:
         """Look up the API servers that are known by name, so that the routes to them count."""
         for host, port in self._servers.all():
             if not Address(host, port).is_ip:
@@ -204,7 +204,7 @@ def select_node_addresses(
         kept = _filter_by_ip_family(previous, family)
         if configured := _filter_by_ip_family(config.configured, family):
             selected[family] = _configured_ip_or_replacement(configured[0], host, kept, interfaces)
-        elif address := _detect_address(family, host, kept, config.excluded):
+        elif address := _select_node_ip_for_family(family, host, kept, config.excluded):
             selected[family] = address
     if previous and previous[0] not in _LOOPBACKS:
         selected.setdefault(ip_family_of(previous[0]), previous[0])  # Between two DHCP leases.
@@ -229,7 +229,7 @@ def _configured_ip_or_replacement(
     return next(iter((*preferred, *candidates, *previous, address)))
 
 
-def _detect_address(
+def _select_node_ip_for_family(
     family: str, host: HostAddressSnapshot, previous: Sequence[str], excluded: Sequence[str]
 ) -> str:
     """Return the best address of an IP family, "" if the machine has none."""
@@ -272,7 +272,7 @@ def _filter_by_ip_family(addresses: Iterable[str], family: str) -> list[str]:
     return [address for address in addresses if ip_family_of(address) == family]
 
 
-def _read_saved_interfaces(file: Path) -> dict[str, str]:
+def _read_saved_node_ip_interfaces(file: Path) -> dict[str, str]:
     try:
         return {str(ip): str(name) for ip, name in json.loads(file.read_bytes()).items()}
     except (OSError, ValueError, AttributeError):

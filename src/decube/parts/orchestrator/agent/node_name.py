@@ -33,7 +33,7 @@ def find_node_name(kubeconfig: Path, data_directory: Path) -> str:
     )
 
 
-def require_certificate_for_name(kubeconfig: Path, name: str) -> None:
+def verify_certificate_matches_node(kubeconfig: Path, name: str) -> None:
     """Raise `Conflict` if a kubeconfig has the certificate of another node."""
     if (certified := _node_name_from_certificate(kubeconfig)) and certified != name:
         raise Conflict(

@@ -19,13 +19,13 @@ from decube.parts.orchestrator.agent.eviction import (
     DISK_PRESSURE,
     MEMORY_PRESSURE,
     PID_PRESSURE,
-    detect_pressure_condition_types,
+    detect_node_pressure_conditions,
 )
 from decube.parts.orchestrator.agent.host_stats import (
     read_host_memory_usage,
     read_huge_page_capacity,
 )
-from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_features_status
+from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_handlers_and_features
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import labels_of, uid_of
@@ -88,7 +88,7 @@ class NodeStatusUpdater:
         self,
         api: KubernetesClient,
         runtime: ContainerRuntime,
-        host: HostNodeStatusBuilder,
+        host: NodeStatusBuilder,
         nodes: SharedInformer[Node],
         clock: Clock,
         *,
@@ -148,18 +148,18 @@ class NodeStatusUpdater:
     async def run(self, ready: Callable[[], None]) -> None:
         """Update the Node's Lease and status until cancelled. Call `ready` when first Ready."""
         await run_all(
-            self._update_periodically(ready),
-            self._update_when_node_is_deleted(),
-            self._update_when_addresses_change(),
+            self._sync_lease_and_status_periodically(ready),
+            self._reregister_when_node_is_deleted(),
+            self._update_status_on_address_change(),
         )
 
-    async def _update_when_node_is_deleted(self) -> None:
+    async def _reregister_when_node_is_deleted(self) -> None:
         async for _ in self._nodes.changes():
             if not self._cached_node():
                 self._is_registered = False
                 self._problems.changed.set()
 
-    async def _update_when_addresses_change(self) -> None:
+    async def _update_status_on_address_change(self) -> None:
         tracker = self._host.addresses
         while True:
             await tracker.wait_for_change(tracker.addresses)
@@ -167,7 +167,7 @@ class NodeStatusUpdater:
             self._events.record_node_event("AddressChanged", message)
             self._problems.changed.set()
 
-    async def _update_periodically(self, ready: Callable[[], None]) -> None:
+    async def _sync_lease_and_status_periodically(self, ready: Callable[[], None]) -> None:
         failures = 0
         while True:
             try:
@@ -241,7 +241,7 @@ class NodeStatusUpdater:
             not node or _keep_addresses_set_by_others(status["addresses"], node) == reported
         )
         if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
-            status |= await read_runtime_features_status(self._runtime)
+            status |= await read_runtime_handlers_and_features(self._runtime)
             await self._patch_node_status(status, node)
             self._reported_conditions, self._reported_at_s = conditions, now_s
         self._record_problem_events()
@@ -332,7 +332,7 @@ def _condition_without_timestamps(condition: NodeCondition) -> NodeCondition:
     return cast("NodeCondition", fields)
 
 
-class HostNodeStatusBuilder(NamedTuple):
+class NodeStatusBuilder(NamedTuple):
     """Derives the Node's labels, capacity and status from the host."""
 
     name: str
@@ -399,7 +399,7 @@ class HostNodeStatusBuilder(NamedTuple):
         if problems:
             reason, message = "KubeletNotReady", "; ".join(problems)
         times = _condition_timestamps(now)
-        pressures = detect_pressure_condition_types(self.directory)
+        pressures = detect_node_pressure_conditions(self.directory)
         conditions: list[NodeCondition] = []
         for condition_type, resource in _PRESSURE_RESOURCES.items():
             is_low = condition_type in pressures

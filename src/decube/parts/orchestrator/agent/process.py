@@ -60,7 +60,7 @@ from decube.parts.orchestrator.agent.node_services.manager import NodeServiceMan
 from decube.parts.orchestrator.agent.node_shutdown import NodeShutdownManager
 from decube.parts.orchestrator.agent.node_status import (
     PODS_MAX,
-    HostNodeStatusBuilder,
+    NodeStatusBuilder,
     NodeStatusUpdater,
 )
 from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
@@ -134,7 +134,7 @@ async def _run_agent_components(
     components = _AgentComponentWiring(
         options, servers, api, runtime, version=version, networks=cluster.networks, clock=clock
     )
-    await components.addresses.resolve_server_names()
+    await components.addresses.resolve_api_server_hostnames()
     await _register_node(components.node_status, components.manifests, certificates)
     health_status = _build_health_status_body(options, version, client_config)
     loops = components.background_tasks(ready, handover)
@@ -177,7 +177,7 @@ class _AgentComponentWiring:
             problems,
             clock,
         )
-        host = HostNodeStatusBuilder(
+        host = NodeStatusBuilder(
             options.name, self.addresses, version, options.data, options.health[1]
         )
         dns, runtime_name = (networks.dns_address,), version.partition("://")[0]
@@ -214,7 +214,7 @@ class _AgentComponentWiring:
         self.node_status = NodeStatusUpdater(
             api, runtime, host, self._nodes, clock, problems=problems, events=self.node.events
         )
-        self.node_status.on_node_created = self._csi.node_writer.reset_csi_node_write_cache
+        self.node_status.on_node_created = self._csi.node_writer.invalidate_last_written_state
         self._pods = PodManager(
             api, self.node, options.unsafe_sysctls, self.node_status.allocatable
         )
@@ -250,7 +250,10 @@ class _AgentComponentWiring:
         )
 
     def _images_exempt_from_gc(self) -> set[str]:
-        return {*self._image_sources.images_exempt_from_gc(), *self.node.volumes.images_in_use()}
+        return {
+            *self._image_sources.images_exempt_from_gc(),
+            *self.node.volumes.images_mounted_as_volumes(),
+        }
 
     def background_tasks(
         self, ready: Callable[[str], None], handover: SocketHandover | None

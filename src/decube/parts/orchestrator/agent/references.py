@@ -130,7 +130,7 @@ class PodReferencedObjectReader:
     ) -> ServiceAccountToken:
         """Return a service account token bound to a pod, like the kubelet's `token.Manager`."""
         tokens, now = self._tokens.setdefault(uid_of(pod), {}), self._clock.now()
-        if (audience, expiration_s) in tokens and not self.is_token_due(
+        if (audience, expiration_s) in tokens and not self.token_requires_refresh(
             pod, audience, expiration_s
         ):
             return tokens[audience, expiration_s][0]
@@ -152,7 +152,7 @@ class PodReferencedObjectReader:
         tokens[audience, expiration_s] = (token, now)
         return token
 
-    def is_token_due(self, pod: Pod, audience: str, expiration_s: int) -> bool:
+    def token_requires_refresh(self, pod: Pod, audience: str, expiration_s: int) -> bool:
         """Return whether a token that was issued should be replaced, like `requiresRefresh`."""
         if (issued := self._tokens.get(uid_of(pod), {}).get((audience, expiration_s))) is None:
             return False

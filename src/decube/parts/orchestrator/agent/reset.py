@@ -38,7 +38,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-class AgentPathConfig(NamedTuple):
+class AgentPaths(NamedTuple):
     """The runtime socket and the directories that an agent has used."""
 
     containerd: Path
@@ -47,7 +47,7 @@ class AgentPathConfig(NamedTuple):
     cni: Path
 
 
-async def reset_node(paths: AgentPathConfig) -> None:
+async def reset_node(paths: AgentPaths) -> None:
     """Remove pods, rules, routes and files, continuing after errors. Raises `Unavailable`."""
     errors = []
     containerd = ManagedContainerd(paths.containerd)
@@ -85,14 +85,14 @@ async def reset_node(paths: AgentPathConfig) -> None:
     (paths.data / NETWORKS_FILE).unlink(missing_ok=True)  # Last: a repetition needs the addresses.
 
 
-async def remove_node_network(paths: AgentPathConfig) -> None:
+async def remove_node_network(paths: AgentPaths) -> None:
     """Remove the rules, routes and devices of a node without pods. Raises `Unavailable`."""
     shutil.rmtree(paths.data / RULES_DIRECTORY, ignore_errors=True)
     await remove_service_proxy_rules()
     await remove_pod_network_from_host(paths.cni, read_saved_cluster_networks(paths.data))
 
 
-async def remove_pods(paths: AgentPathConfig) -> None:
+async def remove_pods(paths: AgentPaths) -> None:
     """Remove the sandboxes of all pods, with their containers and logs. Raises `DecubeError`."""
     await ManagedContainerd(paths.containerd).ensure()
     runtime = ContainerRuntime(paths.containerd)

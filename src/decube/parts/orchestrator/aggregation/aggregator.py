@@ -24,7 +24,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
     from decube.parts.orchestrator.model.api import APIService
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-    from decube.parts.orchestrator.registry.webhooks.service_resolver import ServiceBackend
+    from decube.parts.orchestrator.registry.webhooks.service_resolver import (
+        ServiceResolverDependencies,
+    )
 
 
 def is_built_in_api(api_service: APIService) -> bool:
@@ -38,7 +40,11 @@ class Aggregator:
     """Finds the extension server of an API group version, like `APIAggregator`."""
 
     def __init__(
-        self, caches: WatchCacheManager, backend: ServiceBackend, secret: str, clock: Clock
+        self,
+        caches: WatchCacheManager,
+        backend: ServiceResolverDependencies,
+        secret: str,
+        clock: Clock,
     ) -> None:
         """`secret` is the identity secret of the cluster, from which the front proxy CA derives."""
         self._cache = caches.for_kind(API_SERVICES).cache

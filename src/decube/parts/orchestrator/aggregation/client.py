@@ -39,7 +39,7 @@ from decube.parts.orchestrator.identity.front_proxy import (
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     ResolvedEndpoint,
-    ServiceBackend,
+    ServiceResolverDependencies,
     open_tunnel_to_endpoint,
     resolve_service,
 )
@@ -69,7 +69,7 @@ class ApiServiceBackend(NamedTuple):
 
     @classmethod
     def from_api_service(cls, api_service: APIService) -> Self:
-        """Read the target from an APIService that has `spec.service`."""
+        """Read the backend from an APIService that has `spec.service`."""
         spec, service = api_service["spec"], api_service["spec"]["service"]
         return cls(
             service.get("namespace", ""),
@@ -105,7 +105,11 @@ class ExtensionServerClient:
     """The HTTP client of one APIService. Each request goes to a random ready endpoint."""
 
     def __init__(
-        self, target: ApiServiceBackend, backend: ServiceBackend, secret: str, clock: Clock
+        self,
+        target: ApiServiceBackend,
+        backend: ServiceResolverDependencies,
+        secret: str,
+        clock: Clock,
     ) -> None:
         self.target = target
         self._backend = backend
@@ -233,7 +237,7 @@ class ExtensionServerClient:
                     sock=tunnel.dup(), ssl=tls, server_hostname=name, limit=HEAD_BYTES_MAX
                 )
             task = asyncio.create_task(
-                _close_tunnel_after_connection(writer, stack.pop_all()), name="tunnel"
+                _close_tunnel_when_connection_ends(writer, stack.pop_all()), name="tunnel"
             )
         self._tunnel_tasks.add(task)
         task.add_done_callback(self._tunnel_tasks.discard)
@@ -288,7 +292,7 @@ def _tls_context_for_api_service(target: ApiServiceBackend) -> ssl.SSLContext:
         raise Unavailable(f"unable to load root certificates: {error}") from error
 
 
-async def _close_tunnel_after_connection(
+async def _close_tunnel_when_connection_ends(
     writer: asyncio.StreamWriter, tunnel: AsyncExitStack
 ) -> None:
     """Close a tunnel once the connection that runs through it has closed."""

@@ -178,7 +178,7 @@ class ExtensionServer:
         content = b"" if body is None else msgspec.json.encode(body)
         request = ExtensionServerRequest(_CONTROLLERS, method, path, headers, content)
         async with (
-            self._send_controller_request(request) as response,
+            self._send_request_as_controller(request) as response,
             asyncio.timeout(_REQUEST_S_MAX),
         ):
             return msgspec.json.decode(await response.read_body(_BODY_BYTES_MAX), type=result)
@@ -186,7 +186,7 @@ class ExtensionServer:
     def watch(self, path: str, accept: str) -> AbstractAsyncContextManager[Connection]:
         """Open a controller's watch. Failures in the `with` block become `StatusError`."""
         headers = [("accept", accept)]
-        return self._send_controller_request(
+        return self._send_request_as_controller(
             ExtensionServerRequest(_CONTROLLERS, "GET", path, headers, is_long_running=True)
         )
 
@@ -262,7 +262,7 @@ class ExtensionServer:
             self.client.release(response)
 
     @asynccontextmanager
-    async def _send_controller_request(
+    async def _send_request_as_controller(
         self, request: ExtensionServerRequest
     ) -> AsyncGenerator[Connection]:
         if not self.is_available:

@@ -77,7 +77,7 @@ class KubernetesApi:
         self._metrics = RequestMetrics(_CLOCK)
         self.streams = OpenStreams(_CLOCK)
 
-    def share_metrics(self, registry: CollectorRegistry) -> None:
+    def register_and_serve_metrics(self, registry: CollectorRegistry) -> None:
         """Register the API request metrics in the server's registry, and serve it at `/metrics`."""
         self._metrics.register_with(registry)
         self._router.prometheus.registry = registry

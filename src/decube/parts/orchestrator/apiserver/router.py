@@ -172,7 +172,7 @@ class Router:
             await self._watch_caches.wait_until_synced(API_SERVICES)
         if server := self._aggregator.extension_server_for_path(request.path):
             await self._flow_control.admit(request, user)
-            return await self._aggregated_apis.handle(server, user, request)
+            return await self._aggregated_api_handler.handle(server, user, request)
         return await self._route_local_request(user, request)
 
     async def _route_local_request(
@@ -192,7 +192,7 @@ class Router:
         if target is None or target.subresource not in STREAMING_SUBRESOURCES:
             await self._flow_control.admit(request, user)
         if target is None:
-            self.access.authorize_unresolved_request(user, request)
+            self.access.authorize_unknown_resource_request(user, request)
             return await self._serve_non_resource_url(request)
         self.access.authorize_request(user, target, request.query)
         if target.subresource in STREAMING_SUBRESOURCES:
@@ -208,7 +208,7 @@ class Router:
         )
 
     @cached_property
-    def _aggregated_apis(self) -> AggregatedApiHandler:
+    def _aggregated_api_handler(self) -> AggregatedApiHandler:
         from decube.parts.orchestrator.apiserver.handlers import (  # noqa: PLC0415 - rarely needed
             aggregated,
         )

@@ -22,7 +22,7 @@ STEPS_MAX: Final = 50_000_000
 """The limit for all rules of an object or a CRD, or for the expressions of a policy."""
 
 
-class _ThreadStepLimitExceeded(Exception):
+class _AttemptStepLimitExceeded(Exception):
     """A CEL evaluation exceeded the step limit of this attempt, and is retried in a thread."""
 
 
@@ -33,9 +33,9 @@ async def run_with_step_limit(work: Callable[[], T], *, is_large: bool = False) 
     """
     attempts = ((0, _INLINE_STEPS), (LARGE, _LARGE_STEPS))
     for weight, steps in attempts[is_large:]:
-        with suppress(_ThreadStepLimitExceeded):
+        with suppress(_AttemptStepLimitExceeded):
             return await offload(
-                weight, _call_with_step_limit, work, steps, _ThreadStepLimitExceeded
+                weight, _call_with_step_limit, work, steps, _AttemptStepLimitExceeded
             )
     return await offload(HUGE, _call_with_step_limit, work, STEPS_MAX, CostLimitExceeded)
 

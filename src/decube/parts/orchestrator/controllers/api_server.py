@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from decube.parts.orchestrator.controllers.api_services import (
     APIServiceAvailabilityController,
     APIServiceRegistrationController,
-    AuthenticationTrustController,
+    ClusterAuthenticationTrustController,
 )
 from decube.parts.orchestrator.controllers.custom_resource_definition import (
     CustomResourceDefinitionController,
@@ -33,7 +33,7 @@ def new_api_server_controllers(
     return [
         APIServiceAvailabilityController(config.aggregator),
         APIServiceRegistrationController(),
-        AuthenticationTrustController(
+        ClusterAuthenticationTrustController(
             config.client_ca_certificate or config.ca_certificate, config.aggregator
         ),
         CustomResourceDefinitionController(caches.owner_graph),

@@ -22,7 +22,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_update,
     send_api_writes,
 )
-from decube.parts.orchestrator.controllers.runtime.watches import Watch, map_slice_to_service
+from decube.parts.orchestrator.controllers.runtime.watches import (
+    Watch,
+    map_endpoint_slice_to_service,
+)
 from decube.parts.orchestrator.model.api import (
     APIService,
     APIServiceCondition,
@@ -44,7 +47,7 @@ from decube.parts.orchestrator.registry.strategies.apiregistration import (
     AUTOMANAGED_LABEL,
     CUSTOM_PRIORITY,
     build_local_api_service,
-    local_available_condition,
+    local_api_service_condition,
 )
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     name_of_service_port,
@@ -79,18 +82,16 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
     def __init__(self, aggregator: Aggregator) -> None:
         self._aggregator = aggregator
         self.watches = (
-            Watch(
-                SERVICES, lambda service, _: self._api_services_backed_by_services([service.key])
-            ),
+            Watch(SERVICES, lambda service, _: self._api_service_keys_for_services([service.key])),
             Watch(
                 ENDPOINT_SLICES,
-                lambda *change: self._api_services_backed_by_services(
-                    map_slice_to_service(*change)
+                lambda *change: self._api_service_keys_for_services(
+                    map_endpoint_slice_to_service(*change)
                 ),
             ),
         )
 
-    def _api_services_backed_by_services(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
+    def _api_service_keys_for_services(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
         return [
             ("", name)
             for service in services
@@ -102,7 +103,7 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
     async def reconcile(
         self, api_service: APIService, snapshot: CacheSnapshot, context: ControllerContext
     ) -> ReconcilePlan:
-        condition, requeue_after_s = local_available_condition(snapshot.timestamp), None
+        condition, requeue_after_s = local_api_service_condition(snapshot.timestamp), None
         if server := self._aggregator.extension_servers_by_api_service.get(name_of(api_service)):
             failure = _service_unavailable_reason(
                 server.client.target, snapshot
@@ -208,7 +209,7 @@ class APIServiceRegistrationController(CustomQueueController[str]):
             # One with a Service has been taken over by the manifest of an extension server.
             steps += [plan_delete(item) for item in obsolete if "service" not in item["spec"]]
         result = await send_api_writes(context.registry, steps, "kube-apiserver")
-        result.raise_for_failure()
+        result.raise_if_any_write_failed()
         for revision in result.revisions.values():
             await context.watch_cache_of_kind(API_SERVICES).wait_until(Revision(revision))
 
@@ -217,7 +218,7 @@ def _map_auth_config_map_to_namespace(changed: CachedObject, _: CacheSnapshot) -
     return [("", changed.namespace)] if changed.key == _AUTHENTICATION else []
 
 
-class AuthenticationTrustController(ObjectController[Namespace]):
+class ClusterAuthenticationTrustController(ObjectController[Namespace]):
     """Publishes the client CA and settings in `extension-apiserver-authentication`.
 
     Upstream keeps earlier CAs in the ConfigMap. Here they are dropped, so that discarding the

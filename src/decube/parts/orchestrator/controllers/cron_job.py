@@ -28,7 +28,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_delete,
     plan_status_update,
     warning_event,
-    with_events_to_record,
+    with_outcome_events,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
 from decube.parts.orchestrator.model.api import CronJob, CronJobStatus, Job
@@ -76,8 +76,8 @@ class CronJobController(Controller[CronJob]):
         if is_terminating(cron_job):
             return ReconcilePlan()
         steps = [
-            *_plan_old_job_deletes(jobs, JOB_COMPLETE, spec.get("successfulJobsHistoryLimit")),
-            *_plan_old_job_deletes(jobs, JOB_FAILED, spec.get("failedJobsHistoryLimit")),
+            *_plan_job_history_cleanup(jobs, JOB_COMPLETE, spec.get("successfulJobsHistoryLimit")),
+            *_plan_job_history_cleanup(jobs, JOB_FAILED, spec.get("failedJobsHistoryLimit")),
         ]
         if spec.get("suspend"):
             return ReconcilePlan(steps)
@@ -89,7 +89,7 @@ class CronJobController(Controller[CronJob]):
         if (deadline_s := spec.get("startingDeadlineSeconds")) is not None:
             window_start = max(last_time, now - timedelta(seconds=deadline_s))
         if (scheduled_time := schedule.most_recent_schedule_time(window_start, now)) is not None:
-            steps += _plan_scheduled_job(cron_job, jobs, scheduled_time, snapshot)
+            steps += _plan_scheduled_job_create(cron_job, jobs, scheduled_time, snapshot)
         next_time = schedule.next_schedule_time(last_time, now)
         return ReconcilePlan(
             steps, None if next_time is None else (next_time - now).total_seconds()
@@ -142,7 +142,7 @@ def _events_for_finished_or_missing_jobs(
             yield EventToRecord("SawCompletedJob", message)
 
 
-def _plan_old_job_deletes(
+def _plan_job_history_cleanup(
     jobs: list[Job], condition_type: str, history_limit: int | None
 ) -> list[Step]:
     """Plan deleting the oldest finished Jobs beyond a history limit, like `removeOldestJobs`."""
@@ -155,10 +155,10 @@ def _plan_old_job_deletes(
 
 
 def _plan_job_delete(job: Job) -> Step:
-    return with_events_to_record(plan_delete(job), on_success=_DELETED, on_failure=_DELETE_FAILED)
+    return with_outcome_events(plan_delete(job), on_success=_DELETED, on_failure=_DELETE_FAILED)
 
 
-def _plan_scheduled_job(
+def _plan_scheduled_job_create(
     cron_job: CronJob, jobs: list[Job], scheduled_time: datetime, snapshot: CacheSnapshot
 ) -> list[Step]:
     """Plan creating a CronJob's Job for a scheduled time, subject to `concurrencyPolicy`."""

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
     map_to_all_objects_in_namespace,
     spec_labels_or_owners_changed,
 )
-from decube.parts.orchestrator.controllers.workloads.counts import scale_int_or_percent
+from decube.parts.orchestrator.controllers.workloads.counts import resolve_int_or_percent
 from decube.parts.orchestrator.model.api import (
     Condition,
     Deployment,
@@ -74,7 +74,9 @@ _DELETION_TIMEOUT: Final = timedelta(minutes=2)
 """An entry of `disruptedPods` expires after this time if its pod is still not terminating."""
 
 
-def _map_pod_to_budgets(pod: CachedObject[Pod], snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
+def _map_pod_to_disruption_budgets(
+    pod: CachedObject[Pod], snapshot: CacheSnapshot
+) -> Iterator[ObjectKey]:
     for budget in snapshot.list_undecoded_objects(POD_DISRUPTION_BUDGETS, pod.namespace):
         selector = snapshot.decode_full_object(budget)["spec"].get("selector")
         if selector is not None and read_selector(selector).matches(pod.labels):
@@ -88,7 +90,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
     event_source = "controllermanager"
     kind = POD_DISRUPTION_BUDGETS
     watches = (
-        Watch(PODS, _map_pod_to_budgets),
+        Watch(PODS, _map_pod_to_disruption_budgets),
         *(
             Watch(
                 workload,
@@ -118,7 +120,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         expected, desired_healthy = _expected_and_desired_healthy_pod_counts(
             budget["spec"], len(pods), scale
         )
-        disrupted, expiry_s = _disrupted_pods_and_next_expiry_s(budget, pods, snapshot.now)
+        disrupted, expiry_s = _prune_expired_disrupted_pods(budget, pods, snapshot.now)
         healthy = sum(
             is_ready(pod) and not is_terminating(pod) and name_of(pod) not in disrupted
             for pod in pods
@@ -165,9 +167,9 @@ def _expected_and_desired_healthy_pod_counts(
     """Return a PDB's `expectedPods` and `desiredHealthy`, like `getExpectedPodCount`."""
     min_available, max_unavailable = spec.get("minAvailable"), spec.get("maxUnavailable")
     if max_unavailable is not None:
-        return scale, max(0, scale - scale_int_or_percent(max_unavailable, scale, round_up=True))
+        return scale, max(0, scale - resolve_int_or_percent(max_unavailable, scale, round_up=True))
     if isinstance(min_available, str):
-        return scale, scale_int_or_percent(min_available, scale, round_up=True)
+        return scale, resolve_int_or_percent(min_available, scale, round_up=True)
     return pod_count, min_available or 0
 
 
@@ -190,7 +192,7 @@ def _sum_workload_replicas(pods: list[Pod], snapshot: CacheSnapshot) -> int:
     return sum(replicas_by_uid.values())
 
 
-def _disrupted_pods_and_next_expiry_s(
+def _prune_expired_disrupted_pods(
     budget: PodDisruptionBudget, pods: list[Pod], now: datetime
 ) -> tuple[dict[str, str], float | None]:
     """Return a PDB's unexpired `disruptedPods`, and the seconds until the next entry expires."""

@@ -116,7 +116,7 @@ async def _ensure_flow_control_defaults(
     if missing:
         await context.registry.create_many(kind, missing)
     result = await send_api_writes(context.registry, steps, "kube-apiserver")
-    result.raise_for_failure()
+    result.raise_if_any_write_failed()
 
 
 def _new_default_flow_control_object(

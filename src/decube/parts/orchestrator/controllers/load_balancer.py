@@ -22,7 +22,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
-    map_slice_to_service,
+    map_endpoint_slice_to_service,
     spec_labels_or_owners_changed,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
@@ -89,7 +89,7 @@ class LoadBalancerController(Controller[Service]):
     kind = SERVICES
     watches = (
         Watch(NODES, _map_to_load_balancer_services, _node_spec_labels_or_addresses_changed),
-        Watch(ENDPOINT_SLICES, map_slice_to_service),
+        Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
     )
 
     @override

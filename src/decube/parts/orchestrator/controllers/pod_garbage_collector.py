@@ -101,7 +101,7 @@ class PodGarbageCollectorController(CustomQueueController[str]):
                     # No kubelet will end it, and a Job keeps its finalizer on it until it ends.
                     steps.append(plan_marking_pod_failed(snapshot.decode_full_object(cached)))
         deletions = self._plan_oldest_terminal_pod_deletes(terminal) if may_exceed else []
-        (await send_api_writes(context.registry, [*steps, *deletions])).raise_for_failure()
+        (await send_api_writes(context.registry, [*steps, *deletions])).raise_if_any_write_failed()
         self._scanned_changes = changes
         return 0.0 if len(deletions) == _DELETIONS_PER_PASS_MAX else _PERIOD_S
 

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.workloads.adoption import (
-    owned_objects_and_adoption_steps,
+    plan_adoption_and_release,
     watch_orphans_for_adoption,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
@@ -108,7 +108,7 @@ def _plan_replica_set_sync(
     """Plan scaling a ReplicaSet's pods and updating its status, like `syncReplicaSet`."""
     spec = replica_set["spec"]
     owned = summaries.owned_pods(replica_set, snapshot)
-    pods, steps = owned_objects_and_adoption_steps(replica_set, PODS, snapshot, owned=owned)
+    pods, steps = plan_adoption_and_release(replica_set, PODS, snapshot, owned=owned)
     active = [pod for pod in pods if is_active(pod)]
     missing = spec["replicas"] - len(active)
     if not is_terminating(replica_set):

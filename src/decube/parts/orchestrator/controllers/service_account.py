@@ -62,7 +62,7 @@ _ACCOUNT_CACHE_GRACE: Final = timedelta(seconds=10)
 _ACCOUNT_POLL_S: Final = 1.0
 
 
-def _map_named_object_to_its_namespace(name: str) -> MapFunc:
+def _map_to_namespace_if_name_is(name: str) -> MapFunc:
     return lambda changed, _: [("", changed.namespace)] if changed.name == name else []
 
 
@@ -71,9 +71,7 @@ class ServiceAccountController(Controller[Namespace]):
 
     name = "serviceaccount-controller"
     kind = NAMESPACES
-    watches = (
-        Watch(SERVICE_ACCOUNTS, _map_named_object_to_its_namespace(_DEFAULT_SERVICE_ACCOUNT)),
-    )
+    watches = (Watch(SERVICE_ACCOUNTS, _map_to_namespace_if_name_is(_DEFAULT_SERVICE_ACCOUNT)),)
 
     @override
     def plan(self, namespace: Namespace, snapshot: CacheSnapshot) -> ReconcilePlan:
@@ -93,7 +91,7 @@ class RootCaPublisherController(Controller[Namespace]):
 
     name = "root-ca-certificate-publisher-controller"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _map_named_object_to_its_namespace(ROOT_CA_CONFIG_MAP)),)
+    watches = (Watch(CONFIG_MAPS, _map_to_namespace_if_name_is(ROOT_CA_CONFIG_MAP)),)
 
     def __init__(self, ca_bundle: str) -> None:
         self._data = {"ca.crt": ca_bundle}
@@ -126,7 +124,7 @@ class _PartialSecret(msgspec.Struct):
 _SECRET_TYPE: Final = new_partial_object_decoder(_PartialSecret)
 
 
-def _secret_key_if_token_type(
+def _map_token_secret_to_own_key(
     secret: CachedObject[Secret], _: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     if secret.decode_selected_fields(_SECRET_TYPE).type == TOKEN_SECRET_TYPE:
@@ -137,7 +135,7 @@ def _map_to_token_secrets_in_namespace(
     account: CachedObject, snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     for secret in snapshot.list_undecoded_objects(SECRETS, account.namespace):
-        yield from _secret_key_if_token_type(secret, snapshot)
+        yield from _map_token_secret_to_own_key(secret, snapshot)
 
 
 class ServiceAccountTokenController(Controller[Secret]):
@@ -149,7 +147,7 @@ class ServiceAccountTokenController(Controller[Secret]):
     name = "serviceaccount-token-controller"
     kind = SECRETS
     watches = (
-        Watch(SECRETS, _secret_key_if_token_type),
+        Watch(SECRETS, _map_token_secret_to_own_key),
         Watch(SERVICE_ACCOUNTS, _map_to_token_secrets_in_namespace),
     )
 

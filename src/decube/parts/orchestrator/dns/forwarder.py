@@ -151,11 +151,11 @@ async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | 
     message = dns.message.make_query(
         name,
         dns.rdatatype.RdataType.make(query.qtype),
-        want_dnssec=query.is_dnssec_ok,
+        want_dnssec=query.wants_dnssec_records,
         payload=UDP_SIZE_MAX,
         use_edns=0,
     )
-    if query.is_checking_disabled:
+    if query.is_dnssec_checking_disabled:
         message.flags |= dns.flags.CD
     try:
         response = await _send_dns_query(message, server)
@@ -244,7 +244,12 @@ class _ResponseCache:
 
 
 def _query_cache_key(query: DnsQuery) -> _CacheKey:
-    return query.lower_name, query.qtype, query.is_dnssec_ok, query.is_checking_disabled
+    return (
+        query.lower_name,
+        query.qtype,
+        query.wants_dnssec_records,
+        query.is_dnssec_checking_disabled,
+    )
 
 
 def _subtract_age_from_ttls(records: tuple[DnsRecord, ...], age_s: int) -> tuple[DnsRecord, ...]:

@@ -48,12 +48,12 @@ class DnsQuery(NamedTuple):
     """The OPT record for the response, or b"" if the client does not use EDNS."""
 
     @property
-    def is_checking_disabled(self) -> bool:
+    def is_dnssec_checking_disabled(self) -> bool:
         """Whether the CD bit is set: the client validates DNSSEC itself."""
         return bool(self.flags & _CHECKING_DISABLED)
 
     @property
-    def is_dnssec_ok(self) -> bool:
+    def wants_dnssec_records(self) -> bool:
         """Whether the DO bit is set: the client requests DNSSEC records."""
         return self.opt_record[7:8] == b"\x80"
 

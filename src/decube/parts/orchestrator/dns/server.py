@@ -164,7 +164,7 @@ class _ZoneUpdater:
                 self._mark_services_dirty(slices, self._slices.update_or_delete_slice),
                 name="dns-endpoints",
             )
-            tasks.create_task(self._update_dirty_services(), name="dns-records")
+            tasks.create_task(self._run_record_update_loop(), name="dns-records")
 
     async def _mark_services_dirty(
         self,
@@ -179,7 +179,7 @@ class _ZoneUpdater:
             if not self._unsynced:  # Before that, a headless Service would lose its records.
                 self._has_dirty.set()
 
-    async def _update_dirty_services(self) -> None:
+    async def _run_record_update_loop(self) -> None:
         is_saved = True
         while True:
             await wait_at_most(self._has_dirty.wait(), None if is_saved else _SAVE_RETRY_S)
@@ -188,7 +188,7 @@ class _ZoneUpdater:
             changed: list[ObjectKey] = []
             async for batch in cooperative_batches(dirty, _BATCH_SIZE):
                 changed += filter(self._update_service_records, batch)
-            self._problems.report_or_clear_object_errors(_INVALID_SERVICE, self._errors)
+            self._problems.report_problem_if_errors_else_clear(_INVALID_SERVICE, self._errors)
             if changed or not (is_saved and self.has_synced.is_set()):
                 self._zone.has_synced = True
                 is_saved = await self._save_zone_to_file(changed)

@@ -106,7 +106,7 @@ class ClusterDnsZone:
                 return DnsResponse(NOERROR, records, is_authoritative=True)
             return None
         if records is None and name.endswith(self._pod_domain):
-            records = _records_for_dashed_pod_ip_name(name.removesuffix(self._pod_domain))
+            records = _resolve_ip_based_pod_name(name.removesuffix(self._pod_domain))
         if records is None:
             if not self.has_synced:
                 return SERVFAIL_RESPONSE
@@ -227,7 +227,7 @@ def _srv_records_for_ports(
     ]
 
 
-def _records_for_dashed_pod_ip_name(labels: bytes) -> tuple[DnsRecord, ...] | None:
+def _resolve_ip_based_pod_name(labels: bytes) -> tuple[DnsRecord, ...] | None:
     """Return the record for a name like `10-244-1-2.default`, as CoreDNS's `pods insecure`."""
     length = labels[0]
     dashed_ip, namespace = labels[1 : length + 1].decode("ascii", "replace"), labels[length + 1 :]

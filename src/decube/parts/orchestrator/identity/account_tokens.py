@@ -178,10 +178,10 @@ class ServiceAccountAuthenticator:
     async def _reject_if_object_gone_or_token_revoked(
         self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any], issued_s: float
     ) -> None:
-        row = await self._listers.get_key_value(kind, namespace, reference["name"])
+        row = await self._listers.get_storage_entry(kind, namespace, reference["name"])
         if row is None or _DECODER.decode(row.value).metadata.uid != reference["uid"]:
             raise token_error(f"its {kind.singular} {reference['name']} does not exist any more")
-        if issued_s < await self._revocations.tokens_revoked_before_s(row):
+        if issued_s < await self._revocations.revocation_cutoff_time_s(row):
             raise token_error(f"it was revoked before a restore brought its {kind.singular} back")
 
 

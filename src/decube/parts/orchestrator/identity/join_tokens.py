@@ -89,7 +89,7 @@ class JoinTokenManager:
             "role": role,
         }
 
-    async def verify_for_node_certificate(
+    async def authorize_node_certificate_request(
         self, token: str, name: str, *, is_rejoining: bool = False
     ) -> None:
         """Raise `StatusError` unless a join token may obtain the named node's certificate.

@@ -46,7 +46,7 @@ PODS: Final = f"{ROOT}pods/".encode()
 SYSTEM_NAMESPACE: Final = _NAMESPACES + b"kube-system"
 """Exists in each store on which the orchestrator ran. Its uid identifies the cluster."""
 SUMMARIZED: Final = (_NAMESPACES, _NODES, _SECRETS, _ACCOUNTS, PODS)
-"""The prefixes of the rows that the plan reads only as a `encode_token_relevant_fields`."""
+"""The prefixes of the rows that the plan reads only in the reduced form that it compares."""
 PREFIXES: Final = (REVOCATIONS, _POD_RANGES, *SUMMARIZED)
 
 
@@ -70,7 +70,7 @@ class _PartialTokenBoundObject(msgspec.Struct):
     encrypted: str = ""
 
 
-class _TokenRelevantFields(msgspec.Struct, array_like=True):
+class _FieldsComparedAfterRestore(msgspec.Struct, array_like=True):
     """The fields of a stored object that decide whether its tokens survive a backup restore."""
 
     identity: str
@@ -80,10 +80,12 @@ class _TokenRelevantFields(msgspec.Struct, array_like=True):
 
 
 _OBJECTS: Final = msgspec.json.Decoder(_PartialTokenBoundObject)
-_SUMMARIES: Final = msgspec.json.Decoder(_TokenRelevantFields)
+_SUMMARIES: Final = msgspec.json.Decoder(_FieldsComparedAfterRestore)
 
 
-def encode_token_relevant_fields(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
+def encode_fields_compared_after_restore(
+    key: bytes, value: bytes, encryption: Encryption | None
+) -> bytes:
     """Encode an object's UID, node and token hash, to compare it before and after a restore."""
     try:
         stored = _OBJECTS.decode(value)
@@ -97,7 +99,7 @@ def encode_token_relevant_fields(key: bytes, value: bytes, encryption: Encryptio
     node = stored.spec.node_name if stored.spec is not None else ""
     identity = identity or hashlib.sha256(value).hexdigest()
     return msgspec.json.encode(
-        _TokenRelevantFields(identity, node, is_token, bool(stored.metadata.uid))
+        _FieldsComparedAfterRestore(identity, node, is_token, bool(stored.metadata.uid))
     )
 
 
@@ -108,15 +110,15 @@ def plan_credential_cleanup_after_restore(rollback: Rollback, plan: RecoveryPlan
     is_related = SYSTEM_NAMESPACE in later and later[SYSTEM_NAMESPACE] == restored.get(
         SYSTEM_NAMESPACE
     )
-    _plan_keeping_earlier_token_revocations(rollback, plan)
+    _keep_revocations_of_past_restores(rollback, plan)
     for key in rows_with_prefix(_JOIN_TOKENS, restored):
         if not (is_related and rollback.is_complete and key in later):
             plan.writes[key] = None
             message = "is deleted: `decube nodes token create` creates a new one"
             plan.report("join-token", key_suffix(key, _JOIN_TOKENS), "revoked", message)
     if is_related:
-        _plan_removal_of_deleted_nodes(restored, later, plan)
-        _plan_token_revocations(rollback, later, plan)
+        _remove_nodes_deleted_since_backup(restored, later, plan)
+        _revoke_tokens_revived_by_restore(rollback, later, plan)
     if rollback.is_complete:
         _plan_orphaned_rbac_removal(restored, later, plan)
         return
@@ -143,7 +145,7 @@ def plan_revoking_all_service_account_tokens(rollback: Rollback, plan: RecoveryP
     ]
 
 
-def _plan_keeping_earlier_token_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
+def _keep_revocations_of_past_restores(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Keep the token revocations of earlier backup restores for objects that still exist."""
     records = rows_with_prefix(REVOCATIONS, rollback.restored) | rows_with_prefix(
         REVOCATIONS, rollback.later
@@ -153,7 +155,7 @@ def _plan_keeping_earlier_token_revocations(rollback: Rollback, plan: RecoveryPl
         plan.writes[key] = value if exists else None
 
 
-def _plan_removal_of_deleted_nodes(
+def _remove_nodes_deleted_since_backup(
     restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
 ) -> None:
     deleted = {
@@ -173,7 +175,7 @@ def _plan_removal_of_deleted_nodes(
         plan.report("node", key_suffix(key, _NODES), "removed", message)
 
 
-def _plan_token_revocations(
+def _revoke_tokens_revived_by_restore(
     rollback: Rollback, later: Mapping[bytes, bytes], plan: RecoveryPlan
 ) -> None:
     for prefix in (_ACCOUNTS, _SECRETS, PODS, _NODES):

@@ -49,7 +49,7 @@ class TokenRevocationCache:
         self._clock = clock
         self._lookups: dict[bytes, _CachedRevocationLookup] = {}
 
-    async def tokens_revoked_before_s(self, row: KeyValue) -> float:
+    async def revocation_cutoff_time_s(self, row: KeyValue) -> float:
         """Return the time before which the tokens bound to an object are revoked, or 0."""
         now_s = self._clock.monotonic_s()
         cached = self._lookups.get(row.key)

@@ -82,7 +82,7 @@ class TokenSigningKey:
         }
 
 
-def derive_token_key(secret: str) -> TokenSigningKey:
+def derive_token_signing_key(secret: str) -> TokenSigningKey:
     """Derive the cluster's key from the secret that its servers share."""
     return TokenSigningKey(derive_key(_PURPOSE, secret))
 

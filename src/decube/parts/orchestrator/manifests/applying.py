@@ -27,7 +27,7 @@ FIELD_MANAGER: Final = "decube-manifests"
 _REASONS_THAT_QUOTE_VALUES: Final = ("BadRequest", "InternalError", "Invalid")
 
 
-def choose_manifest_origin_to_apply(
+def resolve_manifest_file_conflict(
     own: ManifestOrigin, stored: ManifestOrigin
 ) -> ManifestOrigin | None:
     """Return the source, time and hash to annotate an object with when applying its manifest.
@@ -52,11 +52,11 @@ async def apply_manifest_unless_outdated(
         raise bad_request("metadata.namespace must be a string, and metadata.annotations a map")
     key = (namespace if kind.is_namespaced else "", metadata["name"])
     stored = await _read_stored_manifest_origin(registry, kind, key)
-    origin = choose_manifest_origin_to_apply(manifest.origin, stored)
+    origin = resolve_manifest_file_conflict(manifest.origin, stored)
     if origin is None:
         return stored.source
 
-    def require_unchanged_manifest_origin(live: Object) -> None:
+    def fail_if_applied_concurrently(live: Object) -> None:
         # If another server was faster, the next attempt compares again.
         if ManifestOrigin.from_annotations(live) != stored:
             raise conflict(kind, key[1])
@@ -71,7 +71,7 @@ async def apply_manifest_unless_outdated(
     )
     try:
         await server_side_apply(
-            registry, kind, key, config, options, precondition=require_unchanged_manifest_origin
+            registry, kind, key, config, options, precondition=fail_if_applied_concurrently
         )
     except StatusError as error:
         if kind.group_resource == "secrets" and error.reason in _REASONS_THAT_QUOTE_VALUES:

@@ -108,7 +108,7 @@ def ownership_record_of_volume(volume: PersistentVolume) -> VolumeOwnershipRecor
     )
 
 
-def is_volume_deletion_requested(volume: PersistentVolume) -> bool:
+def is_volume_data_deletion_requested(volume: PersistentVolume) -> bool:
     """Return whether a user asked to delete a local volume's files, by deleting the PV or PVC.
 
     Returns False if the volume is bound, if its reclaim policy is not `Delete`, or if it is only
@@ -151,7 +151,7 @@ def new_local_volume_metadata(
     }
 
 
-def orphaned_volumes_on_node(node: Node) -> dict[str, VolumeOwnershipRecord]:
+def orphaned_volume_directories(node: Node) -> dict[str, VolumeOwnershipRecord]:
     """Return the directories without a PersistentVolume that a node's agent has reported."""
     try:
         return msgspec.json.decode(

@@ -128,7 +128,7 @@ def without_finalizer(obj: AnyObjectT, finalizer: str) -> AnyObjectT:
     return with_metadata(obj, {"finalizers": finalizers})
 
 
-def without_owner_uids(obj: AnyObjectT, uids: Collection[str]) -> AnyObjectT:
+def without_owner_references_to(obj: AnyObjectT, uids: Collection[str]) -> AnyObjectT:
     """Return a shallow copy of an object without its owner references to the given uids."""
     owners = metadata_of(obj).get("ownerReferences", ())
     kept = [owner for owner in owners if owner["uid"] not in uids]

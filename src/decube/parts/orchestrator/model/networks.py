@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _WILDCARD_HOST_IPS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
 
 
-class AllocationRange(NamedTuple):
+class ClusterIpOrNodePortRange(NamedTuple):
     """The range of cluster IPs or node ports that Services can be assigned.
 
     The first `static_band` values are assigned automatically only when the rest is in use.
@@ -65,7 +65,7 @@ class AllocationRange(NamedTuple):
 
 CLUSTER_IPS: Final = "cluster-ips"
 """The name of the range of cluster IPs."""
-NODE_PORTS: Final = AllocationRange(
+NODE_PORTS: Final = ClusterIpOrNodePortRange(
     name="node-ports",
     first=30000,
     size=2768,
@@ -84,12 +84,12 @@ SERVICE_NAME: Final = "kubernetes.io/service-name"
 
 
 @lru_cache(maxsize=1024)
-def cluster_ip_range(service_cidr: str) -> AllocationRange:
+def cluster_ip_range(service_cidr: str) -> ClusterIpOrNodePortRange:
     """Return a Service CIDR's range, without its network address and IPv4's broadcast address."""
     network = ipaddress.ip_network(service_cidr)
     size = network.num_addresses - (2 if ip_family_of(service_cidr) == IPV4 else 1)
     static_band = min(max(network.num_addresses // 16, 16), 256) - 1  # as in Kubernetes
-    return AllocationRange(
+    return ClusterIpOrNodePortRange(
         name=CLUSTER_IPS,
         first=int(network.network_address) + 1,
         size=size,

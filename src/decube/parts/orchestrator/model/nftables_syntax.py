@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from decube.kit.net.ip_families import IpFamily
 
 
-class NftablesSyntax(NamedTuple):
+class NftablesIpFamilySyntax(NamedTuple):
     """How `nft` scripts refer to the tables, addresses and packet headers of one IP family."""
 
     ip: str
@@ -35,9 +35,9 @@ class NftablesSyntax(NamedTuple):
         return f"{self.address_type} . inet_proto . inet_service"
 
 
-NFTABLES_SYNTAX: Final[dict[IpFamily, NftablesSyntax]] = {
-    IPV4: NftablesSyntax("ip", "ipv4_addr", "ip protocol", "ip protocol"),
-    IPV6: NftablesSyntax("ip6", "ipv6_addr", "meta l4proto", "ip6 nexthdr"),
+NFTABLES_SYNTAX: Final[dict[IpFamily, NftablesIpFamilySyntax]] = {
+    IPV4: NftablesIpFamilySyntax("ip", "ipv4_addr", "ip protocol", "ip protocol"),
+    IPV6: NftablesIpFamilySyntax("ip6", "ipv6_addr", "meta l4proto", "ip6 nexthdr"),
 }
 
 

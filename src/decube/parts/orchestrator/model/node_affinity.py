@@ -29,7 +29,7 @@ _OPERATORS: Final = {
 }
 
 
-class NodeTermMatcher:
+class NodeSelectorTermMatcher:
     """A parsed `NodeSelectorTerm`. An empty term matches no node."""
 
     def __init__(self, term: NodeSelectorTerm) -> None:
@@ -50,7 +50,9 @@ class NodeSelectorMatcher:
     """A parsed `NodeSelector`."""
 
     def __init__(self, selector: NodeSelector) -> None:
-        self._terms = [NodeTermMatcher(term) for term in selector.get("nodeSelectorTerms") or ()]
+        self._terms = [
+            NodeSelectorTermMatcher(term) for term in selector.get("nodeSelectorTerms") or ()
+        ]
 
     def matches(self, node_name: str, labels: Mapping[str, str]) -> bool:
         """Return whether a node satisfies at least one of the `nodeSelectorTerms`."""

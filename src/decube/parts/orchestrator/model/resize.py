@@ -62,7 +62,7 @@ def may_pod_have_been_resized(generation: int) -> bool:
     return generation > 1
 
 
-def reserved_requests_and_limits(pod: Pod) -> tuple[ResourceList, ResourceList]:
+def max_of_spec_and_status_resources(pod: Pod) -> tuple[ResourceList, ResourceList]:
     """Return the maximum of a pod's desired, allocated and actuated requests, and of its limits.
 
     A pod that shrinks frees nothing until its node has resized it. Like `UseStatusResources`.

@@ -60,7 +60,7 @@ def add_resources(left: ResourceList, right: ResourceList) -> ResourceList:
     return sums
 
 
-def positive_resource_differences(left: ResourceList, right: ResourceList) -> ResourceList:
+def subtract_resources_keep_positive(left: ResourceList, right: ResourceList) -> ResourceList:
     """Return `left` minus `right`, only for the resources where the difference is positive."""
     differences = {}
     for name, quantity in left.items():
@@ -106,17 +106,17 @@ def pod_level_requests(spec: PodSpec) -> ResourceList:
     limits = _parse_limits(spec)
     if not limits and not _parse_requests(spec):
         return {}
-    totals = total_container_requests(spec)
+    totals = aggregate_container_requests(spec)
     of_containers = {name: totals[name] for name in (CPU, MEMORY) if name in totals}
     return limits | of_containers | _parse_requests(spec)
 
 
-def total_container_requests(spec: PodSpec) -> ResourceList:
+def aggregate_container_requests(spec: PodSpec) -> ResourceList:
     """Return the peak of the containers' requests, like `AggregateContainerRequests`."""
     return _aggregate_container_resources(spec, _container_requests_defaulted_from_limits)
 
 
-def total_container_limits(spec: PodSpec) -> ResourceList:
+def aggregate_container_limits(spec: PodSpec) -> ResourceList:
     """Return the peak of the containers' limits, like `AggregateContainerLimits`."""
     return _aggregate_container_resources(spec, _parse_limits)
 
@@ -126,14 +126,14 @@ def pod_limits(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList
 
     The overhead is added only to resources that have a limit.
     """
-    limits = total_container_limits(spec) | _parse_limits(spec)
+    limits = aggregate_container_limits(spec) | _parse_limits(spec)
     if exclude_overhead:
         return limits
     overhead = parse_resources(spec.get("overhead"))
     return add_resources(limits, {name: overhead[name] for name in overhead if name in limits})
 
 
-def enforced_pod_limits(spec: PodSpec) -> ResourceList:
+def pod_cgroup_limits(spec: PodSpec) -> ResourceList:
     """Return a pod's limits, omitting CPU or memory if any container can use it without limit."""
     limits, of_containers = (
         pod_limits(spec),

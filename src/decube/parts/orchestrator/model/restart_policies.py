@@ -13,7 +13,7 @@ RESTART_ALL_CONTAINERS: Final = "RestartAllContainers"
 RESTART_ACTIONS: Final = ("Restart", RESTART_ALL_CONTAINERS)
 
 
-def may_restart_all_containers(pod: Pod) -> bool:
+def has_restart_all_containers_rule(pod: Pod) -> bool:
     """Return whether a pod has a container restart rule with the action `RestartAllContainers`."""
     return any(
         rule.get("action") == RESTART_ALL_CONTAINERS

@@ -153,6 +153,6 @@ def volume_attachment_name(source: CSIPersistentVolumeSource, node: str) -> str:
     return f"csi-{sha256(identity.encode()).hexdigest()}"
 
 
-def unique_volume_name(handle: str, driver: str) -> str:
+def csi_volume_name_in_node_status(handle: str, driver: str) -> str:
     """Return the name of a CSI volume in a node's `volumesInUse` and `volumesAttached`."""
     return f"kubernetes.io/csi/{driver}^{handle}"

@@ -14,15 +14,15 @@ from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES
 from decube.parts.orchestrator.model.resize import RESIZABLE_RESOURCES, resources_by_container
 from decube.parts.orchestrator.model.resource_lists import (
-    enforced_pod_limits,
     format_resources,
     parse_resources,
+    pod_cgroup_limits,
     pod_requests,
     resource_quantities_as_integers,
 )
 from decube.parts.orchestrator.node_state.admission import (
     ResourceShortage,
-    pod_requests_with_pod_count,
+    pod_requests_including_pod_slot,
 )
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ def resize_deferral_reason(
     for allocation in allocations:
         used.update(allocation.requests)
     for candidate, allocated in sorted(allocations, key=_pending_resize_sort_key):
-        desired = pod_requests_with_pod_count(candidate)
+        desired = pod_requests_including_pod_slot(candidate)
         growth = Counter({name: desired.get(name, 0) for name in RESIZABLE_RESOURCES})
         growth -= Counter(allocated)
         shortages = (
@@ -112,7 +112,7 @@ def pod_status_with_resize_state(status: PodStatus, resize: PodResizeState, now:
     status["resources"] = {}
     if requests := pod_requests(spec):
         status["resources"]["requests"] = format_resources(requests)
-    if limits := enforced_pod_limits(spec):
+    if limits := pod_cgroup_limits(spec):
         status["resources"]["limits"] = format_resources(limits)
     active = {} if status["phase"] in TERMINAL_PHASES else _resize_conditions(status, resize)
     for name in (_PENDING, _IN_PROGRESS):

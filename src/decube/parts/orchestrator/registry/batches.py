@@ -130,7 +130,7 @@ async def create_many(
             for item in batch:
                 metadata = item["metadata"]
                 try:
-                    namespace_conditions = await namespaces.txn_condition_namespace_is_active(
+                    namespace_conditions = await namespaces.active_namespace_preconditions(
                         kind, metadata
                     )
                 except StatusError:

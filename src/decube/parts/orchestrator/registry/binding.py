@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.pods import has_no_containers
 from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
-    read_key_value_or_raise,
+    read_stored_object,
 )
 from decube.parts.orchestrator.validation.formats import subdomain
 
@@ -76,7 +76,7 @@ async def bind_pod_to_node(
             changed["metadata"] = {**pod["metadata"], "annotations": annotations}
         return changed
 
-    row = await read_key_value_or_raise(store, PODS, *key)
+    row = await read_stored_object(store, PODS, *key)
     if is_dry_run:
         assign_node(decode_stored_object(PODS, row.value, row.mod_revision))
     elif not any(await update_many(store, PODS, [BatchUpdate(row, assign_node)])):

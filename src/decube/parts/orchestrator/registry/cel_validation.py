@@ -48,9 +48,9 @@ async def run_cel_and_raise_if_invalid(
         await _evaluate_crd_validation_rules(kind.custom, attributes, errors)
     elif kind is CUSTOM_RESOURCE_DEFINITIONS and not errors:
         if old is None or old["spec"]["versions"] != new["spec"]["versions"]:
-            errors += await _errors_introduced_by_write(_find_crd_cel_rule_errors, attributes)
+            errors += await _validate_with_ratcheting(_find_crd_cel_rule_errors, attributes)
     elif kind.group == _ADMISSION_GROUP and attributes.options.subresource != "status":
-        errors += await _errors_introduced_by_write(_find_admission_cel_errors, attributes)
+        errors += await _validate_with_ratcheting(_find_admission_cel_errors, attributes)
     if errors:
         raise invalid(kind, new["metadata"].get("name", ""), errors)
 
@@ -91,7 +91,7 @@ def _is_metadata_update_while_deleting(new: Object, old: Object | None) -> bool:
     return {**new, "metadata": None} == {**old, "metadata": None}
 
 
-async def _errors_introduced_by_write(
+async def _validate_with_ratcheting(
     find_errors: Callable[[Object], Awaitable[FieldErrorList]], attributes: AdmissionAttributes
 ) -> FieldErrorList:
     """Return the new object's errors that the old one did not have; warn about the others."""

@@ -9,7 +9,7 @@ import msgspec
 
 from decube.kit.net.ip_families import ip_family_of
 from decube.parts.orchestrator.model.kinds import SERVICE_CIDRS
-from decube.parts.orchestrator.model.networks import AllocationRange, cluster_ip_range
+from decube.parts.orchestrator.model.networks import ClusterIpOrNodePortRange, cluster_ip_range
 from decube.store.pages import read_all
 from decube.store.types import Compare, KeyRange, has_revision
 
@@ -50,7 +50,7 @@ class ClusterIpRanges:
                         unchanged = has_revision(row.key, row.mod_revision)
                         self._conditions.setdefault(cidr, unchanged)
 
-    def ranges_of_ip_family(self, family: str) -> list[AllocationRange]:
+    def ranges_of_ip_family(self, family: str) -> list[ClusterIpOrNodePortRange]:
         """Return the cluster IP ranges of one IP family (IPv4 or IPv6)."""
         return [cluster_ip_range(cidr) for cidr in self._conditions if ip_family_of(cidr) == family]
 
@@ -58,7 +58,7 @@ class ClusterIpRanges:
         """Return whether every IP address lies in one of the cluster IP ranges."""
         return all(map(self._find_cidr_containing_ip, addresses))
 
-    def txn_conditions_cidrs_unchanged(self, addresses: Iterable[str]) -> tuple[Compare, ...]:
+    def service_cidr_preconditions(self, addresses: Iterable[str]) -> tuple[Compare, ...]:
         """Return transaction conditions that the ServiceCIDRs of these IPs are unchanged."""
         return tuple(
             filter(None, (self._conditions[self._find_cidr_containing_ip(ip)] for ip in addresses))

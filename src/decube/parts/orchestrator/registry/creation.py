@@ -31,7 +31,7 @@ from decube.parts.orchestrator.registry.reservations import plan_ip_and_port_res
 from decube.parts.orchestrator.registry.storage.rows import (
     encode_for_storage,
     require_size_within_limit,
-    with_default_status,
+    with_crd_status_defaults,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
     ExtraTxnOperations,
@@ -95,14 +95,14 @@ class ObjectCreator:
 
     async def create(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
-        item = await self._default_admit_and_validate(kind, body, options)
+        item = await self._run_admission_and_validation(kind, body, options)
         metadata = item["metadata"]
         is_generated = bool(metadata.get("generateName")) and not body["metadata"].get("name")
         store = store_with_version_conversion(self._store, kind, self._converter)
         is_taken = False
         for attempt in range(_ATTEMPTS_MAX):
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
-            namespace_conditions = await self._namespaces.txn_condition_namespace_is_active(
+            namespace_conditions = await self._namespaces.active_namespace_preconditions(
                 kind, metadata
             )
             read_all = attempt > 0 or options.is_dry_run
@@ -120,7 +120,7 @@ class ObjectCreator:
                 if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
                     raise _name_in_use_error(kind, rows[0])
                 unwritten = await dry_run_object_in_request_version(store, allocated)
-                return with_default_status(kind, unwritten)
+                return with_crd_status_defaults(kind, unwritten)
             conditions = ExtraTxnOperations((is_absent(key), *namespace_conditions))
             result = await self._commit_new_object(
                 store, kind, allocated, conditions.combined_with(extra)
@@ -128,9 +128,9 @@ class ObjectCreator:
             if result.succeeded:
                 metadata["resourceVersion"] = str(result.revision)
                 written = await written_object_in_request_version(store, allocated)
-                return with_default_status(kind, written)
+                return with_crd_status_defaults(kind, written)
             if not (existing := key_value_from_failed_txn(result.results)):
-                self._invalidate_namespace_or_raise_cidr_conflict(kind, allocated)
+                self._handle_create_txn_conflict(kind, allocated)
                 is_taken = False
             elif is_generated:
                 metadata["name"] = generate_name(metadata["generateName"])
@@ -141,9 +141,7 @@ class ObjectCreator:
             raise generated_name_conflict_error(kind, metadata["name"])
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
-    def _invalidate_namespace_or_raise_cidr_conflict(
-        self, kind: ResourceKind, item: Object
-    ) -> None:
+    def _handle_create_txn_conflict(self, kind: ResourceKind, item: Object) -> None:
         """Prepare to retry a failed create transaction, by dropping the cached namespace.
 
         For a Node, raises a 409 `StatusError` instead, because its pod CIDR is already taken.
@@ -170,7 +168,7 @@ class ObjectCreator:
         Returns the last revision and the names, fewer than `count` if a later batch fails. Raises
         `StatusError` if none could be created.
         """
-        item = await self._default_admit_and_validate(kind, body, options)
+        item = await self._run_admission_and_validation(kind, body, options)
         size = len(require_size_within_limit(encode_for_storage(kind, item)))
         batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
         revision, names = 0, list[str]()
@@ -191,7 +189,7 @@ class ObjectCreator:
     ) -> tuple[int, list[str]]:
         metadata = item["metadata"]
         for _ in range(_ATTEMPTS_MAX):
-            namespace_conditions = await self._namespaces.txn_condition_namespace_is_active(
+            namespace_conditions = await self._namespaces.active_namespace_preconditions(
                 kind, metadata
             )
             names = {generate_name(metadata["generateName"]) for _ in range(count)}
@@ -225,7 +223,7 @@ class ObjectCreator:
         lease = await self._event_leases.ttl_lease_for_kind(kind)
         return await create_many(self._store, self._namespaces, kind, items, lease)
 
-    async def _default_admit_and_validate(
+    async def _run_admission_and_validation(
         self, kind: ResourceKind, body: Object, options: WriteOptions
     ) -> Object:
         """Default, admit and validate a new object. Raises `StatusError`."""
@@ -322,7 +320,7 @@ def _prepare_and_validate_new_object(
         strategy.record_requesting_user(item, options.user)
     if strategy.has_generation:
         metadata["generation"] = 1
-    errors = strategy.apply_cluster_networks(item, None, networks)
+    errors = strategy.init_ip_families(item, None, networks)
     if not errors:
         strategy.validate_create(item, errors)
     if not (errors := strategy.prepend_metadata_errors(kind, item, errors)):

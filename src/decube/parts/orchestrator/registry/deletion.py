@@ -25,7 +25,7 @@ from decube.parts.orchestrator.registry.reservations import (
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     encode_update_for_storage,
-    read_unvalidated_key_value_or_raise,
+    read_stored_object_unchecked,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
     NO_EXTRA_OPERATIONS,
@@ -85,7 +85,7 @@ class ObjectDeleter:
         this calls `prepare_removal`, if given, and removes the object. Raises `StatusError`.
         """
         store = store_with_version_conversion(self._store, kind, self._converter)
-        row = await read_unvalidated_key_value_or_raise(store, kind, *key)
+        row = await read_stored_object_unchecked(store, kind, *key)
         for _ in range(_ATTEMPTS_MAX):
             write: Operation | None
             if reason := unreadable_reason(row):

@@ -102,12 +102,12 @@ def field_manager_of(kind: ResourceKind, options: WriteOptions, now: str) -> Fie
         api_version=kind.api_version,
         time=now,
         subresource=options.subresource,
-        ignored=_fields_reset_by_subresource(kind, options.subresource),
+        ignored=_read_only_fields_for_subresource(kind, options.subresource),
     )
 
 
 @lru_cache(_KINDS_MAX)
-def _fields_reset_by_subresource(kind: ResourceKind, subresource: str) -> FieldSet:
+def _read_only_fields_for_subresource(kind: ResourceKind, subresource: str) -> FieldSet:
     """Return the fields that a write to this subresource cannot change, and so never owns."""
     if subresource == "status":
         return {"f:spec": MEMBER, **_STATUS_RESET_FIELDS.get(kind.group_resource, {})}

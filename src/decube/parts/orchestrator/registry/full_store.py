@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES, ResourceKi
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
     is_local_volume,
-    is_volume_deletion_requested,
+    is_volume_data_deletion_requested,
     volume_directory_state,
 )
 from decube.parts.orchestrator.model.metadata import Object, annotations_of
@@ -67,7 +67,7 @@ def _is_local_volume_deletion_update(attributes: AdmissionAttributes) -> bool:
         return False
     if attributes.options.user is None:
         return DELETED_CLAIM in annotations_of(new)
-    return is_volume_deletion_requested(old) and volume_directory_state(
+    return is_volume_data_deletion_requested(old) and volume_directory_state(
         new
     ) != volume_directory_state(old)
 

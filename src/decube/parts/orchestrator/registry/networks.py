@@ -76,7 +76,7 @@ async def load_or_initialize_cluster_networks(
         _log.error(message)
         report_repair(f"{message}: check these values, then restart the server")
     if recorded is None:
-        recorded = chosen = _default_unset_network_settings(configured, local_networks)
+        recorded = chosen = _network_settings_with_defaults(configured, local_networks)
         if not is_standby:
             with suppress(Exhausted):  # A full store must start. The leader records them later.
                 recorded = await store_cluster_networks_if_absent(store, chosen)
@@ -125,7 +125,7 @@ async def store_cluster_networks_if_absent(
     return await read_cluster_networks(store) or networks
 
 
-def _default_unset_network_settings(
+def _network_settings_with_defaults(
     configured: Mapping[str, str], local_networks: Collection[str] = ()
 ) -> ClusterNetworks:
     """Default the unset pod network, service network and domain. Raises `Invalid` on a conflict."""
@@ -156,7 +156,7 @@ async def _infer_networks_from_ips_in_use(
                     hint="set orchestrator.pod_network, service_network and cluster_domain to the "
                     "cluster's values",
                 ) from damage
-    return _default_unset_network_settings({name: values[0] for name, values in candidates.items()})
+    return _network_settings_with_defaults({name: values[0] for name, values in candidates.items()})
 
 
 async def _read_ip_addresses_in_use(

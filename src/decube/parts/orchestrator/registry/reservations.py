@@ -28,7 +28,11 @@ from decube.parts.orchestrator.model.errors import StatusError, internal_error, 
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES, ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, ObjectKey, name_of, uid_of
-from decube.parts.orchestrator.model.networks import CLUSTER_IPS, NODE_PORTS, AllocationRange
+from decube.parts.orchestrator.model.networks import (
+    CLUSTER_IPS,
+    NODE_PORTS,
+    ClusterIpOrNodePortRange,
+)
 from decube.parts.orchestrator.registry.cluster_ip_ranges import ClusterIpRanges
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.transactions import (
@@ -68,16 +72,16 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     if kind is not SERVICES:
         return item, NO_EXTRA_OPERATIONS
     service = cast("Service", item)
-    held = _service_ip_and_port_reservations(cast("Service", old_item)) if old_item else set()
+    held = _reservation_names_of_service(cast("Service", old_item)) if old_item else set()
     taken = await _read_reserved_ips_and_ports(store) if read_all else set()
     ranges = ClusterIpRanges(networks)
-    if read_all or not ranges.contains_all_addresses(_requested_cluster_ips(service, held)):
+    if read_all or not ranges.contains_all_addresses(_newly_requested_cluster_ips(service, held)):
         await ranges.read_service_cidrs(store)
     allocator = _ServiceIpAndPortAllocator(service, ranges, held, taken)
     allocator.allocate(is_new=old_item is None)
     added, removed = (
         sorted(allocator.reserved),
-        sorted(held - _service_ip_and_port_reservations(allocator.service)),
+        sorted(held - _reservation_names_of_service(allocator.service)),
     )
     _reject_too_many_node_ports(len(added) + len(removed))
     holder = "{namespace}/{name}".format_map(item["metadata"]).encode()
@@ -89,15 +93,13 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
         *_operations_to_delete_reservations(removed),
     )
     compares = tuple(is_absent(key) for key in keys)
-    compares += ranges.txn_conditions_cidrs_unchanged(addresses)
+    compares += ranges.service_cidr_preconditions(addresses)
     return cast("Object", allocator.service), ExtraTxnOperations(compares, writes)
 
 
-def _requested_cluster_ips(service: Service, held: set[str]) -> list[str]:
+def _newly_requested_cluster_ips(service: Service, held: set[str]) -> list[str]:
     """Return the cluster IPs in a Service's spec that are not yet reserved for it."""
-    return _cluster_ips_in_reservation_names(
-        sorted(_service_ip_and_port_reservations(service) - held)
-    )
+    return _cluster_ips_in_reservation_names(sorted(_reservation_names_of_service(service) - held))
 
 
 def _reject_too_many_node_ports(count: int) -> None:
@@ -113,7 +115,7 @@ def operations_to_release_ips_and_ports(kind: ResourceKind, item: Object) -> Ext
         keys = _pod_cidr_reservation_keys(cast("Node", item))
         return ExtraTxnOperations((), tuple(Delete(KeyRange(key)) for key in keys))
     if kind is SERVICES:
-        names = sorted(_service_ip_and_port_reservations(cast("Service", item)))
+        names = sorted(_reservation_names_of_service(cast("Service", item)))
         return ExtraTxnOperations((), _operations_to_delete_reservations(names))
     return NO_EXTRA_OPERATIONS
 
@@ -185,7 +187,7 @@ async def _read_reserved_ips_and_ports(store: Store) -> set[str]:
     }
 
 
-def _service_ip_and_port_reservations(service: Service) -> set[str]:
+def _reservation_names_of_service(service: Service) -> set[str]:
     """Return a Service's cluster IPs and node ports, as `cluster-ips/IP` and `node-ports/PORT`."""
     spec = service["spec"]
     ports = [port.get("nodePort") for port in spec.get("ports", ())]
@@ -203,7 +205,7 @@ def _service_ip_and_port_reservations(service: Service) -> set[str]:
     }
 
 
-def _already_allocated_message(pool: AllocationRange) -> str:
+def _already_allocated_message(pool: ClusterIpOrNodePortRange) -> str:
     return f"provided {pool.noun} is already allocated"
 
 
@@ -294,7 +296,7 @@ class _ServiceIpAndPortAllocator:
             message = f"failed to allocate requested HealthCheck NodePort {port}: {problem}"
             raise internal_error(message)
 
-    def _reserve_or_describe_failure(self, pool: AllocationRange, value: str | int) -> str:
+    def _reserve_or_describe_failure(self, pool: ClusterIpOrNodePortRange, value: str | int) -> str:
         """Reserve a specific IP or port. Return "" on success, else the reason for the failure."""
         name = pool.allocation_key(value)
         if name in self._held or name in self.reserved:
@@ -306,7 +308,9 @@ class _ServiceIpAndPortAllocator:
         self.reserved.add(name)
         return ""
 
-    def _reserve_free_ip_or_port(self, pools: list[AllocationRange], full_message: str) -> str:
+    def _reserve_free_ip_or_port(
+        self, pools: list[ClusterIpOrNodePortRange], full_message: str
+    ) -> str:
         """Reserve and return a free IP or port. Raises `StatusError` if all ranges are full."""
         unavailable = self._taken | self._held | self.reserved
         for pool in pools:

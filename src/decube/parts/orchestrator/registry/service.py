@@ -60,7 +60,7 @@ from decube.parts.orchestrator.registry.reservations import (
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     encode_update_for_storage,
-    read_key_value_or_raise,
+    read_stored_object,
     require_size_within_limit,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
@@ -77,8 +77,8 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
 )
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 from decube.parts.orchestrator.registry.updating import (
-    default_updated_object,
     prepare_and_validate_update,
+    set_defaults_and_managed_fields,
 )
 from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, RangeRequest, Revision
 
@@ -157,9 +157,9 @@ class Registry:
         """The current time in RFC 3339, as objects store it."""
         return rfc3339(self._clock.now())
 
-    def last_node_lease_renewal_s(self, node: str) -> float:
+    def last_node_heartbeat_time_s(self, node: str) -> float:
         """Return the monotonic time of a node's last in-memory Lease renewal, 0 if it has none."""
-        return 0.0 if self._leases is None else self._leases.last_node_lease_renewal_s(node)
+        return 0.0 if self._leases is None else self._leases.last_node_heartbeat_time_s(node)
 
     async def current_store_revision(self) -> Revision:
         """Return the store's current revision, which includes all acknowledged writes."""
@@ -168,7 +168,7 @@ class Registry:
 
     async def get(self, kind: ResourceKind[ObjectT], namespace: str, name: str) -> ObjectT:
         """Read an object from the store, not from a cache. Raises `StatusError`."""
-        row = await read_key_value_or_raise(
+        row = await read_stored_object(
             store_with_version_conversion(self._store, kind, self._converter), kind, namespace, name
         )
         return decode_stored_object(kind, row.value, row.mod_revision)
@@ -217,9 +217,9 @@ class Registry:
         options: WriteOptions,
     ) -> Object:
         store = store_with_version_conversion(self._store, kind, self._converter)
-        row = await read_key_value_or_raise(store, kind, *key)
+        row = await read_stored_object(store, kind, *key)
         for attempt in range(_ATTEMPTS_MAX):
-            old, new, weight = await _decode_and_change_stored_object(kind, row, change, options)
+            old, new, weight = await _compute_updated_object(kind, row, change, options)
             expected_version = new["metadata"].pop("resourceVersion", "")
             if expected_version not in ("", "0", str(row.mod_revision)):
                 raise conflict(kind, key[1])
@@ -403,7 +403,7 @@ class Registry:
         self, attributes: AdmissionAttributes, now: str, weight: int
     ) -> Object:
         """Default, mutate and validate an update. Raises `StatusError`."""
-        await offload(weight, default_updated_object, attributes, now)
+        await offload(weight, set_defaults_and_managed_fields, attributes, now)
         unmutated = attributes.new
         new = attributes.new = await self._admission.mutate(attributes)
         errors = await offload(
@@ -417,7 +417,7 @@ class Registry:
         return new
 
 
-async def _decode_and_change_stored_object(
+async def _compute_updated_object(
     kind: ResourceKind, row: KeyValue, change: Callable[[Object], Object], options: WriteOptions
 ) -> tuple[Object, Object, int]:
     """Decode and update a stored object. Return the old object, the new one and the CPU cost."""

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 
-def default_updated_object(attributes: AdmissionAttributes, now: str) -> None:
+def set_defaults_and_managed_fields(attributes: AdmissionAttributes, now: str) -> None:
     """Default the updated object and track its managed fields, before mutating admission."""
     new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
     preserve_system_fields(new["metadata"], old["metadata"])
@@ -50,7 +50,7 @@ def prepare_and_validate_update(
             strategy.prepare_for_subresource_update(new, old, subresource)
         else:
             strategy.prepare_for_update(new, old)
-        if errors := strategy.apply_cluster_networks(new, old, networks):
+        if errors := strategy.init_ip_families(new, old, networks):
             raise invalid(attributes.kind, name_of(old), errors)
         if _should_increment_generation(strategy, new, old):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1

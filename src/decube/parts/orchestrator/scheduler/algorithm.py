@@ -79,7 +79,7 @@ class SchedulingAlgorithm:
         """Choose a node for one pod, without preferring a node that was reserved for it."""
         cache = self._cache
         reservation = cache.remove_pod(pod.key)
-        plan = self._reserve_node_or_preempt(pod, reservation)
+        plan = self._find_node_or_try_preemption(pod, reservation)
         assigned = cache.pods.get(pod.key)
         if reservation is not None and assigned is not None and assigned.node == reservation.node:
             cache.removals -= 1  # Nothing was freed.
@@ -104,7 +104,7 @@ class SchedulingAlgorithm:
         for pod in pods:
             node, diagnosis = self._framework.find_best_node(pod.info)
             if node:
-                self._reserve_node_for_pod(pod, node)
+                self._assume_pod_on_node(pod, node)
                 plan.bindings.append(PodBinding(pod, node))
             else:
                 plan.failures.append(
@@ -127,12 +127,12 @@ class SchedulingAlgorithm:
             return SchedulingPlan(delayed=delayed, failures=plan.failures)
         return plan
 
-    def _reserve_node_or_preempt(
+    def _find_node_or_try_preemption(
         self, pod: QueuedPod, reservation: AssignedPod | None
     ) -> SchedulingPlan:
         node, diagnosis = self._framework.find_best_node(pod.info)
         if node:
-            self._reserve_node_for_pod(pod, node)
+            self._assume_pod_on_node(pod, node)
             if claims := self._framework.volume_binding.claims_to_bind(pod.info, node):
                 self._framework.volume_binding.assume_bindings(pod.info, claims)
                 return SchedulingPlan(delayed=[PodAwaitingVolumeBinding(pod, node, claims)])
@@ -157,11 +157,11 @@ class SchedulingAlgorithm:
             return SchedulingFailure(pod, f"{message} {_POLICY_NEVER}")
         preemption = find_preemption_node_and_victims(self._framework, pod.info, diagnosis)
         if preemption.node:
-            self._reserve_node_for_pod(pod, preemption.node)
+            self._assume_pod_on_node(pod, preemption.node)
         message = f"{message} {preemption.message(node_count)}"
         return SchedulingFailure(pod, message, preemption.node, preemption.victims)
 
-    def _reserve_node_for_pod(self, pod: QueuedPod, node: str) -> None:
+    def _assume_pod_on_node(self, pod: QueuedPod, node: str) -> None:
         self._cache.add_pod(pod.key, AssignedPod(pod.info, node, pod.uid))
 
 

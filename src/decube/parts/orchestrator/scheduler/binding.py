@@ -140,12 +140,12 @@ class Binder:
             "message": f"{DEFAULT_SCHEDULER}: preempting to accommodate a higher priority pod",
         }
 
-        def mark(pod: Pod) -> Pod:
+        def add_disruption_condition(pod: Pod) -> Pod:
             return {**pod, "status": _status_with_condition(pod, condition, now)}
 
         try:
             options = WriteOptions(manager="kube-scheduler", subresource="status")
-            await self._registry.update(PODS, key, mark, options)
+            await self._registry.update(PODS, key, add_disruption_condition, options)
             await self._registry.delete(PODS, *key, DeleteOptions(preconditions={"uid": uid}))
         except StatusError as error:
             _log.info("failed to preempt a pod", pod="/".join(key), error=error.message)

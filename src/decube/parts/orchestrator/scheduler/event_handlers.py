@@ -109,7 +109,7 @@ class SchedulerEventHandler:
 
     def _handle_pod_event(self, key: ObjectKey, row: KeyValue | None) -> None:
         pod = None if row is None else _POD_DECODER.decode(row.value)
-        if row is None or pod is None or not _pod_uses_resources(pod):
+        if row is None or pod is None or not _is_active_pod_with_containers(pod):
             self._remove_pod(key)
             return
         info, metadata = self._pod_infos.get_or_create(pod), pod.metadata
@@ -181,7 +181,7 @@ def _update_cached_object(
         objects[key] = msgspec.json.decode(row.value, type=struct)
 
 
-def _pod_uses_resources(pod: structs.Pod) -> bool:
+def _is_active_pod_with_containers(pod: structs.Pod) -> bool:
     """Return whether a pod has containers and is not in a terminal phase."""
     return bool(pod.spec.containers) and pod.status.phase not in TERMINAL_PHASES
 

@@ -65,7 +65,7 @@ def find_preemption_node_and_victims(
         reasons[_NO_VICTIMS] = len(resolvable)
         return PreemptionResult("", [], +reasons)
     if _has_only_resource_constraints(cache, pod):
-        select_victims, attempts_max = _select_victims_by_resources, len(resolvable)
+        select_victims, attempts_max = _select_victims_by_resource_requests, len(resolvable)
     else:
         select_victims, attempts_max = _select_victims_by_dry_run, _DRY_RUNS_MAX
     candidates: list[_PreemptionCandidate] = []
@@ -91,7 +91,7 @@ def find_preemption_node_and_victims(
 
 def _has_only_resource_constraints(cache: SchedulerCache, pod: PodInfo) -> bool:
     """Return whether a pod can conflict with other pods only over resources such as CPU."""
-    terms = cache.pod_counts.affinity_term_counts_matching_pod(pod)
+    terms = cache.pod_counts.affinity_terms_selecting_pod(pod)
     return not (
         any(existing.is_required_anti_affinity for existing, _ in terms)
         or pod.host_ports
@@ -135,7 +135,7 @@ def _select_victims_by_dry_run(
     many as possible.
     """
     cache = framework.cache
-    with cache.preserve_change_counters():
+    with cache.ignore_simulated_pod_changes():
         for key, _ in potential:
             cache.remove_pod(key)
         diagnosis = framework.run_filters(pod)
@@ -150,7 +150,7 @@ def _select_victims_by_dry_run(
     return victims, diagnosis.rejection_reasons_for_node(row)
 
 
-def _select_victims_by_resources(
+def _select_victims_by_resource_requests(
     framework: Framework, pod: PodInfo, row: int, potential: Victims
 ) -> tuple[Victims, list[str]]:
     """Select the pods to preempt on a node by adding up requests, without running the filters."""

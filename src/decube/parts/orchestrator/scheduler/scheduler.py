@@ -131,10 +131,10 @@ class Scheduler:
             elif (group := (pod.info.namespace, pod.info.pod_group_name)) not in scheduled_groups:
                 scheduled_groups.add(group)
                 members = self._queue.pop_pod_group_members(*group)
-                await self._write_bindings_and_failures(
+                await self._bind_pods_and_report_failures(
                     self._choose_nodes_for_pods(members, is_group=True), atomic=True
                 )
-        await self._write_bindings_and_failures(plan)
+        await self._bind_pods_and_report_failures(plan)
 
     def _choose_nodes_for_pods(self, pods: list[QueuedPod], *, is_group: bool) -> SchedulingPlan:
         """Choose nodes for one pod or one gang of pods. An exception fails only these pods."""
@@ -155,7 +155,7 @@ class Scheduler:
             self._handlers.mark_pod_assumed(binding.pod)
         return plan
 
-    async def _write_bindings_and_failures(
+    async def _bind_pods_and_report_failures(
         self, plan: SchedulingPlan, *, atomic: bool = False
     ) -> None:
         """Write the pod bindings and failures. Pods whose binding fails go to the backoff queue."""

@@ -123,7 +123,7 @@ class DesiredProxyState:
         """Return the Service that owns an address (IP, protocol and port)."""
         return self._owners[address]
 
-    def has_cluster_ip(self, address: str) -> bool:
+    def is_cluster_ip_address(self, address: str) -> bool:
         """Return whether a Service address uses the cluster IP, not a node or external IP."""
         service = self._services.get(self._owners[address])
         ip = address.partition(" . ")[0]
@@ -143,7 +143,7 @@ class DesiredProxyState:
         return changed.keys()
 
     def _recompute_service(self, key: ObjectKey, changed: dict[str, None]) -> None:
-        frontends, local_ips = self._build_valid_frontends_and_local_ips(key)
+        frontends, local_ips = self._build_frontends_or_record_error(key)
         if local_ips or key in self._local_ips_by_service:
             self._set_local_endpoint_ips(key, local_ips)
         for address in self._claimed_addresses.pop(key, ()):
@@ -171,7 +171,7 @@ class DesiredProxyState:
                 self.frontends[address] = frontend
                 changed[address] = None
 
-    def _build_valid_frontends_and_local_ips(
+    def _build_frontends_or_record_error(
         self, key: ObjectKey
     ) -> tuple[dict[str, ServiceFrontend], set[str]]:
         """Return a Service's frontends and local endpoint IPs; if it is invalid, record why."""

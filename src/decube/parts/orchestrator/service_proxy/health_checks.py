@@ -39,7 +39,7 @@ class HealthCheckServer:
         self.errors = {}
         host = "::" if self._desired.family == IPV6 else ALL_INTERFACES
         for port in ports - self._listeners.keys():
-            http = HttpServer(partial(self._answer_health_check, port), HEALTH_CHECK_LIMITS)
+            http = HttpServer(partial(self._handle_health_check_request, port), HEALTH_CHECK_LIMITS)
             try:
                 self._listeners[port] = await asyncio.start_server(http.serve, host, port)
             except OSError as error:
@@ -50,7 +50,7 @@ class HealthCheckServer:
         while self._listeners:
             self._listeners.popitem()[1].close()
 
-    async def _answer_health_check(self, port: int, _: Request) -> Response:
+    async def _handle_health_check_request(self, port: int, _: Request) -> Response:
         ports = self._desired.health_ports
         key = next((key for key in ports if ports[key] == port), ("", ""))
         count = self._desired.count_local_ready_endpoints(key)

@@ -217,7 +217,9 @@ def _encode_set_element(set_name: str, element: str) -> bytes:
     elif set_name == "endpoint_ids":
         address, _, index = key_text.rpartition(" . ")
         key = _encode_service_address(address) + _encode_endpoint_index(int(index))
-        data = _encode_data_header(_FIELD_BYTES) + struct.pack("=L", int(value)) if value else b""
+        data = (
+            _encode_map_value_header(_FIELD_BYTES) + struct.pack("=L", int(value)) if value else b""
+        )
     else:
         key = _encode_service_address(key_text)
         data = _encode_nftables_verdict(value) if value else b""
@@ -236,7 +238,7 @@ def _encode_endpoint_map_keys(family: IpFamily, slots: Iterable[Slot]) -> list[b
 def _encode_endpoint_map_elements(family: IpFamily, slots: Iterable[Slot]) -> list[bytes]:
     """Encode the elements to add to the nftables map of Service endpoints."""
     ip_bytes, socket_family, elements = _IP_BYTES[family], _SOCKET_FAMILIES[family], []
-    data_header = _encode_data_header(ip_bytes + _FIELD_BYTES)
+    data_header = _encode_map_value_header(ip_bytes + _FIELD_BYTES)
     data_bytes = len(data_header) + ip_bytes + _FIELD_BYTES
     prefix = _encode_set_element_header(ip_bytes + 3 * _FIELD_BYTES, data_bytes)
     for address, index, endpoint in slots:
@@ -260,7 +262,7 @@ def _encode_set_element_header(key_bytes: int, data_bytes: int) -> bytes:
 
 
 @lru_cache
-def _encode_data_header(value_bytes: int) -> bytes:
+def _encode_map_value_header(value_bytes: int) -> bytes:
     """Return the two nested attribute headers that precede the value of a map element."""
     header = ATTRIBUTE_HEADER
     data = header.pack(2 * header.size + value_bytes, _NFTA_SET_ELEM_DATA | NLA_F_NESTED)

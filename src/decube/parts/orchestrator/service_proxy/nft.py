@@ -15,7 +15,9 @@ from decube.kit.errors import Internal, Unavailable
 from decube.kit.net.ip_families import IPV4, IPV6
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.model.nftables_syntax import nft_delete_table_script
-from decube.parts.orchestrator.service_proxy.nftables_monitor import track_own_nftables_transaction
+from decube.parts.orchestrator.service_proxy.nftables_monitor import (
+    mark_nftables_transaction_as_own,
+)
 from decube.parts.orchestrator.service_proxy.table import (
     TABLE_NAME,
     OptionalServiceFeature,
@@ -49,7 +51,7 @@ async def commit_transaction(script: Iterable[str], *, is_dry_run: bool = False)
     if is_dry_run:
         await _run_nft(script, "--check")
     else:
-        with track_own_nftables_transaction():
+        with mark_nftables_transaction_as_own():
             await _run_nft(script)
 
 

@@ -32,7 +32,9 @@ from decube.parts.orchestrator.service_proxy.nft import (
     commit_transaction,
     find_unsupported_nftables_features,
 )
-from decube.parts.orchestrator.service_proxy.nftables_monitor import track_own_nftables_transaction
+from decube.parts.orchestrator.service_proxy.nftables_monitor import (
+    mark_nftables_transaction_as_own,
+)
 from decube.parts.orchestrator.service_proxy.table import (
     INITIAL_CHAINS,
     REMEMBERED_CLIENTS_MAX,
@@ -103,7 +105,7 @@ class NftablesProxier:
         errors |= self._rejected
         return {address: errors[address] for address in errors if address in desired.frontends}
 
-    def snapshot_table(self, family: IpFamily) -> Iterator[str]:
+    def render_table_script(self, family: IpFamily) -> Iterator[str]:
         """Return the `nft` commands that replace the table. Another thread may read them."""
         frontends, sets = dict(self._frontends), dict(self._sets)
         empty_table = nft_script_for_empty_table(family, self._missing_features)
@@ -127,12 +129,12 @@ class NftablesProxier:
         deltas = self._pending_nftables_changes(desired, is_full_sync=is_full_sync)
         family = desired.family
         if not is_full_sync:
-            await _commit_table_changes([*deltas])
+            await _commit_nftables_change_sets([*deltas])
         # In a thread, because the kernel can be busy with a large transaction.
         elif await asyncio.to_thread(service_table_exists, family):
-            clients = await asyncio.to_thread(_list_affinity_entries_or_empty, family)
+            clients = await asyncio.to_thread(_try_list_session_affinity_entries, family)
             # One transaction, so that the old rules apply until all new ones are loaded.
-            await commit_transaction(self._nft_scripts_replacing_table(family, deltas, clients))
+            await commit_transaction(self._render_full_sync_scripts(family, deltas, clients))
         else:
             # The first delta has the pod CIDRs, an interval set that needs `nft`.
             empty_table = nft_script_for_empty_table(family, self._missing_features)
@@ -143,7 +145,7 @@ class NftablesProxier:
             increase_tcp_close_wait_timeout()
         self.is_synced = True
 
-    def _nft_scripts_replacing_table(
+    def _render_full_sync_scripts(
         self,
         family: IpFamily,
         deltas: Iterable[NftablesChangeSet],
@@ -256,13 +258,13 @@ async def _commit_transactions_pipelined(
         # Use few transactions: for each, the kernel validates all verdicts in the table.
         while batch := [*islice(deltas, _DELTAS_PER_TRANSACTION)]:
             await in_flight
-            in_flight = asyncio.ensure_future(_commit_table_changes(batch))
+            in_flight = asyncio.ensure_future(_commit_nftables_change_sets(batch))
             await asyncio.sleep(0)
     finally:
         await in_flight
 
 
-async def _commit_table_changes(deltas: list[NftablesChangeSet]) -> None:
+async def _commit_nftables_change_sets(deltas: list[NftablesChangeSet]) -> None:
     """Change set elements in one transaction, by netlink if possible. Raises `Unavailable`."""
     if not (deltas := [delta for delta in deltas if not delta.is_empty]):
         return
@@ -273,11 +275,11 @@ async def _commit_table_changes(deltas: list[NftablesChangeSet]) -> None:
         await commit_transaction([new_chains])
     batch = encode_nftables_batch(deltas)
     # In a thread, because the kernel can wait for other CPUs.
-    with track_own_nftables_transaction():
+    with mark_nftables_transaction_as_own():
         await asyncio.to_thread(send_netlink_batch, batch)
 
 
-def _list_affinity_entries_or_empty(family: IpFamily) -> dict[str, list[str]]:
+def _try_list_session_affinity_entries(family: IpFamily) -> dict[str, list[str]]:
     try:
         return list_session_affinity_entries(family)
     except Unavailable:  # Another program has just deleted the table or a map.

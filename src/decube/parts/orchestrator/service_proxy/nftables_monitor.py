@@ -59,7 +59,7 @@ def watch_nftables_tables(names: Collection[str], on_change: Callable[[], None])
 
 
 @contextmanager
-def track_own_nftables_transaction() -> Iterator[None]:
+def mark_nftables_transaction_as_own() -> Iterator[None]:
     """Attribute the block's one nftables transaction to this process, unless the block raises."""
     monitor = _monitors.get(asyncio.get_running_loop())
     if monitor is None:

@@ -94,7 +94,7 @@ class ServiceProxy:
             for proxy in self._proxies:
                 stack.callback(proxy.close)
             stack.callback(self._health.close)
-            await self._open_health_check_ports()
+            await self._listen_on_proxy_health_ports()
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(self._watch_node_for_health_check(), name="proxy-watch")
                 for watch in (
@@ -120,13 +120,13 @@ class ServiceProxy:
     ) -> None:
         async for changes in informer.changes():
             for proxy in self._proxies:
-                update(proxy.desired, map(_hide_objects_of_other_proxies, changes))
+                update(proxy.desired, map(_filter_by_service_proxy_name_label, changes))
             self._unsynced.discard(informer)
             self._request_sync()
 
-    async def _open_health_check_ports(self) -> None:
+    async def _listen_on_proxy_health_ports(self) -> None:
         await self._health.listen()
-        self._problems.report_or_clear_object_errors(
+        self._problems.report_problem_if_errors_else_clear(
             _HEALTH_PORT_BUSY,
             self._health.errors_by_port,
             "Services work, but load balancers cannot check this proxy until the port is free",
@@ -164,17 +164,17 @@ class ServiceProxy:
                 await backoff.pause()
             else:
                 backoff.reset()
-                self._saved.schedule_save(self._snapshot_nftables_tables)
+                self._saved.schedule_save(self._render_nft_restore_script)
 
-    def _snapshot_nftables_tables(self) -> Iterable[str]:
-        return chain.from_iterable([proxy.snapshot_table() for proxy in self._proxies])
+    def _render_nft_restore_script(self) -> Iterable[str]:
+        return chain.from_iterable([proxy.render_table_script() for proxy in self._proxies])
 
     async def _resync_loop(self) -> None:
         """Retry the ports and Services that failed, and less often sync all Services."""
         last_full_sync_s = self._clock.monotonic_s()
         while True:
             await self._clock.sleep(_RETRY_PERIOD_S)
-            await self._open_health_check_ports()
+            await self._listen_on_proxy_health_ports()
             if self._clock.monotonic_s() - last_full_sync_s >= _FULL_SYNC_PERIOD_S:
                 last_full_sync_s = self._clock.monotonic_s()
                 self._request_full_sync()
@@ -193,7 +193,7 @@ class ServiceProxy:
             for proxy in self._proxies
             for (namespace, name), message in proxy.errors_by_service.items()
         }
-        self._problems.report_or_clear_object_errors(_NOT_SERVED, errors)
+        self._problems.report_problem_if_errors_else_clear(_NOT_SERVED, errors)
 
 
 class _SingleStackProxy:
@@ -225,10 +225,10 @@ class _SingleStackProxy:
             await self._health_checks.sync()
             self.sync_error, self.errors_by_service = "", self._find_errors_by_service()
 
-    def snapshot_table(self) -> Iterable[str]:
+    def render_table_script(self) -> Iterable[str]:
         """Return the `nft` commands that replace the table; none for the userspace proxier."""
         if isinstance(self._proxier, NftablesProxier):
-            return self._proxier.snapshot_table(self.desired.family)
+            return self._proxier.render_table_script(self.desired.family)
         return ()
 
     def close(self) -> None:
@@ -248,7 +248,7 @@ class _SingleStackProxy:
         return errors | desired.invalid
 
 
-def _hide_objects_of_other_proxies(change: Change[ObjectT]) -> Change[ObjectT]:
+def _filter_by_service_proxy_name_label(change: Change[ObjectT]) -> Change[ObjectT]:
     """Treat an object with the `service-proxy-name` label as deleted."""
     if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
         return Change(change.key, None)

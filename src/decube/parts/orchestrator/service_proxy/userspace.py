@@ -60,7 +60,7 @@ class UserspaceProxier:
         for address in served - self._listeners.keys():
             ip, protocol, port = address.split(" . ")
             # A local route to an external or ingress IP would hide the machine that has it.
-            if ip not in self._routed_ips and desired.has_cluster_ip(address):
+            if ip not in self._routed_ips and desired.is_cluster_ip_address(address):
                 route = ("local", ip, "dev", "lo", "proto", ROUTE_PROTOCOL)
                 await run_program("ip", "route", "replace", *route)
                 self._routed_ips.add(ip)

@@ -89,12 +89,12 @@ class SimulatedNodePool:
         self._indexes = assign_node_address_indexes(self._names, existing)
         names = iter(self._names)
 
-        async def register_remaining_nodes() -> None:
+        async def run_node_registration_worker() -> None:
             for name in names:
                 await self._register_node(name)
                 progress(len(self._leases))
 
-        await asyncio.gather(*(register_remaining_nodes() for _ in range(_CONCURRENCY)))
+        await asyncio.gather(*(run_node_registration_worker() for _ in range(_CONCURRENCY)))
 
     async def run(self) -> None:
         """Keep the nodes ready and run their pods, until cancelled. Raises `Unauthenticated`."""

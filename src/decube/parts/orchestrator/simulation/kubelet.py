@@ -34,8 +34,8 @@ from decube.parts.orchestrator.simulation.nodes import host_ip
 from decube.parts.orchestrator.simulation.pod_lifecycle import next_pod_transition
 from decube.parts.orchestrator.simulation.pod_network import PodIPAllocator
 from decube.parts.orchestrator.simulation.pod_resize import (
-    allocation_from_pod_status,
     does_resize_increase_requests,
+    pod_with_allocated_requests,
 )
 from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
@@ -198,7 +198,7 @@ class SimulatedKubelet:
         if not does_resize_increase_requests(pod) or not is_active(pod):
             return ""
         status = (await self._api.get(NODES, "", pod["spec"]["nodeName"])).get("status", {})
-        allocations = list(map(allocation_from_pod_status, self._admitted[node].values()))
+        allocations = list(map(pod_with_allocated_requests, self._admitted[node].values()))
         return resize_deferral_reason(pod, allocations, status.get("allocatable", {}))
 
     async def _patch_status_or_delete_pod(self, old: Pod, new: Pod) -> None:

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     resource_quantities_as_integers,
 )
-from decube.parts.orchestrator.node_state.admission import pod_requests_with_pod_count
+from decube.parts.orchestrator.node_state.admission import pod_requests_including_pod_slot
 from decube.parts.orchestrator.node_state.resize import (
     PodResizeState,
     PodResourceAllocation,
@@ -31,9 +31,9 @@ _STATUS_LISTS: Final = ("initContainerStatuses", "containerStatuses")
 _POD_LEVEL_FIELDS: Final = ("allocatedResources", "resources")
 
 
-def allocation_from_pod_status(pod: Pod) -> PodResourceAllocation:
+def pod_with_allocated_requests(pod: Pod) -> PodResourceAllocation:
     """Return a pod with the requests that its status reports as allocated."""
-    requests = pod_requests_with_pod_count(pod)
+    requests = pod_requests_including_pod_slot(pod)
     if _may_have_pending_resize(pod):
         allocated = parse_resources(pod["status"].get("allocatedResources"))
         requests = dict.fromkeys(requests, 0) | resource_quantities_as_integers(allocated)
@@ -44,7 +44,10 @@ def does_resize_increase_requests(pod: Pod) -> bool:
     """Return whether a resize asks for more of a resource than the pod has been allocated."""
     if not _may_have_pending_resize(pod):
         return False
-    desired, allocated = pod_requests_with_pod_count(pod), allocation_from_pod_status(pod).requests
+    desired, allocated = (
+        pod_requests_including_pod_slot(pod),
+        pod_with_allocated_requests(pod).requests,
+    )
     return any(desired.get(name, 0) > allocated.get(name, 0) for name in RESIZABLE_RESOURCES)
 
 
@@ -64,7 +67,7 @@ def resized_pod_status(pod: Pod, status: PodStatus, deferral: str, now: str) -> 
     for field in _STATUS_LISTS:
         if field in status:
             status[field] = [
-                _restarted_container_status(item, now) if item["name"] in names else item
+                _container_status_after_restart(item, now) if item["name"] in names else item
                 for item in status[field]
             ]
     return pod_status_with_resize_state(status, PodResizeState(pod, pod), now)
@@ -84,7 +87,7 @@ def _resources_from_pod_status(pod: Pod) -> PodResources:
     return resources_by_container(pod) | reported
 
 
-def _restarted_container_status(status: ContainerStatus, now: str) -> ContainerStatus:
+def _container_status_after_restart(status: ContainerStatus, now: str) -> ContainerStatus:
     if "running" not in status["state"]:
         return status
     restarts = status["restartCount"] + 1

@@ -32,7 +32,7 @@ _NonNegative = Annotated[int, msgspec.Meta(ge=0, le=2**63 - 1)]
 _Name = Annotated[str, msgspec.Meta(min_length=1, max_length=253)]
 
 
-class _NamedResourceUsage(
+class _CpuAndMemoryUsage(
     msgspec.Struct, frozen=True, forbid_unknown_fields=True, rename="camel", kw_only=True
 ):
     name: _Name
@@ -44,7 +44,7 @@ class _NamedResourceUsage(
         return -(-self.cpu_nano_cores // 10**6) if resource == "cpu" else self.memory_bytes * 1000
 
 
-class ContainerUsage(_NamedResourceUsage, frozen=True, gc=False):
+class ContainerUsage(_CpuAndMemoryUsage, frozen=True, gc=False):
     """The CPU and memory usage of a container."""
 
 
@@ -56,7 +56,7 @@ class PodUsage(msgspec.Struct, frozen=True, forbid_unknown_fields=True, gc=False
     containers: tuple[ContainerUsage, ...]
 
 
-class NodeUsage(_NamedResourceUsage, frozen=True):
+class NodeUsage(_CpuAndMemoryUsage, frozen=True):
     """The total usage of a node, and the usage of its pods."""
 
     window_seconds: Annotated[float, msgspec.Meta(gt=0, le=3600)]

@@ -32,15 +32,15 @@ def validate_certificate_projection(
     """Validate a `clusterTrustBundle` or `podCertificate` projection; return its file paths."""
     files: list[str] = []
     if (bundle := projection.get("clusterTrustBundle")) is not None:
-        _validate_trust_bundle(bundle, f"{path}.clusterTrustBundle", errors)
+        _validate_trust_bundle_projection(bundle, f"{path}.clusterTrustBundle", errors)
         files.append(bundle["path"])
     if (certificate := projection.get("podCertificate")) is not None:
-        _validate_pod_certificate(certificate, f"{path}.podCertificate", errors)
+        _validate_pod_certificate_projection(certificate, f"{path}.podCertificate", errors)
         files += (certificate[field] for field in _PATH_FIELDS if field in certificate)
     return files
 
 
-def _validate_trust_bundle(
+def _validate_trust_bundle_projection(
     source: ClusterTrustBundleProjection, path: str, errors: FieldErrorList
 ) -> None:
     name, signer, selector = (
@@ -70,7 +70,7 @@ def _validate_trust_bundle(
     validate_volume_file_path(source["path"], f"{path}.path", errors)
 
 
-def _validate_pod_certificate(
+def _validate_pod_certificate_projection(
     source: PodCertificateProjection, path: str, errors: FieldErrorList
 ) -> None:
     signer, key_type = source.get("signerName", ""), source.get("keyType", "")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.restart_policies import (
-    may_restart_all_containers,
+    has_restart_all_containers_rule,
     should_restart_container,
 )
 
@@ -24,7 +24,10 @@ def validate_container_state_transitions(pod: Pod, old: Pod, errors: FieldErrorL
     Like `ValidateContainerStateTransition`. Ephemeral containers never restart.
     """
     restartable = {item["name"]: item for item in init_and_regular_containers(old["spec"])}
-    policy, may_restart_all = old["spec"].get("restartPolicy", ""), may_restart_all_containers(old)
+    policy, may_restart_all = (
+        old["spec"].get("restartPolicy", ""),
+        has_restart_all_containers_rule(old),
+    )
     for field in _STATUS_LISTS:
         statuses, old_statuses = (
             cast("Object", item.get("status", {})).get(field) or () for item in (pod, old)

@@ -9,12 +9,12 @@ from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     HUGE_PAGES_PREFIX,
     MEMORY,
+    aggregate_container_limits,
+    aggregate_container_requests,
     format_resources,
     max_per_resource,
     parse_resources,
     pod_level_requests,
-    total_container_limits,
-    total_container_requests,
 )
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ def set_default_pod_level_resources(spec: PodSpec) -> None:
     given = spec.get("resources", {})
     if not given.get("requests") and not given.get("limits"):
         return
-    totals = total_container_limits(spec)
+    totals = aggregate_container_limits(spec)
     limits = {
         name: total
         for name, total in totals.items()
@@ -62,8 +62,8 @@ def validate_pod_level_resources(spec: PodSpec, path: str, errors: FieldErrorLis
     requests, limits = map(parse_resources, (resources.get("requests"), resources.get("limits")))
     huge_page_limits = {name: limits[name] for name in limits if name.startswith(HUGE_PAGES_PREFIX)}
     for section, own, totals in (
-        ("requests", requests, total_container_requests(spec)),
-        ("limits", huge_page_limits, total_container_limits(spec)),
+        ("requests", requests, aggregate_container_requests(spec)),
+        ("limits", huge_page_limits, aggregate_container_limits(spec)),
     ):
         for name, total in totals.items():
             if name in own and total.nano > own[name].nano:

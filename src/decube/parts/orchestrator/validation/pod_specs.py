@@ -26,7 +26,7 @@ from decube.parts.orchestrator.validation.scheduling import (
     validate_topology_spread_constraints,
 )
 from decube.parts.orchestrator.validation.security_contexts import (
-    validate_fields_of_other_os_are_unset,
+    validate_os_specific_fields,
     validate_pod_security_context,
 )
 from decube.parts.orchestrator.validation.values import validate_format, validate_ip
@@ -120,7 +120,7 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
         if not spec["os"]["name"]:
             errors.required(f"{path}.os.name")
         elif spec["os"]["name"] in _OPERATING_SYSTEMS:
-            validate_fields_of_other_os_are_unset(spec, path, errors)
+            validate_os_specific_fields(spec, path, errors)
         else:
             errors.unsupported(f"{path}.os", spec["os"]["name"], _OPERATING_SYSTEMS)
 

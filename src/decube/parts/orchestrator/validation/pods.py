@@ -32,7 +32,7 @@ from decube.parts.orchestrator.validation.scheduling import (
     POD_AFFINITIES,
     PREFERRED,
     REQUIRED,
-    validate_only_narrowed_node_affinity,
+    validate_gated_node_affinity_update,
 )
 
 if TYPE_CHECKING:
@@ -216,8 +216,8 @@ def validate_pod_update(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
     ):
         errors.forbidden("spec", _IMMUTABLE_SPEC)
     elif is_gated:
-        _validate_only_added_node_selector(new, old, errors)
-        validate_only_narrowed_node_affinity(new, old, errors)
+        _validate_gated_node_selector_update(new, old, errors)
+        validate_gated_node_affinity_update(new, old, errors)
 
 
 def _immutable_pod_spec_fields(spec: PodSpec, *, is_gated: bool) -> Object:
@@ -248,18 +248,20 @@ def _validate_active_deadline_update(new: PodSpec, old: PodSpec, errors: FieldEr
 
 
 def _validate_only_added_tolerations(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> None:
-    def tolerations_without_seconds(spec: PodSpec) -> set[frozenset[tuple[str, object]]]:
+    def tolerations_ignoring_duration(spec: PodSpec) -> set[frozenset[tuple[str, object]]]:
         return {
             frozenset(field for field in toleration.items() if field[0] != "tolerationSeconds")
             for toleration in spec.get("tolerations", ())
         }
 
-    if not tolerations_without_seconds(old) <= tolerations_without_seconds(new):
+    if not tolerations_ignoring_duration(old) <= tolerations_ignoring_duration(new):
         detail = "existing toleration can not be modified except its tolerationSeconds"
         errors.forbidden("spec.tolerations", detail)
 
 
-def _validate_only_added_node_selector(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> None:
+def _validate_gated_node_selector_update(
+    new: PodSpec, old: PodSpec, errors: FieldErrorList
+) -> None:
     """Validate that an update of a gated pod only adds entries to `nodeSelector`."""
     selector = new.get("nodeSelector", {})
     if any(selector.get(key) != value for key, value in old.get("nodeSelector", {}).items()):

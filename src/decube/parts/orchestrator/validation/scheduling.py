@@ -74,9 +74,7 @@ def validate_node_selector(selector: NodeSelector, path: str, errors: FieldError
         _validate_node_selector_term(term, f"{path}.nodeSelectorTerms[{index}]", errors)
 
 
-def validate_only_narrowed_node_affinity(
-    new: PodSpec, old: PodSpec, errors: FieldErrorList
-) -> None:
+def validate_gated_node_affinity_update(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> None:
     """Validate that a gated pod only adds requirements, like `validateNodeAffinityMutation`."""
     terms, old_terms = (
         spec.get("affinity", {}).get("nodeAffinity", {}).get(REQUIRED, {}).get("nodeSelectorTerms")
@@ -114,10 +112,10 @@ def _validate_node_selector_term(
             requirement, field_path, errors, is_node_selector=True, allow_any_value=allow_any_value
         )
     for index, requirement in enumerate(term.get("matchFields", ())):
-        _validate_node_field_requirement(requirement, f"{path}.matchFields[{index}]", errors)
+        _validate_match_fields_requirement(requirement, f"{path}.matchFields[{index}]", errors)
 
 
-def _validate_node_field_requirement(
+def _validate_match_fields_requirement(
     requirement: NodeSelectorRequirement, path: str, errors: FieldErrorList
 ) -> None:
     values = requirement.get("values", ())

@@ -56,7 +56,7 @@ def validate_pod_security_context(spec: PodSpec, path: str, errors: FieldErrorLi
                 errors.forbidden(f"{path}.{reported_name}", "when `hostUsers` is false")
 
 
-def validate_fields_of_other_os_are_unset(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
+def validate_os_specific_fields(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     """Validate a pod with `spec.os`, like `validateLinux` and `validateWindows`."""
     is_linux = spec["os"]["name"] == "linux"
     contexts: list[tuple[str, Mapping[str, Any]]] = [(path, spec.get("securityContext", {}))]

@@ -98,7 +98,7 @@ FORMAT_CHECKS: Final[dict[str, FormatCheck]] = {
     "uuid4": _uuid_matcher("4", "[89ab]"),
     "uuid5": _uuid_matcher("5", "[89ab]"),
 }
-"""The check for each `format`, by its `normalize_format_name` name."""
+"""The check for each `format`, by its normalized name."""
 
 
 def normalize_format_name(name: str) -> str:

@@ -136,7 +136,7 @@ def ip_address_error(address: str) -> str:
         socket.inet_pton(socket.AF_INET, address)
         return ""
     try:
-        parsed = ipaddress.ip_address(_invalidate_ipv6_zone_suffix(address))
+        parsed = ipaddress.ip_address(_empty_if_ipv6_zone_suffix(address))
     except ValueError:
         if re.fullmatch(r"\d{1,9}(\.\d{1,9}){3}", address, re.ASCII) and all(
             int(octet) <= 255  # noqa: PLR2004 - a byte
@@ -154,7 +154,7 @@ def validate_cidr(cidr: str, path: str, errors: FieldErrorList) -> None:
     address, _, length = cidr.partition("/")
     try:
         network = ipaddress.ip_network(
-            (_invalidate_ipv6_zone_suffix(address), int(length)), strict=False
+            (_empty_if_ipv6_zone_suffix(address), int(length)), strict=False
         )
     except ValueError:
         example = "(e.g. 10.9.8.0/24 or 2001:db8::/64)"
@@ -172,7 +172,7 @@ def validate_one_per_ip_family(
         errors.invalid(path, addresses, f"may specify no more than one {noun} for each IP family")
 
 
-def _invalidate_ipv6_zone_suffix(address: str) -> str:
+def _empty_if_ipv6_zone_suffix(address: str) -> str:
     """Make an address like `fe80::1%eth0` unparsable: Python accepts it, Kubernetes does not."""
     return "" if "%" in address else address
 
@@ -219,12 +219,12 @@ def validate_at_most_100_percent(value: IntOrPercent, path: str, errors: FieldEr
     if (
         isinstance(value, str)
         and _PERCENT.fullmatch(value)
-        and unscaled_int_or_percent(value) > _PERCENT_MAX
+        and int_or_percent_value(value) > _PERCENT_MAX
     ):
         errors.invalid(path, value, "must not be greater than 100%")
 
 
-def unscaled_int_or_percent(value: IntOrPercent) -> int:
+def int_or_percent_value(value: IntOrPercent) -> int:
     """Return the integer, or the number before `%`. An unset or malformed value counts as 0."""
     if isinstance(value, str):
         return int(value[:-1]) if _PERCENT.fullmatch(value) else 0

@@ -24,15 +24,15 @@ async def test_only_a_reloaded_object_is_looked_up_each_second() -> None:
 
         clock = ManualClock()
         revocations = TokenRevocationCache(store, clock)
-        assert await revocations.tokens_revoked_before_s(ROW) == 0
+        assert await revocations.revocation_cutoff_time_s(ROW) == 0
         await clock.advance(3600)
-        assert await revocations.tokens_revoked_before_s(ROW) == 0
+        assert await revocations.revocation_cutoff_time_s(ROW) == 0
         await record(b"1")
         await clock.advance(30)
-        assert await revocations.tokens_revoked_before_s(ROW) == 0
+        assert await revocations.revocation_cutoff_time_s(ROW) == 0
 
         reloaded = replace(ROW)
-        assert await revocations.tokens_revoked_before_s(reloaded) == 1
+        assert await revocations.revocation_cutoff_time_s(reloaded) == 1
         await record(b"2")
         await clock.advance(1)
-        assert await revocations.tokens_revoked_before_s(reloaded) == 2
+        assert await revocations.revocation_cutoff_time_s(reloaded) == 2

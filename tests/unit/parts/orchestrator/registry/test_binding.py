@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.batches import BatchUpdate
 from decube.parts.orchestrator.registry.binding import with_node_assigned
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.storage.rows import read_key_value_or_raise
+from decube.parts.orchestrator.registry.storage.rows import read_stored_object
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -79,7 +79,7 @@ def to_node(pod: Object) -> Object:
 async def test_many_pods_change_though_others_changed_them(
     registry: Registry, store: Store
 ) -> None:
-    rows = [await read_key_value_or_raise(store, PODS, "default", name) for name in ("a", "b")]
+    rows = [await read_stored_object(store, PODS, "default", name) for name in ("a", "b")]
     label = {"new": "yes"}
     await registry.update(
         PODS,
@@ -97,7 +97,7 @@ async def test_many_pods_change_though_others_changed_them(
 async def test_a_deleted_pod_stops_only_its_group(
     registry: Registry, store: Store, *, atomic: bool
 ) -> None:
-    rows = [await read_key_value_or_raise(store, PODS, "default", name) for name in ("a", "b")]
+    rows = [await read_stored_object(store, PODS, "default", name) for name in ("a", "b")]
     await registry.delete(PODS, "default", "a", DeleteOptions(grace_period_seconds=0))
     updates = [BatchUpdate(row, to_node) for row in rows]
     revisions = await registry.update_many(PODS, updates, atomic=atomic)

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
-    read_key_value_or_raise,
+    read_stored_object,
 )
 from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
 from decube.parts.orchestrator.scheduler.start import run_scheduler
@@ -250,7 +250,7 @@ async def test_a_pod_that_cannot_be_read_delays_no_other(cluster: Cluster) -> No
         spec = {**pod["spec"], "affinity": {"nodeAffinity": affinity}, "schedulingGates": []}
         return {**pod, "spec": spec}
 
-    row = await read_key_value_or_raise(cluster.store, PODS, "default", "wrong")
+    row = await read_stored_object(cluster.store, PODS, "default", "wrong")
     assert await cluster.registry.update_many(PODS, [BatchUpdate(row, spoil)])
     await cluster.pod("right")
     assert await cluster.node_of("right") == "node-1"

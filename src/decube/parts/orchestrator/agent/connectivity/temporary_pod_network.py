@@ -44,7 +44,7 @@ from decube.parts.orchestrator.agent.network.policy_table import (
     Ipv6BlockingTable,
     NetworkPolicyNftablesTable,
 )
-from decube.parts.orchestrator.agent.network.reconciler import ensure_network
+from decube.parts.orchestrator.agent.network.reconciler import reconcile_host_network_once
 from decube.parts.orchestrator.agent.node_services.standby import API_PORT, DNS_PORT
 from decube.parts.orchestrator.dns.forwarder import Forwarder
 from decube.parts.orchestrator.dns.listeners import UdpListener, bind_udp_and_tcp_sockets
@@ -121,7 +121,7 @@ async def probe_temporary_pod_network(
                     probes.probe_pod_to_pod_connection(client, server),
                     _start_proxier_and_probe_cluster_ip(client, server, networks),
                     _start_and_probe_test_dns_server(client, networks),
-                    _probe_test_listener_at_api_cluster_ip(client, networks),
+                    _probe_stub_api_server(client, networks),
                 )
                 return await asyncio.gather(*map(probes.run_connectivity_probe, attempts))
 
@@ -130,16 +130,16 @@ async def probe_temporary_pod_network(
 
 async def _set_up_pod_network(networks: ClusterNetworks, directory: Path) -> None:
     cni = CniPaths(directory, directory)
-    config = pod_network.PodNetworkConfig(_first_pod_cidrs(networks), networks, cni)
+    config = pod_network.PodNetworkConfig(_first_node_pod_cidrs(networks), networks, cni)
     await pod_network.load_bridge_netfilter()
-    await ensure_network(
+    await reconcile_host_network_once(
         lambda _: pod_network.plan_loopback_cluster_ips(networks),
         lambda _: pod_network.plan_bridge_netfilter(),
         partial(pod_network.plan_pod_bridge, config),
     )
 
 
-def _first_pod_cidrs(networks: ClusterNetworks) -> tuple[str, ...]:
+def _first_node_pod_cidrs(networks: ClusterNetworks) -> tuple[str, ...]:
     return tuple(
         f"{cidr.partition('/')[0]}/{node_prefix_length(cidr)}" for cidr in networks.pod_cidrs
     )
@@ -186,7 +186,7 @@ async def _dump_host_firewall_rules(*, has_firewalld: bool) -> list[tuple[str, s
 async def _start_proxier_and_probe_cluster_ip(
     client: ConnectivityTestPod, server: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
-    for pod_cidr in _first_pod_cidrs(networks):
+    for pod_cidr in _first_node_pod_cidrs(networks):
         desired = DesiredProxyState("trial", ip_family_of(pod_cidr))
         desired.node = desired.node._replace(pod_cidrs=(pod_cidr,))
         await NftablesProxier().sync(desired)
@@ -215,9 +215,7 @@ async def _start_and_probe_test_dns_server(
             await asyncio.wait([serving])
 
 
-async def _probe_test_listener_at_api_cluster_ip(
-    client: ConnectivityTestPod, networks: ClusterNetworks
-) -> str:
+async def _probe_stub_api_server(client: ConnectivityTestPod, networks: ClusterNetworks) -> str:
     address = networks.api_address
     with socket.create_server((address, API_PORT), family=socket_family_of(address)):
         await probes.probe_tcp_connection(client, address, API_PORT)

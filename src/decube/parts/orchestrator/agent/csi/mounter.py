@@ -38,7 +38,7 @@ from decube.parts.orchestrator.agent.fs_group import apply_fs_group
 from decube.parts.orchestrator.agent.mounts import make_mount_shared
 from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.model.volumes import unique_volume_name
+from decube.parts.orchestrator.model.volumes import csi_volume_name_in_node_status
 from decube.pb.csi import csi_pb2 as pb
 
 if TYPE_CHECKING:
@@ -146,7 +146,7 @@ class CsiMounter:
                 staging_path = str(await self._stage_volume(driver, spec, capability, context))
             target_path = self._paths.target_path(uid, record)
             target_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
-            attributes, secrets = await self._token_attributes_and_secrets(pod, csi_driver)
+            attributes, secrets = await self._service_account_tokens_for_driver(pod, csi_driver)
             attributes |= spec.source.get("volumeAttributes", {})
             attributes |= pod_info_volume_attributes(pod, spec, csi_driver)
             request = pb.NodePublishVolumeRequest(
@@ -169,7 +169,7 @@ class CsiMounter:
                 on_root_mismatch = security.get("fsGroupChangePolicy") == "OnRootMismatch"
                 await _apply_fs_group(target_path, fs_group, on_root_mismatch=on_root_mismatch)
 
-    async def _token_attributes_and_secrets(
+    async def _service_account_tokens_for_driver(
         self, pod: Pod, driver: CSIDriver | None
     ) -> tuple[dict[str, str], dict[str, str]]:
         """Return the tokens that a CSIDriver requests, as (volume attributes, CSI secrets)."""
@@ -276,7 +276,7 @@ class CsiMounter:
 
     async def _report_volumes_in_use(self) -> None:
         names = {
-            unique_volume_name(record.volume_handle, record.driver_name)
+            csi_volume_name_in_node_status(record.volume_handle, record.driver_name)
             for _, record in self._paths.read_decube_volume_data_files()
             if record.attachment_id
         }

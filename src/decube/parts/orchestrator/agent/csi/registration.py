@@ -168,7 +168,7 @@ class CsiNodeWriter:
         self._drivers: list[CSINodeDriver] | None = None
         self._in_use: list[str] | None = None
 
-    def reset_csi_node_write_cache(self) -> None:
+    def invalidate_last_written_state(self) -> None:
         """Forget the drivers and volumes last written, so that a recreated Node gets them too."""
         self._drivers = self._in_use = None
 

@@ -54,7 +54,7 @@ class KubeletApiHandler:
             "/metrics/cadvisor": self._get_cadvisor_metrics,
             "/metrics/probes": self._get_probe_metrics,
             "/metrics/resource": self._get_resource_metrics,
-            "/metrics/slis": self._get_health_metrics,
+            "/metrics/slis": self._get_sli_metrics,
             "/pods": self._get_pods,
             "/runningpods": self._get_running_pods,
             "/stats/summary": self._get_stats_summary,
@@ -79,7 +79,7 @@ class KubeletApiHandler:
     async def _get_health(self, _: Request) -> Response:
         return Response(HTTPStatus.OK, b"ok", _TEXT)
 
-    async def _get_health_metrics(self, _: Request) -> Response:
+    async def _get_sli_metrics(self, _: Request) -> Response:
         page, labels = MetricsPage(), {"name": "ping", "type": "healthz"}
         page.add("kubernetes_healthcheck", "1 if a health check passes", [(labels, 1)])
         return _metrics_response(page)

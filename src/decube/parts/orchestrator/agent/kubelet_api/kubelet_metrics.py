@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from decube.parts.orchestrator.agent.kubelet_api.volume_stats import (
-        ClaimStats,
+        PvcVolumeStats,
         VolumeStatsCache,
     )
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
@@ -55,7 +55,7 @@ def probe_metrics_page(prober: Prober, pods: Sequence[Pod]) -> MetricsPage:
     }
     samples = (
         ({"container": name, **pod_labels[uid], "probe_type": probe, "result": result}, count)
-        for uid, name, results in prober.list_result_counts()
+        for uid, name, results in prober.list_probe_result_counts()
         if uid in pod_labels
         for (probe, result), count in results.items()
     )
@@ -78,7 +78,7 @@ async def _add_pod_and_container_counts(page: MetricsPage, node: PodWorkerDepend
     page.add("kubelet_running_containers", "Containers by their state", samples)
 
 
-def _add_pvc_usage_metrics(page: MetricsPage, mounts: Collection[ClaimStats]) -> None:
+def _add_pvc_usage_metrics(page: MetricsPage, mounts: Collection[PvcVolumeStats]) -> None:
     # Several pods can mount one claim.
     claims = {(claim.namespace, claim.claim): claim.stats for claim in mounts if claim.stats}
     for field in FilesystemStats._fields:

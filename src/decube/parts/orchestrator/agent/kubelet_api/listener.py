@@ -117,9 +117,9 @@ class KubeletPortListener:
         if first_byte != _TLS_HANDSHAKE_RECORD:
             await self._plain.serve(*await _wrap_socket_in_streams(connection, None))
         else:
-            await self._serve_tls_within_limits(connection)
+            await self._serve_tls_unless_overloaded(connection)
 
-    async def _serve_tls_within_limits(self, connection: socket.socket) -> None:
+    async def _serve_tls_unless_overloaded(self, connection: socket.socket) -> None:
         address, counts = connection.getpeername()[0], self._tls_connections_by_address
         if (
             counts.total() >= _TLS_CONNECTIONS_MAX

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
         UsageCollector,
     )
     from decube.parts.orchestrator.agent.kubelet_api.volume_stats import (
-        ClaimStats,
         FilesystemStats,
+        PvcVolumeStats,
         VolumeStatsCache,
     )
     from decube.parts.orchestrator.agent.pods.context import PodWorkerDependencies
@@ -53,7 +53,7 @@ class _DiskUsage(NamedTuple):
     images: FilesystemStats
     logs: Mapping[tuple[str, str], FilesystemStats]
     volumes: Mapping[tuple[str, str], FilesystemStats]
-    claims: Mapping[tuple[str, str], ClaimStats]
+    claims: Mapping[tuple[str, str], PvcVolumeStats]
 
 
 class SummaryProvider:

@@ -40,7 +40,7 @@ class FilesystemStats(NamedTuple):
     inodes_used: int = 0
 
 
-class ClaimStats(NamedTuple):
+class PvcVolumeStats(NamedTuple):
     """The filesystem of a PersistentVolumeClaim, and the kubelet's name of its volume plugin."""
 
     namespace: str
@@ -62,7 +62,7 @@ class VolumeStatsCache:
         self._measurements: dict[Path, _VolumeMeasurementTask] = {}
         self._results: dict[Path, FilesystemStats] = {}
 
-    async def measure_pvc_usage(self, pods: Iterable[Pod]) -> dict[tuple[str, str], ClaimStats]:
+    async def measure_pvc_usage(self, pods: Iterable[Pod]) -> dict[tuple[str, str], PvcVolumeStats]:
         """Return the usage stats of mounted PersistentVolumeClaims, by pod uid and volume name."""
         paths, claims = {}, {}
         for pod in pods:
@@ -73,7 +73,9 @@ class VolumeStatsCache:
                         mounted = await self._node.volumes.find_mounted_claim(pod, volume, claim)
                         key = (metadata["uid"], volume["name"])
                         paths[key] = mounted.path
-                        claims[key] = ClaimStats(metadata["namespace"], claim, mounted.plugin, None)
+                        claims[key] = PvcVolumeStats(
+                            metadata["namespace"], claim, mounted.plugin, None
+                        )
         # A hanging call must not take a thread of the shared pool.
         stats = await self._refresh_volume_stats(
             paths, read_filesystem_stats, run_in_network_thread

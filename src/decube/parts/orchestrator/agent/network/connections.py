@@ -14,10 +14,10 @@ from decube.parts.orchestrator.agent.network.firewall.controller import (
 )
 from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.agent.network.paths.controller import (
-    NodePathController,
+    InterNodeRouteController,
     NodeRoutingInputs,
 )
-from decube.parts.orchestrator.agent.network.paths.membership import PodNetworkMembership
+from decube.parts.orchestrator.agent.network.paths.membership import PeerNodeTracker
 from decube.parts.orchestrator.agent.network.paths.plan import tunnel_port
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
 
@@ -53,11 +53,11 @@ class NodeConnectivityManager:
         self._pod_cidrs = pod_cidrs
         self._networks = networks
         self._opens_firewall = options.opens_firewall
-        self._membership = PodNetworkMembership(
-            api, options.name, self._update_paths_and_firewall, problems, clock
+        self._membership = PeerNodeTracker(
+            api, options.name, self._update_routes_and_firewall, problems, clock
         )
         self._firewall = FirewallController(AllowedPodTraffic(networks.pod_cidrs), problems, clock)
-        self.paths = NodePathController(
+        self.paths = InterNodeRouteController(
             networks,
             reconciler,
             problems,
@@ -65,7 +65,7 @@ class NodeConnectivityManager:
             on_wireguard_key=self._membership.publish_public_key,
             configured_mtu=options.pod_mtu,
         )
-        self._update_paths_and_firewall()
+        self._update_routes_and_firewall()
 
     def components(self) -> dict[NodeProblem, Callable[[], Awaitable[None]]]:
         """Return the tasks to supervise, by the node problem that a crash causes."""
@@ -79,7 +79,7 @@ class NodeConnectivityManager:
     async def _watch_node_ips_and_pod_cidrs(self) -> None:
         while True:
             addresses, pod_cidrs = self._addresses.addresses, self._pod_cidrs.cidrs
-            self._update_paths_and_firewall()
+            self._update_routes_and_firewall()
             await wait_for_any(
                 self._addresses.wait_for_change(addresses),
                 self._pod_cidrs.wait_for_change(pod_cidrs),
@@ -92,7 +92,7 @@ class NodeConnectivityManager:
             await remove_firewall_rules()
         await asyncio.Event().wait()
 
-    def _update_paths_and_firewall(self) -> None:
+    def _update_routes_and_firewall(self) -> None:
         mode, peers = self._membership.mode, self._membership.peers
         self.paths.update(
             NodeRoutingInputs(self._addresses.addresses, self._pod_cidrs.cidrs, mode, peers)

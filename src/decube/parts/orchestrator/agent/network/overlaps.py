@@ -47,12 +47,12 @@ class LocalNetwork(NamedTuple):
 def read_local_networks() -> list[LocalNetwork]:
     """Return the networks of this machine; none in a sandbox that forbids netlink. Blocks."""
     try:
-        return list_local_networks(read_host_network())
+        return extract_local_networks(read_host_network())
     except OSError:
         return []
 
 
-def list_local_networks(observed: ObservedNetwork) -> list[LocalNetwork]:
+def extract_local_networks(observed: ObservedNetwork) -> list[LocalNetwork]:
     """Return the networks of a machine's addresses and routes, without those of an agent."""
     found = [
         LocalNetwork(str(ip_network(address.cidr, strict=False)), address.link)
@@ -97,7 +97,7 @@ class NetworkOverlapDetector:
         self, observed: ObservedNetwork, pod_cidrs: Sequence[str], node_addresses: Sequence[str]
     ) -> None:
         """Compare the host's networks with the cluster's, and with this node's `pod_cidrs`."""
-        overlaps = find_cidr_overlaps(self._networks, list_local_networks(observed))
+        overlaps = find_cidr_overlaps(self._networks, extract_local_networks(observed))
         if not self._problems.owns_network:
             # The devices and routes of another CNI plugin look like networks of the machine.
             overlaps = {
@@ -105,13 +105,13 @@ class NetworkOverlapDetector:
                 for local, overlap in overlaps.items()
                 if any(_cidr_contains(local.cidr, address) for address in node_addresses)
             }
-        self._problems.report_or_clear_object_errors(
+        self._problems.report_problem_if_errors_else_clear(
             _NETWORKS_OVERLAP,
             {str(local): f"it overlaps {overlap}" for local, overlap in overlaps.items()},
             "pods cannot reach the machines there: renumber it, or create the cluster with another "
             "orchestrator.pod_network or orchestrator.service_network",
         )
-        self._problems.report_or_clear_object_errors(
+        self._problems.report_problem_if_errors_else_clear(
             _POD_CIDR_OVERLAPS,
             {
                 str(local): f"it is in this node's podCIDR {', '.join(pod_cidrs)}"

@@ -52,7 +52,7 @@ class PodCidrTracker:
             node = next(iter(nodes.objects.values()), None)
             if node is None:
                 continue
-            if cidrs := _pod_cidrs_of(node):
+            if cidrs := _parse_node_pod_cidrs(node):
                 if timeout is not None:
                     timeout.cancel()
                     timeout = None
@@ -73,7 +73,7 @@ class PodCidrTracker:
             await self._changed.wait()
         return self.cidrs
 
-    def check_for_outdated_ips(self, pod_ips: Sequence[str]) -> bool:
+    def detect_ips_from_former_pod_cidr(self, pod_ips: Sequence[str]) -> bool:
         """Return whether a sandbox has an IP from a pod CIDR that the node no longer has.
 
         That is a node problem until the IP is released. The IPs of another CNI plugin never count,
@@ -83,7 +83,9 @@ class PodCidrTracker:
         if outdated and not self._outdated_ips:
             message = "the node has new pod CIDRs, and restarts the pods that have old IPs"
             self._problems.report(_PODS_MOVING, message)
-            asyncio.get_running_loop().call_later(_RELEASE_POLL_S, self._forget_released_ips)
+            asyncio.get_running_loop().call_later(
+                _RELEASE_POLL_S, self._poll_until_outdated_ips_released
+            )
         self._outdated_ips |= outdated
         return bool(outdated)
 
@@ -91,10 +93,12 @@ class PodCidrTracker:
         is_inside = any(ip_address(ip) in ip_network(cidr) for cidr in self.cidrs)
         return bool(self.cidrs) and not is_inside and self._cni.is_ip_allocated(ip)
 
-    def _forget_released_ips(self) -> None:
+    def _poll_until_outdated_ips_released(self) -> None:
         self._outdated_ips = set(filter(self._is_ip_from_former_pod_cidr, self._outdated_ips))
         if self._outdated_ips:
-            asyncio.get_running_loop().call_later(_RELEASE_POLL_S, self._forget_released_ips)
+            asyncio.get_running_loop().call_later(
+                _RELEASE_POLL_S, self._poll_until_outdated_ips_released
+            )
         else:
             self._problems.clear(_PODS_MOVING)
 
@@ -107,7 +111,7 @@ class PodCidrTracker:
             self._changed.clear()
 
 
-def _pod_cidrs_of(node: Node) -> tuple[str, ...]:
+def _parse_node_pod_cidrs(node: Node) -> tuple[str, ...]:
     spec = node.get("spec", {})
     cidrs = spec.get("podCIDRs") or [spec.get("podCIDR", "")]
     return tuple(str(ip_network(cidr, strict=False)) for cidr in cidrs if cidr)

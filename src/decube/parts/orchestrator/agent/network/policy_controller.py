@@ -264,7 +264,7 @@ class NetworkPolicyController:
             else:
                 backoff.reset()
                 self._problems.clear(_RULES_FAILED)
-                self._problems.report_or_clear_object_errors(
+                self._problems.report_problem_if_errors_else_clear(
                     _RULE_SKIPPED, self._errors_by_network_policy()
                 )
 
@@ -287,13 +287,13 @@ class NetworkPolicyController:
                 await self._ipv6_block.sync()
             if errors:
                 raise errors[0]
-            self._saved.schedule_save(self._dump_nftables_tables)
+            self._saved.schedule_save(self._render_nft_restore_script)
 
-    def _dump_nftables_tables(self) -> Iterable[str]:
+    def _render_nft_restore_script(self) -> Iterable[str]:
         scripts = [
-            table.snapshot_table(self._desired_chains(table.family)) for table in self._tables
+            table.render_table_script(self._desired_chains(table.family)) for table in self._tables
         ]
-        return chain(*scripts, self._ipv6_block.snapshot_table() if self._ipv6_block else ())
+        return chain(*scripts, self._ipv6_block.render_table_script() if self._ipv6_block else ())
 
     def _desired_chains(self, family: IpFamily) -> PodChains:
         if family not in self._desired:

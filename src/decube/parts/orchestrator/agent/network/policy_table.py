@@ -71,7 +71,7 @@ class Ipv6BlockingTable:
             self.error = ""
         self.is_synced = True
 
-    def snapshot_table(self) -> list[str]:
+    def render_table_script(self) -> list[str]:
         """Return the `nft` commands that replace the table, unless the kernel rejects them."""
         return [_BLOCK_IPV6] if _IPV6_SYSCTLS.exists() and not self.error else []
 
@@ -117,16 +117,16 @@ class NetworkPolicyNftablesTable:
         try:
             await self._commit_nftables_changes(desired)
         except Unavailable:
-            await self._refresh_rules_rejected_by_nft(desired)
+            await self._detect_rules_rejected_by_nft(desired)
             await self._commit_nftables_changes(desired)
         self._applied = desired
 
     async def retry_rejected_rules(self) -> None:
         """Request a full sync if `nft` now accepts rules that it rejected. Raises `Unavailable`."""
         if self.rejected and self._applied is not None:
-            await self._refresh_rules_rejected_by_nft(self._applied)
+            await self._detect_rules_rejected_by_nft(self._applied)
 
-    def snapshot_table(self, desired: PodChains) -> Iterator[str]:
+    def render_table_script(self, desired: PodChains) -> Iterator[str]:
         """Return the `nft` commands that replace the table. Another thread may read them."""
         copy = NetworkPolicyNftablesTable(self.family)
         copy.rejected = self.rejected
@@ -147,7 +147,7 @@ class NetworkPolicyNftablesTable:
             await commit_transaction([script])
             self.is_synced = True
 
-    async def _refresh_rules_rejected_by_nft(self, desired: PodChains) -> None:
+    async def _detect_rules_rejected_by_nft(self, desired: PodChains) -> None:
         """Find the rule expressions that `nft` rejects. Raises `Unavailable` if `nft` fails."""
         empty_table = _nft_empty_table_script(self.family)
         await commit_transaction([empty_table], is_dry_run=True)

@@ -119,12 +119,12 @@ class HostNetworkReconciler:
             self._has_failed = False
             for contribution, outcome in zip(contributions, outcomes, strict=True):
                 if outcome.desired is not None or outcome.errors:
-                    await self._configure_and_report_errors(contribution, outcome.errors)
+                    await self._run_post_sync_hook_and_report(contribution, outcome.errors)
             self._update_watched_files_and_links(
                 [outcome for outcome in outcomes if outcome.desired]
             )
 
-    async def _configure_and_report_errors(
+    async def _run_post_sync_hook_and_report(
         self, part: DesiredNetworkProvider, errors: list[str]
     ) -> None:
         if part.configure is not None:
@@ -151,7 +151,7 @@ class HostNetworkReconciler:
 
     def _on_netlink_notification(self, notification: NetlinkMessage) -> None:
         # Ordinary traffic changes the neighbours of the other links all the time.
-        index = rtnetlink.neighbour_link_index(notification)
+        index = rtnetlink.link_index_of_neighbour_event(notification)
         if index is None or index in self._links_with_neighbours:
             self.request_sync()
 
@@ -168,7 +168,7 @@ class HostNetworkReconciler:
             await wait_at_most(self._is_requested.wait(), min(remaining_s, _POLL_PERIOD_S))
 
 
-async def ensure_network(*planners: NetworkPlanner) -> None:
+async def reconcile_host_network_once(*planners: NetworkPlanner) -> None:
     """Reconcile the host's network once, without an agent. Raises `Unavailable`."""
     _, outcomes = await _apply_changes_until_converged(planners, apply_network_changes)
     if errors := [error for outcome in outcomes for error in outcome.errors]:

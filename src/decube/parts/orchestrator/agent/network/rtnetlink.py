@@ -101,7 +101,7 @@ def read_host_network() -> ObservedNetwork:
         )
 
 
-def neighbour_link_index(notification: NetlinkMessage) -> int | None:
+def link_index_of_neighbour_event(notification: NetlinkMessage) -> int | None:
     """Return the link of a notification about a neighbour or FDB entry, and None for others."""
     if notification.type not in (_RTM_NEWNEIGH, _RTM_DELNEIGH, _RTM_GETNEIGH):
         return None

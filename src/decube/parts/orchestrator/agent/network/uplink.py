@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.network.desired import ObservedNetwork
 
 
-class Uplink:
+class UplinkConflictChecker:
     """The node's addresses, and the gateways of the machine's default routes."""
 
     def __init__(self, node_addresses: Iterable[str], observed: ObservedNetwork) -> None:

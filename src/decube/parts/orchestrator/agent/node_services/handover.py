@@ -44,7 +44,7 @@ def request_sockets_from_standby() -> SocketHandover | None:
         if _peer_pid_and_uid(connection)[1] == os.geteuid():
             _, descriptors, _, _ = socket.recv_fds(connection, 1, _SOCKETS_MAX)
             if descriptors:
-                return SocketHandover(connection, list(map(adopt_socket, descriptors)))
+                return SocketHandover(connection, list(map(socket_from_inherited_fd, descriptors)))
     connection.close()
     return None
 
@@ -59,7 +59,7 @@ def stop_standby_process() -> None:
             connection.recv(1)
 
 
-def adopt_socket(descriptor: int) -> socket.socket:
+def socket_from_inherited_fd(descriptor: int) -> socket.socket:
     """Return the non-blocking socket for a descriptor that another process has passed."""
     adopted = socket.socket(fileno=descriptor)
     adopted.set_inheritable(False)

@@ -71,7 +71,7 @@ class NodeServiceManager:
         self._control: socket.socket | None = None
         self._is_standby_outdated = asyncio.Event()
         for inherited in handover.sockets if handover else ():
-            self._adopt_or_close_socket(inherited)
+            self._reuse_or_close_inherited_socket(inherited)
 
     async def serve_dns(self, informers: SharedServiceInformerSet) -> None:
         """Serve DNS until cancelled."""
@@ -136,7 +136,7 @@ class NodeServiceManager:
                 self._problems.clear(_NO_STANDBY)
                 self._stop_previous_standby_process()
                 loop.add_reader(exited.fileno(), self._is_standby_outdated.set)
-                loop.add_reader(control.fileno(), _reject_connection, control)
+                loop.add_reader(control.fileno(), _accept_and_close_connection, control)
                 try:
                     await wait_for_any(
                         self._is_standby_outdated.wait(), self._servers.wait_for_change(servers)
@@ -197,7 +197,7 @@ class NodeServiceManager:
                 self._control = control.dup()
         return self._control
 
-    def _adopt_or_close_socket(self, inherited: socket.socket) -> None:
+    def _reuse_or_close_inherited_socket(self, inherited: socket.socket) -> None:
         """Reuse a socket of the previous standby process, or close one of another cluster."""
         wanted = ((self._networks.dns_address, DNS_PORT), (self._networks.api_address, API_PORT))
         if inherited.family == socket.AF_UNIX:
@@ -208,6 +208,6 @@ class NodeServiceManager:
             inherited.close()
 
 
-def _reject_connection(control: socket.socket) -> None:
+def _accept_and_close_connection(control: socket.socket) -> None:
     with suppress(OSError):
         control.accept()[0].close()

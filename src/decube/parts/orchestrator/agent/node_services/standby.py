@@ -21,8 +21,8 @@ from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.node_services.api_relay import relay_api_connections
 from decube.parts.orchestrator.agent.node_services.handover import (
     DISMISS,
-    adopt_socket,
     is_peer_trusted,
+    socket_from_inherited_fd,
 )
 from decube.parts.orchestrator.dns.journal import ZONE_FILE, ZoneJournal
 from decube.parts.orchestrator.dns.listeners import TcpListener, UdpListener
@@ -58,7 +58,7 @@ class _StandbyDnsAndApiProxy:
     def __init__(self, config: StandbyConfig) -> None:
         self._config = config
         self._directory = Path(config.data_directory)
-        self._sockets = list(map(adopt_socket, config.descriptors))
+        self._sockets = list(map(socket_from_inherited_fd, config.descriptors))
         self._clients: set[asyncio.Task[None]] = set()
         self._is_dismissed = asyncio.Event()
 

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Internal, system_reason
-from decube.parts.orchestrator.agent.runtime.resources import pod_resources
+from decube.parts.orchestrator.agent.runtime.resources import pod_cgroup_resources
 from decube.parts.orchestrator.model.api import ResourceRequirements
 from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.resize import (
@@ -71,7 +71,7 @@ class PodResourceAllocation(msgspec.Struct):
     def start_resize(self, pod: Pod, state: PodRuntimeState) -> None:
         """Allocate a pod's desired resources, and record which containers to resize or restart."""
         old, new = self.resources, resources_by_container(pod)
-        old_limits = pod_resources(pod_with_resources(pod, old))
+        old_limits = pod_cgroup_resources(pod_with_resources(pod, old))
         earlier = self.resize
         highest = old_limits if earlier is None else earlier.pod_limits_during_resize(old_limits)
         resize = InProgressResize(

@@ -15,7 +15,7 @@ from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import DecubeError, Unimplemented
 from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.agent.pods.preemption import select_pods_to_preempt
-from decube.parts.orchestrator.agent.pods.worker import PodAdmission, PodWorker
+from decube.parts.orchestrator.agent.pods.worker import PodAdmitResult, PodWorker
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.metadata import key_of, uid_of
@@ -28,7 +28,7 @@ from decube.parts.orchestrator.node_state.admission import (
     PodRejection,
     admit_pod,
     find_resource_shortages,
-    pod_requests_with_pod_count,
+    pod_requests_including_pod_slot,
 )
 from decube.parts.orchestrator.node_state.resize import (
     PodResourceAllocation,
@@ -86,7 +86,9 @@ class PodManager:
             self._tasks.create_task(self._sync_mirror_pods_periodically(), name="agent-mirrors")
             self._tasks.create_task(self._poll_container_runtime(), name="agent-runtime")
             self._tasks.create_task(self._watch_container_exits(), name="agent-exits")
-            self._tasks.create_task(self._update_host_ips(), name="agent-host-ips")
+            self._tasks.create_task(
+                self._resync_pods_on_node_network_change(), name="agent-host-ips"
+            )
             async for changes in self._informer.changes():
                 for _, pod in changes:
                     if pod is not None and not has_no_containers(pod):
@@ -112,7 +114,7 @@ class PodManager:
         if worker := self._workers.get(uid_of(pod)):
             worker.kill(request)
 
-    async def _admit_pod(self, worker: PodWorker) -> PodAdmission:
+    async def _admit_pod(self, worker: PodWorker) -> PodAdmitResult:
         """Admit or reject a new pod. Raises `DecubeError`."""
         node = None
         if not worker.is_static and not is_scheduled(worker.pod):
@@ -120,15 +122,15 @@ class PodManager:
             async with self._admission_lock:
                 node = await self._api.get(NODES, "", self._node.name)
         if self.is_shutting_down:
-            return PodAdmission(_NODE_SHUTDOWN)
+            return PodAdmitResult(_NODE_SHUTDOWN)
         pod = worker.allocated_pod
         others = [other for other in self.workers() if other.is_active and other is not worker]
         active_pods = [other.allocated_pod for other in others]
         if rejection := admit_pod(pod, active_pods, node, self._allowed_unsafe_sysctls):
-            return PodAdmission(rejection)
+            return PodAdmitResult(rejection)
         if worker.is_static or (node is not None and has_critical_priority(pod)):
-            return PodAdmission(None, self._select_workers_to_preempt(pod, others))
-        return PodAdmission(None)
+            return PodAdmitResult(None, self._select_workers_to_preempt(pod, others))
+        return PodAdmitResult(None)
 
     def _select_workers_to_preempt(self, pod: Pod, others: list[PodWorker]) -> list[PodWorker]:
         """Return the workers whose pods make room for a critical pod, if that is possible."""
@@ -143,7 +145,7 @@ class PodManager:
     def _reason_to_defer_resize(self, pod: Pod) -> str:
         """Return why a pod's desired resources do not fit next to the other pods, or ""."""
         allocations = [
-            PodResourceAllocation(worker.pod, pod_requests_with_pod_count(worker.allocated_pod))
+            PodResourceAllocation(worker.pod, pod_requests_including_pod_slot(worker.allocated_pod))
             for worker in self._workers.values()
             if worker.is_active
         ]
@@ -197,7 +199,7 @@ class PodManager:
                 taken.add(key_of(pod))
                 self._start_pod_worker(pod)
 
-    async def _update_host_ips(self) -> None:
+    async def _resync_pods_on_node_network_change(self) -> None:
         """Wake all workers when the node's addresses or pod CIDRs change: pods depend on them."""
         host, pods = self._node.addresses, self._node.pod_cidrs
         while True:

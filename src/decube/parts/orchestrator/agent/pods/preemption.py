@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.pods import has_critical_priority
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY, qos_class
-from decube.parts.orchestrator.node_state.admission import pod_requests_with_pod_count
+from decube.parts.orchestrator.node_state.admission import pod_requests_including_pod_slot
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -26,14 +26,14 @@ def select_pods_to_preempt(
     """Return the candidates whose requests cover a critical pod's shortages; none if none do."""
     missing = {shortage.resource: shortage.missing for shortage in shortages}
     remaining = [candidate for candidate in candidates if _may_preempt(pod, candidate)]
-    if _subtract_requests(missing, remaining):
+    if _shortage_after_preempting(missing, remaining):
         return []
     victims: list[Pod] = []
     for name in _QOS_CLASSES:
         of_class = [other for other in remaining if qos_class(other["spec"]) == name]
         remaining = [other for other in remaining if qos_class(other["spec"]) != name]
         victims += _select_victims_greedily(
-            _subtract_requests(missing, victims + remaining), of_class
+            _shortage_after_preempting(missing, victims + remaining), of_class
         )
     return victims
 
@@ -47,7 +47,10 @@ def _select_victims_greedily(missing: Mapping[str, int], pods: list[Pod]) -> lis
     """Select preemption victims greedily: the pod that frees most of the shortage goes first."""
 
     def sort_key(pod: Pod) -> tuple[float, int, int]:
-        rest, requests = _subtract_requests(missing, [pod]), pod_requests_with_pod_count(pod)
+        rest, requests = (
+            _shortage_after_preempting(missing, [pod]),
+            pod_requests_including_pod_slot(pod),
+        )
         distance = sum((amount / missing[name]) ** 2 for name, amount in rest.items())
         return distance, requests.get(MEMORY, 0), requests.get(CPU, 0)
 
@@ -55,13 +58,13 @@ def _select_victims_greedily(missing: Mapping[str, int], pods: list[Pod]) -> lis
     while missing:
         best, *pods = sorted(pods, key=sort_key)
         selected.append(best)
-        missing = _subtract_requests(missing, [best])
+        missing = _shortage_after_preempting(missing, [best])
     return selected
 
 
-def _subtract_requests(missing: Mapping[str, int], pods: Iterable[Pod]) -> dict[str, int]:
+def _shortage_after_preempting(missing: Mapping[str, int], pods: Iterable[Pod]) -> dict[str, int]:
     """Return the amounts that are still missing once these pods have stopped."""
-    requests = list(map(pod_requests_with_pod_count, pods))
+    requests = list(map(pod_requests_including_pod_slot, pods))
     rest = {
         name: amount - sum(freed.get(name, 0) for freed in requests)
         for name, amount in missing.items()

@@ -21,7 +21,10 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Unavailable
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.pods.allocation import AllocationCheckpointFile
-from decube.parts.orchestrator.agent.runtime.resources import container_resources, pod_resources
+from decube.parts.orchestrator.agent.runtime.resources import (
+    container_cgroup_resources,
+    pod_cgroup_resources,
+)
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.model.pods import init_and_regular_containers
 from decube.parts.orchestrator.model.resize import pod_with_resources, resources_by_container
@@ -64,10 +67,10 @@ class PodResizer:
 
     def pod_limits(self, pod: Pod) -> Resources:
         """Return the settings that the pod's cgroup must have now."""
-        limits, resize = pod_resources(self.allocated_pod(pod)), self._allocation.resize
+        limits, resize = pod_cgroup_resources(self.allocated_pod(pod)), self._allocation.resize
         return limits if resize is None else resize.pod_limits_during_resize(limits)
 
-    def mark_restarting_containers(self, state: PodRuntimeState) -> PodRuntimeState:
+    def mark_containers_to_restart(self, state: PodRuntimeState) -> PodRuntimeState:
         """Return the runtime state with the containers marked that a resize must restart."""
         resize = self._allocation.resize
         return state._replace(resized_ids=frozenset(() if resize is None else resize.restarting))
@@ -128,7 +131,7 @@ class PodResizer:
         self, pod: Pod, state: PodRuntimeState, resize: InProgressResize
     ) -> None:
         """Bring the cgroups of a pod to its allocated resources. Raises `DecubeError`."""
-        limits = pod_resources(pod)
+        limits = pod_cgroup_resources(pod)
         await self._resize_pod_cgroup(pod, state, resize.pod_limits_during_resize(limits))
         for container in init_and_regular_containers(pod["spec"]):
             instance = state.latest_container_instance(container["name"])
@@ -149,10 +152,10 @@ class PodResizer:
         self, pod: Pod, container: Container, container_id: str, resize: InProgressResize
     ) -> None:
         name, outdated = container["name"], resize.outdated[container_id]
-        old = container_resources(
+        old = container_cgroup_resources(
             pod_with_resources(pod, outdated), container | {"resources": outdated[name]}
         )
-        new = container_resources(pod, container)
+        new = container_cgroup_resources(pod, container)
         if new.memory_bytes and not 0 < old.memory_bytes <= new.memory_bytes:
             await self._verify_memory_usage_below_limit(f'container "{name}"', [container_id], new)
         await self._node.runtime.resize_container(container_id, old, new)

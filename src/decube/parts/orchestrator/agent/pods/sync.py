@@ -43,8 +43,8 @@ from decube.parts.orchestrator.agent.runtime.state import (
     PodRuntimeState,
     WaitingReason,
 )
-from decube.parts.orchestrator.agent.volumes.manager import MountContext
-from decube.parts.orchestrator.agent.volumes.sources import needs_runtime_features
+from decube.parts.orchestrator.agent.volumes.manager import ContainerMountInputs
+from decube.parts.orchestrator.agent.volumes.sources import mounts_need_runtime_features
 from decube.parts.orchestrator.model.metadata import uid_of
 
 if TYPE_CHECKING:
@@ -109,7 +109,7 @@ class PodSyncer:
                 await node.runtime.remove_sandbox(old.id)
         if state.ready_sandbox is not None:  # It has not failed: the node replaces it.
             self._sandbox_backoff.reset()
-        self._raise_if_sandbox_backs_off(pod)
+        self._raise_if_in_sandbox_backoff(pod)
         await self._set_up_volumes(pod)
         try:
             with node.metrics.track_sandbox_start(pod):
@@ -123,7 +123,7 @@ class PodSyncer:
             node.events.record_pod_event(pod, "FailedCreatePodSandBox", message, is_warning=True)
             raise
 
-    def _raise_if_sandbox_backs_off(self, pod: Pod) -> None:
+    def _raise_if_in_sandbox_backoff(self, pod: Pod) -> None:
         """Raise `ContainerStartError` for the first container, until the next attempt is due."""
         if remaining_s := self._sandbox_backoff.remaining_s:
             name, message = pod["spec"]["containers"][0]["name"], _SANDBOX_BACKOFF
@@ -137,7 +137,9 @@ class PodSyncer:
             self._runtime_handler = await self._node.references.get_runtime_class_handler(pod)
         config = sandbox_config(pod, attempt, self._node.config, self._runtime_handler)
         try:
-            return await self._node.isolation.isolate(pod, config, self._resizer.pod_limits(pod))
+            return await self._node.isolation.set_up_cgroup_and_user_namespace(
+                pod, config, self._resizer.pod_limits(pod)
+            )
         except PodConfigError as error:
             name = pod["spec"]["containers"][0]["name"]
             raise self._record_event_and_build_start_error(
@@ -227,9 +229,9 @@ class PodSyncer:
         environment = service_links | self._variables[name]
         running = {instance.name for instance in state.containers if instance.state == "running"}
         features = RuntimeFeatures()
-        if needs_runtime_features(pod, container):
+        if mounts_need_runtime_features(pod, container):
             features = await node.runtime.features(self._runtime_handler or "")
-        context = MountContext(environment, features, running)
+        context = ContainerMountInputs(environment, features, running)
         mounts = await node.volumes.prepare_container_mounts(pod, container, context)
         target_id = _ephemeral_container_target_id(action.target_container_name, state)
         return ContainerInputs(environment, mounts, target_id, image_user)

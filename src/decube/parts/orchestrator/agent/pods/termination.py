@@ -38,7 +38,7 @@ class PodKillRequest(NamedTuple):
     is_temporary: bool = False
     """The pod does not fail, and starts again with the next agent."""
 
-    def apply_to_pod(self, pod: Pod, now: str) -> Pod:
+    def pod_with_failed_status(self, pod: Pod, now: str) -> Pod:
         """Return a pod with the phase `Failed`, and the reason for it."""
         status: PodStatus = {
             **pod.get("status", {}),
@@ -66,15 +66,15 @@ async def stop_pod(
     `deadline_s` is the end of the grace period on the clock of the event loop.
     """
 
-    async def stop_with_killing_event(instance: ContainerInstance) -> None:
+    async def record_event_and_stop_container(instance: ContainerInstance) -> None:
         name = instance.name
         node.events.record_pod_event(pod, "Killing", f"Stopping container {name}", container=name)
         await stop_container(node, pod, instance, deadline_s - asyncio.get_running_loop().time())
 
     containers, sidecars = containers_and_sidecars_to_stop(pod, state)
-    await asyncio.gather(*map(stop_with_killing_event, containers))
+    await asyncio.gather(*map(record_event_and_stop_container, containers))
     for sidecar in sidecars:
-        await stop_with_killing_event(sidecar)
+        await record_event_and_stop_container(sidecar)
     for sandbox in state.sandboxes:
         await node.runtime.stop_sandbox(sandbox.id)
     PodCgroup(uid_of(pod)).remove()

@@ -73,7 +73,7 @@ _PREEMPTED: Final = PodKillRequest(
 _log = structlog.get_logger("decube.agent")
 
 
-class PodAdmission(NamedTuple):
+class PodAdmitResult(NamedTuple):
     """Why a node rejects a new pod, or else the workers of the pods that it preempts."""
 
     rejection: PodRejection | None
@@ -87,7 +87,7 @@ class PodWorker:
         self,
         node: PodWorkerDependencies,
         pod: Pod,
-        admit: Callable[[PodWorker], Awaitable[PodAdmission]],
+        admit: Callable[[PodWorker], Awaitable[PodAdmitResult]],
         find_resize_deferral: Callable[[Pod], str],
         *,
         is_gone: bool = False,
@@ -230,13 +230,13 @@ class PodWorker:
     async def _read_runtime_state(self) -> PodRuntimeState:
         """Return the pod's runtime state. A static pod has no other record than the runtime."""
         state = await self._node.read_pod_runtime_state(uid_of(self.pod))
-        state = self._resizer.mark_restarting_containers(state)
-        await self._track_host_ports(state)
+        state = self._resizer.mark_containers_to_restart(state)
+        await self._sync_host_ports(state)
         if self.is_static:
             return state
         return add_containers_from_pod_status(self.pod, state, self._node.now_ns())
 
-    async def _track_host_ports(self, state: PodRuntimeState) -> None:
+    async def _sync_host_ports(self, state: PodRuntimeState) -> None:
         """Keep the pod's host ports open for exactly as long as it has a ready sandbox."""
         has_ports = state.ready_sandbox is not None and host_ports_of(self.pod["spec"])
         ips = await self._get_cached_or_fetch_pod_ips(state) if has_ports else []
@@ -258,7 +258,7 @@ class PodWorker:
             None if is_terminal(self.pod) else await self._resizer.sync(self.pod, state)
         )
         await self._adopt_running_pod(state)
-        after_s = await self._sync_admitted_pod(self._resizer.mark_restarting_containers(state))
+        after_s = await self._sync_admitted_pod(self._resizer.mark_containers_to_restart(state))
         return min((s for s in (after_s, resize_after_s) if s is not None), default=None)
 
     async def _sync_admitted_pod(self, state: PodRuntimeState) -> float | None:
@@ -270,7 +270,7 @@ class PodWorker:
             state,
             node.prober.startup_and_liveness_result,
             node.now_ns(),
-            has_outdated_ip=node.pod_cidrs.check_for_outdated_ips(self._cached_pod_ips()),
+            has_outdated_ip=node.pod_cidrs.detect_ips_from_former_pod_cidr(self._cached_pod_ips()),
         )
         for instance in plan.backing_off:
             self._record_crash_loop_backoff(instance)
@@ -361,13 +361,13 @@ class PodWorker:
             self._stop_started_s = asyncio.get_running_loop().time()
             self._has_succeeded_before_stop = has_pod_succeeded(self.pod, state)
         deadline_s = self._stop_started_s + self._grace_period_s()
-        reporter = asyncio.create_task(self._report_status_on_changes(state), name="pod-status")
+        reporter = asyncio.create_task(self._report_status_while_stopping(state), name="pod-status")
         try:
             await stop_pod(self._node, self.pod, state, deadline_s)
         finally:
             await cancel_and_wait(reporter)
 
-    async def _report_status_on_changes(self, state: PodRuntimeState) -> None:
+    async def _report_status_while_stopping(self, state: PodRuntimeState) -> None:
         """Report the readiness and the exits of a stopping pod's containers, until cancelled."""
         if not any(instance.state == "running" for instance in state.containers):
             return
@@ -392,7 +392,7 @@ class PodWorker:
         pod = self.pod
         has_result = is_terminal(pod) or self._has_succeeded_before_stop
         if request is not None and not request.is_temporary and not has_result:
-            pod = request.apply_to_pod(pod, rfc3339(node.clock.now()))
+            pod = request.pod_with_failed_status(pod, rfc3339(node.clock.now()))
         status = self._generate_status(pod, state, is_final=True)
         await self._write_status(status, is_forced=True)
         self._final_status = status

@@ -16,7 +16,10 @@ from decube.parts.orchestrator.agent.runtime.environment import (
     expand_variables,
 )
 from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
-from decube.parts.orchestrator.agent.runtime.resources import container_resources, oom_score_adj
+from decube.parts.orchestrator.agent.runtime.resources import (
+    container_cgroup_resources,
+    oom_score_adj,
+)
 from decube.parts.orchestrator.agent.runtime.security_context import (
     container_security_options,
     sandbox_security_options,
@@ -142,7 +145,7 @@ def container_config(
         has_stdin=bool(container.get("stdin")),
         has_stdin_once=bool(container.get("stdinOnce")),
         has_tty=bool(container.get("tty")),
-        resources=container_resources(pod, container),
+        resources=container_cgroup_resources(pod, container),
         oom_score_adj=oom_score_adj(pod, container, memory_bytes),
         stop_signal=container.get("lifecycle", {}).get("stopSignal", ""),
         security=container_security_options(pod, container, inputs.image_user),

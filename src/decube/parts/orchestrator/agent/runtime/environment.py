@@ -77,7 +77,7 @@ async def container_env_vars(
         if file := value_from.get("fileKeyRef"):
             value = read_env_file_value(volume_directory(pod, file["volumeName"]), file)
         else:
-            value = await _env_var_value(value_from, pod, container, references)
+            value = await _resolve_env_value_from(value_from, pod, container, references)
         if value is not None:
             variables[name] = value
     return variables
@@ -113,7 +113,7 @@ async def _resolve_env_from(
     return {}
 
 
-async def _env_var_value(
+async def _resolve_env_value_from(
     source: EnvVarSource, pod: Pod, container: Container, references: PodReferencedObjectReader
 ) -> str | None:
     """Return the value of an env var's `valueFrom`, None if its key is optional and missing."""

@@ -38,13 +38,15 @@ class SandboxIsolationManager:
         self._runtime = runtime
         self._pods_directory = pods_directory
 
-    async def isolate(self, pod: Pod, sandbox: SandboxConfig, limits: Resources) -> SandboxConfig:
+    async def set_up_cgroup_and_user_namespace(
+        self, pod: Pod, sandbox: SandboxConfig, limits: Resources
+    ) -> SandboxConfig:
         """Limit the pod's cgroup, and return `sandbox` with that and with its user namespace.
 
         Idempotent. Raises `PodConfigError` if the runtime lacks a feature, or `DecubeError`.
         """
         features = await self._runtime.features(sandbox.runtime_handler)
-        verify_runtime_isolates_pod(pod, features)
+        verify_security_settings_supported(pod, features)
         if pod["spec"].get("hostUsers") is False:
             ids = ensure_user_namespace_id_range(self._pods_directory / sandbox.uid)
             sandbox = replace(sandbox, user_namespace=ids)
@@ -55,7 +57,7 @@ class SandboxIsolationManager:
         return sandbox
 
 
-def verify_runtime_isolates_pod(pod: Pod, features: RuntimeFeatures) -> None:
+def verify_security_settings_supported(pod: Pod, features: RuntimeFeatures) -> None:
     """Raise `PodConfigError` if the runtime would ignore a security setting of a pod."""
     spec = pod["spec"]
     has_own_users = spec.get("hostUsers") is False

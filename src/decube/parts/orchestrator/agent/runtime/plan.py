@@ -89,7 +89,7 @@ def plan_pod_sync(
     """
     sandbox = state.ready_sandbox
     if is_pod_finished(pod, state):
-        return _plan_pod_shutdown(pod, state)
+        return _plan_finished_pod_teardown(pod, state)
     if sandbox is None:
         return _plan_new_sandbox(state, "has lost its sandbox")
     if has_outdated_ip:
@@ -113,7 +113,7 @@ def _plan_new_sandbox(state: PodRuntimeState, reason: str) -> PodSyncPlan:
     return PodSyncPlan([StartSandboxAction(attempt)])
 
 
-def _plan_pod_shutdown(pod: Pod, state: PodRuntimeState) -> PodSyncPlan:
+def _plan_finished_pod_teardown(pod: Pod, state: PodRuntimeState) -> PodSyncPlan:
     """Plan to stop a finished pod's containers, then its sidecars in turn, then its sandbox."""
     containers, sidecars = containers_and_sidecars_to_stop(pod, state)
     if running := containers or sidecars[:1]:

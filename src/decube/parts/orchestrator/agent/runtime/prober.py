@@ -101,7 +101,7 @@ class Prober:
         started = frozenset(id_ for id_ in running if self._containers[id_].has_started)
         return started, frozenset(id_ for id_ in started if self._containers[id_].is_ready)
 
-    def list_result_counts(self) -> Iterator[tuple[str, str, Mapping[tuple[str, str], int]]]:
+    def list_probe_result_counts(self) -> Iterator[tuple[str, str, Mapping[tuple[str, str], int]]]:
         """Yield each container's pod uid and name, and its count of probes by type and result."""
         for probed in self._containers.values():
             yield probed.pod_uid, probed.container_name, probed.result_counts

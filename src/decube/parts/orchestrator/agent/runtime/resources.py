@@ -12,9 +12,9 @@ from decube.parts.orchestrator.model.quantities import Quantity
 from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     MEMORY,
-    enforced_pod_limits,
     huge_page_bytes_by_page_size,
     parse_resources,
+    pod_cgroup_limits,
     pod_requests,
     qos_class,
 )
@@ -29,15 +29,15 @@ _OOM_BEST_EFFORT, _OOM_GUARANTEED = 1000, -997
 _ZERO: Final = Quantity(0)
 
 
-def pod_resources(pod: Pod) -> Resources:
+def pod_cgroup_resources(pod: Pod) -> Resources:
     """Return the settings of a pod's cgroup, like `ResourceConfigForPod`.
 
     It has a limit if the pod has one, or all of its containers do.
     """
-    return _to_cgroup_resources(pod_requests(pod["spec"]), enforced_pod_limits(pod["spec"]))
+    return _to_cgroup_resources(pod_requests(pod["spec"]), pod_cgroup_limits(pod["spec"]))
 
 
-def container_resources(pod: Pod, container: Container) -> Resources:
+def container_cgroup_resources(pod: Pod, container: Container) -> Resources:
     """Return the settings of a container's cgroup, like `generateLinuxContainerResources`."""
     limits = parse_resources(effective_container_limits(pod, container))
     return _to_cgroup_resources(limits | _parse_resource_requests(container), limits)

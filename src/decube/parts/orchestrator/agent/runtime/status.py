@@ -22,7 +22,7 @@ from decube.parts.orchestrator.model.conditions import (
 )
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar, is_terminal, phase_of
-from decube.parts.orchestrator.model.restart_policies import may_restart_all_containers
+from decube.parts.orchestrator.model.restart_policies import has_restart_all_containers_rule
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -73,7 +73,7 @@ def generate_pod_status(
     spec, old = pod["spec"], pod.get("status", {})
     terminal_phase = _terminal_phase(pod, state, inputs)
     is_over = bool(terminal_phase) or inputs.is_stopping
-    restarting = [] if is_over else _containers_restarting_together(pod, state)
+    restarting = [] if is_over else _containers_awaiting_restart_all(pod, state)
     waiting_reasons = {**dict.fromkeys(restarting, _RESTARTING_ALL), **inputs.waiting_reasons}
     inputs = inputs._replace(waiting_reasons={} if is_over else waiting_reasons)
     init_statuses = [
@@ -87,7 +87,7 @@ def generate_pod_status(
     ]
     incomplete = _incomplete_init_containers(pod, state, init_statuses)
     if terminal_phase and not incomplete:
-        statuses = list(map(_terminate_waiting_container, statuses))
+        statuses = list(map(_mark_waiting_container_terminated, statuses))
     fields = _PRESERVED_TERMINAL_FIELDS if is_terminal(pod) else _PRESERVED_FIELDS
     status: PodStatus = {
         **cast("PodStatus", {name: value for name, value in old.items() if name in fields}),
@@ -109,8 +109,8 @@ def generate_pod_status(
         status["podIP"], status["podIPs"] = ips[0], [{"ip": ip} for ip in ips]
     elif "podIP" in old:
         status["podIP"], status["podIPs"] = old["podIP"], old["podIPs"]
-    updates = _pod_condition_updates(pod, status, state, incomplete)
-    if may_restart_all_containers(pod):
+    updates = _kubelet_owned_pod_conditions(pod, status, state, incomplete)
+    if has_restart_all_containers_rule(pod):
         updates.append(_all_containers_restarting_condition(state, restarting))
     status["conditions"] = _apply_condition_updates(pod, updates, now)
     return status
@@ -125,9 +125,9 @@ def crash_loop_backoff_reason(instance: ContainerInstance, pod: Pod) -> WaitingR
     return WaitingReason("CrashLoopBackOff", message)
 
 
-def _containers_restarting_together(pod: Pod, state: PodRuntimeState) -> list[str]:
+def _containers_awaiting_restart_all(pod: Pod, state: PodRuntimeState) -> list[str]:
     """Return the containers that have yet to start again after `RestartAllContainers`."""
-    if not may_restart_all_containers(pod):
+    if not has_restart_all_containers_rule(pod):
         return []
     restart_round, spec = current_restart_round(pod, state), pod["spec"]
     return [
@@ -254,7 +254,7 @@ def _ephemeral_container_status(
     return {**status, "ready": False}
 
 
-def _terminate_waiting_container(status: ContainerStatus) -> ContainerStatus:
+def _mark_waiting_container_terminated(status: ContainerStatus) -> ContainerStatus:
     """Mark a container that never started in a terminal pod as terminated, like `TerminatePod`."""
     if "waiting" in status["state"]:
         return {**status, "state": {"terminated": STATUS_UNKNOWN}}
@@ -288,7 +288,7 @@ def _nanoseconds_to_rfc3339(nanoseconds: int) -> str:
     return rfc3339(datetime.fromtimestamp(nanoseconds // _NS_PER_S, UTC))
 
 
-def _pod_condition_updates(
+def _kubelet_owned_pod_conditions(
     pod: Pod, status: PodStatus, state: PodRuntimeState, incomplete_init_containers: list[str]
 ) -> list[_ConditionUpdate]:
     """Return the conditions that the kubelet sets on every pod."""

@@ -112,7 +112,7 @@ async def stream_container_log(
             if remaining_bytes == 0 or (not data and (is_done or not options.follow)):
                 return
             if not data:
-                if _is_log_rotated(file, path):
+                if _is_log_rotated_and_fully_read(file, path):
                     files.close()
                     file = files.enter_context(path.open("rb"))
                     continue
@@ -127,7 +127,7 @@ async def _is_container_running(node: PodWorkerDependencies, container_id: str) 
         return False
 
 
-def _is_log_rotated(file: BinaryIO, path: Path) -> bool:
+def _is_log_rotated_and_fully_read(file: BinaryIO, path: Path) -> bool:
     """Return whether a log was rotated, and the open file has been read to its end."""
     with suppress(FileNotFoundError):  # The new file may not exist yet.
         new, old = path.stat(), os.fstat(file.fileno())

@@ -43,7 +43,7 @@ _DECODER: Final = msgspec.json.Decoder(PodStreamRequest)
 _log = structlog.get_logger("decube.agent")
 
 
-def explain_runtime_outage(error: DecubeError, node_name: str) -> DecubeError:
+def clarify_runtime_unreachable_error(error: DecubeError, node_name: str) -> DecubeError:
     """Replace gRPC's text for an unreachable container runtime. Other errors stay as they are."""
     if not is_unreachable(error):
         return error
@@ -146,7 +146,9 @@ class PodStreamingServer:
                     else:
                         await proxy_to_cri_streaming_server(request, self._node, connection)
                 except DecubeError as error:
-                    await connection.send_error(explain_runtime_outage(error, self._node.name))
+                    await connection.send_error(
+                        clarify_runtime_unreachable_error(error, self._node.name)
+                    )
         except (OSError, DecubeError, EOFError, MalformedMessage) as error:
             _log.debug("a stream ended early", kind=request.kind, error=str(error))
 

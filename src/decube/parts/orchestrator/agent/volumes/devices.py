@@ -34,7 +34,7 @@ class FilesystemDevice(NamedTuple):
     options: tuple[str, ...] = ()
 
 
-def filesystem_device_of(volume: PersistentVolume, path: Path) -> FilesystemDevice | None:
+def block_device_of_local_volume(volume: PersistentVolume, path: Path) -> FilesystemDevice | None:
     """Return the device of a `local` volume at a path, if pods use a filesystem on it."""
     spec = volume["spec"]
     if "local" not in spec or spec.get("volumeMode") == "Block" or not path.is_block_device():
@@ -86,14 +86,14 @@ def _probe_device_with_blkid(device: Path) -> dict[str, str]:
     done = _run_system_program("blkid", "--probe", "--output", "export", device)
     if done.returncode == _BLKID_NOTHING_FOUND and not done.stderr:
         return {}
-    _raise_if_failed(done)
+    _raise_if_program_failed(done)
     values = dict(line.partition("=")[::2] for line in done.stdout.splitlines())
     # A blank partition has values too, about its entry in the table of its disk.
     return {name: values[name] for name in ("TYPE", "PTTYPE") if name in values}
 
 
 def _run_program_or_raise(program: str, *arguments: str | Path) -> None:
-    _raise_if_failed(_run_system_program(program, *arguments))
+    _raise_if_program_failed(_run_system_program(program, *arguments))
 
 
 def _run_system_program(program: str, *arguments: str | Path) -> subprocess.CompletedProcess[str]:
@@ -108,7 +108,7 @@ def _run_system_program(program: str, *arguments: str | Path) -> subprocess.Comp
     )
 
 
-def _raise_if_failed(done: subprocess.CompletedProcess[str]) -> None:
+def _raise_if_program_failed(done: subprocess.CompletedProcess[str]) -> None:
     if done.returncode:
         reason = " ".join(done.stderr.split()) or f"exit code {done.returncode}"
         raise Unavailable(f"{done.args[0]} failed: {reason}")

@@ -32,9 +32,9 @@ from decube.parts.orchestrator.model.local_volumes import (
     VolumeDirectoryState,
     VolumeOwnershipRecord,
     is_local_volume,
-    is_volume_deletion_requested,
+    is_volume_data_deletion_requested,
     node_name_of_volume,
-    orphaned_volumes_on_node,
+    orphaned_volume_directories,
     ownership_record_of_volume,
     volume_directory_state,
     volume_generation_from_annotation,
@@ -155,9 +155,9 @@ class LocalPersistentVolumeManager:
             name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
             for name, record in self._orphans.items()
         }
-        self._problems.report_or_clear_object_errors(_ORPHANED, claims, _ORPHAN_REMEDY)
-        self._problems.report_or_clear_object_errors(_MISSING, self._missing, _MISSING_REMEDY)
-        self._problems.report_or_clear_object_errors(_FAILED, self._failures)
+        self._problems.report_problem_if_errors_else_clear(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.report_problem_if_errors_else_clear(_MISSING, self._missing, _MISSING_REMEDY)
+        self._problems.report_problem_if_errors_else_clear(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""
@@ -211,7 +211,7 @@ class LocalPersistentVolumeManager:
     async def _report_orphaned_directories(self, node: Node | None) -> None:
         """List the directories that have no PersistentVolume in an annotation of the Node."""
         listed = dict(sorted(self._orphans.items())[:_LISTED_ORPHANS_MAX])
-        if node is not None and orphaned_volumes_on_node(node) != listed:
+        if node is not None and orphaned_volume_directories(node) != listed:
             encoded = msgspec.json.encode(listed).decode() if listed else None
             patch = {"metadata": {"annotations": {ORPHANS: encoded}}}
             await self._api.patch(NODES, "", self._node, patch)
@@ -236,7 +236,7 @@ def compute_desired_directory_state(
     current = ownership_record_of_volume(volume)
     last = record or replace(current, policy="Delete")
     is_restored = generation < last.generation
-    if is_volume_deletion_requested(volume):
+    if is_volume_data_deletion_requested(volume):
         return DesiredVolumeDirectoryState(
             VolumeDirectoryState.KEPT if exists and is_restored else VolumeDirectoryState.DELETED
         )

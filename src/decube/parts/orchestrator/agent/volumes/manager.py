@@ -17,8 +17,8 @@ from decube.parts.orchestrator.agent.mounts import is_selinux_enabled, supports_
 from decube.parts.orchestrator.agent.references import PodConfigError, PodReferencedObjectReader
 from decube.parts.orchestrator.agent.runtime.dns import pod_etc_hosts_content
 from decube.parts.orchestrator.agent.volumes.devices import (
+    block_device_of_local_volume,
     ensure_device_mounted,
-    filesystem_device_of,
     grow_filesystem,
 )
 from decube.parts.orchestrator.agent.volumes.nfs import NfsExport, ensure_nfs_mounted, nfs_export
@@ -62,7 +62,7 @@ _NO_IMAGE_MOUNTS: Final = (
 )
 
 
-class MountContext(NamedTuple):
+class ContainerMountInputs(NamedTuple):
     """What the mounts of a container depend on, besides its pod."""
 
     environment: Mapping[str, str]
@@ -123,12 +123,12 @@ class VolumeManager:
             for pod in list(self._pods.values()):
                 for volume in pod["spec"].get("volumes", ()):
                     try:
-                        await self._refresh_volume(pod, volume)
+                        await self._remount_or_expand_volume(pod, volume)
                     except DecubeError as error:
                         message = f'volume "{volume["name"]}" cannot be remounted: {error.message}'
                         self._events.record_pod_event(pod, "FailedMount", message, is_warning=True)
 
-    async def _refresh_volume(self, pod: Pod, volume: Volume) -> None:
+    async def _remount_or_expand_volume(self, pod: Pod, volume: Volume) -> None:
         if uid_of(pod) not in self._pods:
             return  # It has ended meanwhile.
         if "csi" in volume:
@@ -144,13 +144,15 @@ class VolumeManager:
                     pod, bound, is_read_only=is_read_only, is_remount=True
                 )
             elif not is_read_only and (size := pending_resize_capacity(bound)):
-                await self._grow_filesystem_if_on_device(pod, volume, persistent)
+                await self._grow_filesystem_if_block_device(pod, volume, persistent)
                 await self._references.mark_claim_resize_finished(bound.claim, size)
 
-    async def _grow_filesystem_if_on_device(
+    async def _grow_filesystem_if_block_device(
         self, pod: Pod, volume: Volume, persistent: PersistentVolume
     ) -> None:
-        if device := filesystem_device_of(persistent, self._persistent_volume_path(persistent)):
+        if device := block_device_of_local_volume(
+            persistent, self._persistent_volume_path(persistent)
+        ):
             path = self.pod_volume_directory(pod, volume["name"])
             await self._directories.modify(uid_of(pod), partial(grow_filesystem, device, path))
 
@@ -163,7 +165,7 @@ class VolumeManager:
         """Return the uids of the pods that have files or CSI volumes on this node."""
         return self._directories.uids() | self._csi.uids_of_pods_with_volumes()
 
-    def images_in_use(self) -> set[str]:
+    def images_mounted_as_volumes(self) -> set[str]:
         """Return the references of the `image` volumes of running pods."""
         volumes = (
             volume for pod in self._pods.values() for volume in pod["spec"].get("volumes", ())
@@ -219,9 +221,9 @@ class VolumeManager:
         if is_local_volume(persistent):
             await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
         containers = [container["name"] for container in all_containers(pod["spec"])]
-        if volume["name"] not in _volumes_mounted_by(pod, containers):
+        if volume["name"] not in _volumes_mounted_by_containers(pod, containers):
             return  # A raw or unused device must not be formatted.
-        path = await self._mount_if_on_device(pod, volume, persistent)
+        path = await self._mount_if_block_device(pod, volume, persistent)
         security = pod["spec"].get("securityContext", {})
         is_owned = "local" in persistent["spec"] or is_local_volume(persistent)
         if "fsGroup" in security and is_owned and not is_volume_read_only(volume):
@@ -230,12 +232,12 @@ class VolumeManager:
                 apply_fs_group, path, security["fsGroup"], on_root_mismatch=on_root_mismatch
             )
 
-    async def _mount_if_on_device(
+    async def _mount_if_block_device(
         self, pod: Pod, volume: Volume, persistent: PersistentVolume
     ) -> Path:
         """Return the host path of a `local` or `hostPath` volume, after mounting its device."""
         path = self._persistent_volume_path(persistent)
-        if device := filesystem_device_of(persistent, path):
+        if device := block_device_of_local_volume(persistent, path):
             path = self.pod_volume_directory(pod, volume["name"])
             is_read_only = is_volume_read_only(volume)
             mount = partial(ensure_device_mounted, device, path, is_read_only=is_read_only)
@@ -243,7 +245,7 @@ class VolumeManager:
         return path
 
     async def prepare_container_mounts(
-        self, pod: Pod, container: Container, context: MountContext
+        self, pod: Pod, container: Container, context: ContainerMountInputs
     ) -> tuple[Mount, ...]:
         """Return a container's mounts and devices, like `makeMounts`.
 
@@ -277,7 +279,12 @@ class VolumeManager:
         return tuple(mounts)
 
     async def _prepare_mount(
-        self, pod: Pod, container: Container, index: int, volume: Volume, context: MountContext
+        self,
+        pod: Pod,
+        container: Container,
+        index: int,
+        volume: Volume,
+        context: ContainerMountInputs,
     ) -> Mount:
         """Return one of a container's `volumeMounts`, after binding its `subPath`."""
         spec, name = container["volumeMounts"][index], volume["name"]
@@ -302,12 +309,12 @@ class VolumeManager:
             mount = replace(mount, needs_relabel=True)
         async with AsyncExitStack() as held:
             if is_projected_from_api_objects(volume):
-                is_in_use = name in _volumes_mounted_by(pod, context.running_containers)
+                is_in_use = name in _volumes_mounted_by_containers(pod, context.running_containers)
                 hold = self._projected.lock_volume_for_mount(pod, name, is_in_use=is_in_use)
                 await held.enter_async_context(hold)
             if not sub_path:
                 return replace(mount, source=str(source))
-            target = self._directories.sub_path_target(uid_of(pod), container["name"], index)
+            target = self._directories.sub_path_mount_point(uid_of(pod), container["name"], index)
             is_private = mount.propagation == "None"
             bind = partial(bind_sub_path, source, sub_path, target, is_private=is_private)
             await self._directories.modify(uid_of(pod), bind)
@@ -395,7 +402,7 @@ class VolumeManager:
         if is_local_volume(persistent) and not self._local.volume_directory_exists(name):
             # The directory vanished under a running pod, and may have been recreated since.
             await self._local.prepare_volume_for_pod(name, uid_of(pod))
-        return await self._mount_if_on_device(pod, volume, persistent)
+        return await self._mount_if_block_device(pod, volume, persistent)
 
     async def find_mounted_claim(self, pod: Pod, volume: Volume, claim: str) -> MountedClaim:
         """Return where a running pod's claim is, without mounting it. Raises `DecubeError`."""
@@ -410,7 +417,9 @@ class VolumeManager:
             return MountedClaim(self.pod_volume_directory(pod, volume["name"]), "kubernetes.io/nfs")
         if "hostPath" in spec and not is_local_volume(persistent):
             return MountedClaim(Path(spec["hostPath"]["path"]), "kubernetes.io/host-path")
-        if filesystem_device_of(persistent, path := self._persistent_volume_path(persistent)):
+        if block_device_of_local_volume(
+            persistent, path := self._persistent_volume_path(persistent)
+        ):
             path = self.pod_volume_directory(pod, volume["name"])
         return MountedClaim(path, "kubernetes.io/local-volume")
 
@@ -445,7 +454,7 @@ def _nfs_export_of_claim(volume: Volume, persistent: PersistentVolume) -> NfsExp
     return nfs_export(spec["nfs"], spec.get("mountOptions", ()), is_read_only=is_read_only)
 
 
-def _volumes_mounted_by(pod: Pod, container_names: Collection[str]) -> set[str]:
+def _volumes_mounted_by_containers(pod: Pod, container_names: Collection[str]) -> set[str]:
     return {
         mount["name"]
         for container in all_containers(pod["spec"])

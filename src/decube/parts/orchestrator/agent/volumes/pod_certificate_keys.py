@@ -30,7 +30,7 @@ _KEY_GENERATORS: Final[Mapping[str, Callable[[], CertificateIssuerPrivateKeyType
 }
 
 
-def generate_key_and_proof(key_type: str) -> tuple[bytes, str]:
+def generate_key_and_stub_csr(key_type: str) -> tuple[bytes, str]:
     """Return a new key as PKCS#8 PEM, and its `stubPKCS10Request`. Raises `PodConfigError`."""
     if key_type not in _KEY_GENERATORS:
         raise PodConfigError(f'this node does not support the keyType "{key_type}"')

@@ -21,7 +21,7 @@ from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.projected import (
-    canonical_certificates,
+    normalize_pem_certificates,
     read_volume_file,
 )
 from decube.parts.orchestrator.model.kinds import NODES, POD_CERTIFICATE_REQUESTS, SERVICE_ACCOUNTS
@@ -52,7 +52,7 @@ _REFRESH_INTERVAL_MIN: Final = timedelta(minutes=1)
 _OVERDUE_AFTER: Final = timedelta(minutes=10)
 
 
-class PodCertificateIssuer:
+class PodCertificateManager:
     """Requests and renews the key and certificate of one `podCertificate` volume source."""
 
     def __init__(
@@ -90,7 +90,7 @@ class PodCertificateIssuer:
         key, status = await self._request_until_issued_or_denied()
         while (decision := status["conditions"][0])["type"] == "Issued":
             self._files = self._key_and_certificate_files(
-                key, b"".join(canonical_certificates(status["certificateChain"]))
+                key, b"".join(normalize_pem_certificates(status["certificateChain"]))
             )
             self.has_outcome.set()
             on_issued()
@@ -202,4 +202,4 @@ class PodCertificateIssuer:
 def _generate_key(key_type: str) -> tuple[bytes, str]:
     from decube.parts.orchestrator.agent.volumes import pod_certificate_keys  # noqa: PLC0415 - large, and rarely needed
 
-    return pod_certificate_keys.generate_key_and_proof(key_type)
+    return pod_certificate_keys.generate_key_and_stub_csr(key_type)

@@ -55,7 +55,7 @@ class PodDirectoryStore:
         """Return the directory of a pod's `emptyDir`, projected or NFS volume."""
         return self.pod_path(uid) / "volumes" / name
 
-    def sub_path_target(self, uid: str, container: str, index: int) -> Path:
+    def sub_path_mount_point(self, uid: str, container: str, index: int) -> Path:
         """Return where the `subPath` of one of a container's `volumeMounts` is bind-mounted."""
         return self._data / _SUB_PATHS / uid / container / str(index)
 
@@ -82,13 +82,13 @@ class PodDirectoryStore:
         """Unmount everything in a pod's directories. Raises `Internal`."""
         if pending := [task for task, owner in self._operations.items() if owner == uid]:
             await asyncio.wait(pending)
-        await self._modify_each_directory(uid, unmount_all_below)
+        await self._modify_each_directory_of_pod(uid, unmount_all_below)
 
     async def remove(self, uid: str) -> None:
         """Remove a pod's directories. Raises `Internal`."""
-        await self._modify_each_directory(uid, remove_pod_directory)
+        await self._modify_each_directory_of_pod(uid, remove_pod_directory)
 
-    async def _modify_each_directory(self, uid: str, change: Callable[[Path], None]) -> None:
+    async def _modify_each_directory_of_pod(self, uid: str, change: Callable[[Path], None]) -> None:
         for root in _ROOTS:
             await self.modify(uid, partial(change, self._data / root / uid))
 

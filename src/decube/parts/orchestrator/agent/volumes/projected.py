@@ -23,7 +23,7 @@ from decube.parts.orchestrator.agent.runtime.environment import (
     resolve_pod_field_ref,
     resolve_resource_field_ref,
 )
-from decube.parts.orchestrator.agent.runtime.security_context import common_run_as_user
+from decube.parts.orchestrator.agent.runtime.security_context import run_as_user_of_all_containers
 from decube.parts.orchestrator.model.kinds import CLUSTER_TRUST_BUNDLES, CONFIG_MAPS, SECRETS
 from decube.parts.orchestrator.model.metadata import namespace_of
 
@@ -106,7 +106,9 @@ async def build_projected_volume_files(
     `certificates` are the files of its `podCertificate` sources.
     """
     sources, mode = _projection_sources_and_mode(volume)
-    files = {path: _credential_file(pod, data, mode) for path, data in certificates.items()}
+    files = {
+        path: _file_restricted_to_pod_user(pod, data, mode) for path, data in certificates.items()
+    }
     for source in sources:
         files |= await _files_of_projection_source(pod, source, mode, references)
     return files
@@ -139,7 +141,7 @@ async def _files_of_projection_source(
         token = await references.get_service_account_token(
             pod, *_token_audience_and_expiration(request)
         )
-        return {request["path"]: _credential_file(pod, token.token.encode(), mode)}
+        return {request["path"]: _file_restricted_to_pod_user(pod, token.token.encode(), mode)}
     if "downwardAPI" in source:
         return {
             item["path"]: ProjectedFile(
@@ -161,7 +163,11 @@ async def _files_of_projection_source(
         )
     if bundle := source.get("clusterTrustBundle"):
         found = await references.list_cluster_trust_bundles(_trust_bundle_field_selector(bundle))
-        return {bundle.get("path", ""): _credential_file(pod, trust_anchors(bundle, found), mode)}
+        return {
+            bundle.get("path", ""): _file_restricted_to_pod_user(
+                pod, trust_bundles_to_pem(bundle, found), mode
+            )
+        }
     if source and "podCertificate" not in source:
         raise PodConfigError(
             f"this node does not support {next(iter(source))} in a projected volume"
@@ -169,9 +175,9 @@ async def _files_of_projection_source(
     return {}
 
 
-def _credential_file(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
+def _file_restricted_to_pod_user(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
     """Return a file that only the pod's user and `fsGroup` can read, if it has one of them."""
-    user = common_run_as_user(pod)
+    user = run_as_user_of_all_containers(pod)
     is_private = user >= 0 or pod_fs_group(pod) >= 0
     return ProjectedFile(data, _PRIVATE_MODE if is_private else mode, user)
 
@@ -182,7 +188,7 @@ def _trust_bundle_field_selector(source: ClusterTrustBundleProjection) -> str:
     return f"spec.signerName={source.get('signerName', '')}"
 
 
-def trust_anchors(
+def trust_bundles_to_pem(
     source: ClusterTrustBundleProjection, bundles: Iterable[ClusterTrustBundle]
 ) -> bytes:
     """Return the distinct certificates of the selected bundles as PEM. Raises `PodConfigError`.
@@ -195,7 +201,7 @@ def trust_anchors(
     elif not source.get("name"):
         bundles = ()  # A signer without a selector matches nothing.
     texts = (bundle["spec"].get("trustBundle", "") for bundle in bundles)
-    anchors = {pem for text in texts for pem in canonical_certificates(text)}
+    anchors = {pem for text in texts for pem in normalize_pem_certificates(text)}
     if not anchors and not source.get("optional"):
         raise PodConfigError(
             f"no ClusterTrustBundle matches {_trust_bundle_field_selector(source)}"
@@ -203,7 +209,7 @@ def trust_anchors(
     return b"".join(sorted(anchors))
 
 
-def canonical_certificates(text: str) -> Iterator[bytes]:
+def normalize_pem_certificates(text: str) -> Iterator[bytes]:
     """Yield the certificates of a PEM text in lines of 64 characters, without any other data."""
     for encoded in _CERTIFICATE.findall(text):
         lines = "\n".join(_PEM_LINE.findall("".join(encoded.split())))

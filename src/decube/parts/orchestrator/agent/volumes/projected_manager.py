@@ -25,7 +25,7 @@ from decube.kit.tasks import run_all, wait_at_most
 from decube.parts.orchestrator.agent.fs_group import pod_fs_group
 from decube.parts.orchestrator.agent.mounts import mount_tmpfs
 from decube.parts.orchestrator.agent.references import PodConfigError
-from decube.parts.orchestrator.agent.volumes.pod_certificates import PodCertificateIssuer
+from decube.parts.orchestrator.agent.volumes.pod_certificates import PodCertificateManager
 from decube.parts.orchestrator.agent.volumes.projected import (
     ProjectedFile,
     VolumeSourceSelector,
@@ -70,7 +70,7 @@ class _ProjectedVolume:
     pod: Pod
     spec: Volume
     sources: frozenset[VolumeSourceSelector]
-    certificates: list[PodCertificateIssuer]
+    certificates: list[PodCertificateManager]
     is_stale: bool = True
     last_error: str = ""
     unwatched_sources: set[VolumeSourceSelector] = field(default_factory=set)
@@ -110,13 +110,15 @@ class ProjectedVolumeManager:
             return
         for volume in volumes.values():
             shows_pod = "downwardAPI" in volume.spec or "projected" in volume.spec
-            if shows_pod and _downward_api_inputs(volume.pod) != _downward_api_inputs(pod):
+            if shows_pod and _mutable_downward_api_fields(
+                volume.pod
+            ) != _mutable_downward_api_fields(pod):
                 self._mark_volume_stale(volume)
             volume.pod = pod
 
     def _new_volume(self, pod: Pod, spec: Volume) -> _ProjectedVolume:
         certificates = [
-            PodCertificateIssuer(
+            PodCertificateManager(
                 pod, source["podCertificate"], self._api, self._events, self._clock
             )
             for source in spec.get("projected", {}).get("sources") or ()
@@ -136,8 +138,8 @@ class ProjectedVolumeManager:
         volumes = self._volumes[uid_of(pod)].values()
         for volume in volumes:
             volume.is_stale = False  # `run` need not write it too.
-        if issuers := [issuer for volume in volumes for issuer in volume.certificates]:
-            outcomes = run_all(*(issuer.has_outcome.wait() for issuer in issuers))
+        if managers := [manager for volume in volumes for manager in volume.certificates]:
+            outcomes = run_all(*(manager.has_outcome.wait() for manager in managers))
             await wait_at_most(outcomes, _SIGNER_WAIT_S_MAX)
         for volume in volumes:
             await self._write_volume(volume, is_in_use=False)
@@ -189,13 +191,13 @@ class ProjectedVolumeManager:
     def _volume_source_watch_tasks(
         self,
     ) -> dict[Hashable, Callable[[], Coroutine[None, None, None]]]:
-        """Return a task for each volume source: an API watch, or a pod certificate issuer."""
+        """Return a task for each volume source: an API watch, or the renewal of a certificate."""
         tasks: dict[Hashable, Callable[[], Coroutine[None, None, None]]] = {}
         for volume in self._all_volumes():
             for source in volume.sources:
                 tasks[source] = partial(self._watch_volume_source, source)
-            for issuer in volume.certificates:
-                tasks[issuer] = partial(issuer.run, partial(self._mark_volume_stale, volume))
+            for manager in volume.certificates:
+                tasks[manager] = partial(manager.run, partial(self._mark_volume_stale, volume))
         return tasks
 
     def _all_volumes(self) -> Iterator[_ProjectedVolume]:
@@ -207,7 +209,7 @@ class ProjectedVolumeManager:
 
     def _needs_token_refresh(self, volume: _ProjectedVolume) -> bool:
         return any(
-            self._references.is_token_due(volume.pod, *request)
+            self._references.token_requires_refresh(volume.pod, *request)
             for request in token_requests_of_volume(volume.spec)
         )
 
@@ -253,12 +255,10 @@ class ProjectedVolumeManager:
         # One iterator for all tasks, so that each takes the next volume.
         stale = iter([volume for volume in self._all_volumes() if volume.is_stale])
 
-        async def rewrite_remaining_volumes() -> bool:
+        async def run_rewrite_worker() -> bool:
             return all([await self._rewrite_volume(volume) for volume in stale])
 
-        return all(
-            await asyncio.gather(*(rewrite_remaining_volumes() for _ in range(_CONCURRENT_WRITES)))
-        )
+        return all(await asyncio.gather(*(run_rewrite_worker() for _ in range(_CONCURRENT_WRITES))))
 
     async def _rewrite_volume(self, volume: _ProjectedVolume) -> bool:
         """Rewrite a volume, and return whether that is done. A failure keeps its old files."""
@@ -281,7 +281,7 @@ class ProjectedVolumeManager:
             pod, uid, volume.is_stale = volume.pod, uid_of(volume.pod), False
             path = self._directories.volume_path(uid, volume.spec["name"])
             try:
-                certificates = ChainMap(*(issuer.files(path) for issuer in volume.certificates))
+                certificates = ChainMap(*(manager.files(path) for manager in volume.certificates))
                 files = await build_projected_volume_files(
                     pod, volume.spec, self._references, certificates
                 )
@@ -324,7 +324,7 @@ def _strip_object_for_cache(item: Mapping[str, Any]) -> dict[str, Any]:
     return {"metadata": identity, "immutable": item.get("immutable")}
 
 
-def _downward_api_inputs(pod: Pod) -> tuple[object, ...]:
+def _mutable_downward_api_fields(pod: Pod) -> tuple[object, ...]:
     """Return the mutable fields of a pod that its `downwardAPI` files can show."""
     return (
         pod["metadata"].get("labels"),

@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import system_reason
-from decube.parts.orchestrator.agent.mounts import bind_mount_descriptor, unmount_all_below
+from decube.parts.orchestrator.agent.mounts import bind_mount_file_descriptor, unmount_all_below
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.runtime.environment import expand_variables
 
@@ -54,16 +54,16 @@ def bind_sub_path(volume: Path, sub_path: str, target: Path, *, is_private: bool
         path = Path(os.path.realpath(root / sub_path))
         if not path.is_relative_to(root):
             raise PodConfigError(f"the subPath {sub_path} leads out of its volume")
-        with open_without_symlinks(root, path.relative_to(root)) as descriptor:
+        with open_or_create_without_symlinks(root, path.relative_to(root)) as descriptor:
             _replace_mount_point(target, is_directory=stat.S_ISDIR(os.fstat(descriptor).st_mode))
-            bind_mount_descriptor(descriptor, target, is_private=is_private)
+            bind_mount_file_descriptor(descriptor, target, is_private=is_private)
     except (OSError, ValueError) as error:
         reason = system_reason(error) if isinstance(error, OSError) else error
         raise PodConfigError(f"the subPath {sub_path} cannot be mounted: {reason}") from error
 
 
 @contextmanager
-def open_without_symlinks(root: Path, relative: Path) -> Iterator[int]:
+def open_or_create_without_symlinks(root: Path, relative: Path) -> Iterator[int]:
     """Open a path below a directory, and create its missing directories. Raises `OSError`.
 
     Like the kubelet's `doSafeOpen` and `doSafeMakeDir`, it rejects every symbolic link.

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.apiserver.auth.impersonation import (
     authorize_and_build_impersonated_user,
 )
 from decube.parts.orchestrator.apiserver.auth.signers import SignerAuthorizer
-from decube.parts.orchestrator.apiserver.http.request_info import parse_resource_request
+from decube.parts.orchestrator.apiserver.http.request_info import parse_unknown_resource_request
 from decube.parts.orchestrator.identity.join_tokens import is_join_token_secret
 from decube.parts.orchestrator.model.errors import StatusError, forbidden
 from decube.parts.orchestrator.model.node_users import node_name_of_user
@@ -157,12 +157,12 @@ class AccessControl:
         if is_join_token_secret(secret):
             self.authorize_issuing_node_credentials(user)
 
-    def authorize_unresolved_request(self, user: User, request: ApiRequest) -> None:
+    def authorize_unknown_resource_request(self, user: User, request: ApiRequest) -> None:
         """Authorize a request whose path names no served resource. Raises `StatusError`.
 
         Permission for the resource suffices, so that a client whose CRD is missing gets 404.
         """
-        if target := parse_resource_request(request.method, request.path, request.query):
+        if target := parse_unknown_resource_request(request.method, request.path, request.query):
             with suppress(StatusError):
                 self.authorize(user, target, request.query)
                 return

@@ -79,7 +79,7 @@ class RbacEscalationChecker:
             missing = missing_actions(held, granted)
         except Denied as error:
             raise forbidden(kind, name, error.message) from error
-        _reject_missing_permissions(kind, name, user, missing)
+        _reject_privilege_escalation(kind, name, user, missing)
 
 
 def _parse_policy_rules(rules: list[PolicyRule] | None) -> list[Rule]:
@@ -96,7 +96,7 @@ def _without_garbage_collection_fields(obj: Object) -> Object:
     return {**obj, "metadata": metadata}
 
 
-def _reject_missing_permissions(
+def _reject_privilege_escalation(
     kind: ResourceKind, name: str, user: User, missing: Iterable[Attributes]
 ) -> None:
     """Raise Kubernetes' RBAC escalation error if the user lacks permissions being granted."""

@@ -105,10 +105,10 @@ class NodeAuthorizer:
         if target.kind is PODS and (target.subresource or target.verb != "create"):
             return self._allows_pod_request(node, target, query)
         if target.kind is VOLUME_ATTACHMENTS:
-            return target.verb == "get" and self._is_object_of_node(node, target)
+            return target.verb == "get" and self._is_object_bound_to_node(node, target)
         if target.kind is POD_CERTIFICATE_REQUESTS and target.verb != "create":
-            is_own = target.verb == "get" and self._is_object_of_node(node, target)
-            return is_own or _is_list_or_watch_of_own_objects(node, target, query)
+            is_own = target.verb == "get" and self._is_object_bound_to_node(node, target)
+            return is_own or _is_node_scoped_list_or_watch(node, target, query)
         if target.kind is PERSISTENT_VOLUMES:
             return _allows_persistent_volume_request(node, target, query)
         return (
@@ -132,7 +132,7 @@ class NodeAuthorizer:
             (self.node_creation_resource_version(user), *[pod.row.create_revision for pod in pods])
         )
 
-    def _is_object_of_node(self, node: str, target: ResourceRequest) -> bool:
+    def _is_object_bound_to_node(self, node: str, target: ResourceRequest) -> bool:
         """Return whether a request is for an object with the node in its `spec.nodeName`."""
         entry = self._watch_caches.for_kind(target.kind).cache.get(target.kind.key(*target.key))
         if entry is None or target.subresource:
@@ -143,7 +143,7 @@ class NodeAuthorizer:
         self, node: str, target: ResourceRequest, query: Mapping[str, str]
     ) -> bool:
         if not target.name:
-            return _is_list_or_watch_of_own_objects(node, target, query)
+            return _is_node_scoped_list_or_watch(node, target, query)
         if (target.verb, target.subresource) not in _OWN_POD_ACTIONS:
             return False
         entry = self._watch_caches.for_kind(PODS).cache.get(PODS.key(*target.key))
@@ -214,7 +214,7 @@ class NodeAuthorizer:
                 yield msgspec.json.decode(entry.row.value)
 
 
-def _is_list_or_watch_of_own_objects(
+def _is_node_scoped_list_or_watch(
     node: str, target: ResourceRequest, query: Mapping[str, str]
 ) -> bool:
     selector = query.get("fieldSelector", "")

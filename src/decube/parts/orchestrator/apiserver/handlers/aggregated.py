@@ -21,7 +21,7 @@ from decube.parts.orchestrator.aggregation.connection import network_errors_as_u
 from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter
 from decube.parts.orchestrator.apiserver.http.request_info import (
     QueryParameters,
-    parse_resource_request,
+    parse_unknown_resource_request,
 )
 from decube.parts.orchestrator.apiserver.http.responses import HijackedResponse, Response
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
@@ -80,7 +80,7 @@ class AggregatedApiHandler:
     ) -> Response | HijackedResponse:
         """Proxy a request to an extension server, and return the response. Raises `StatusError`."""
         path = _normalize_url(request)
-        target = parse_resource_request(request.method, request.path, request.query)
+        target = parse_unknown_resource_request(request.method, request.path, request.query)
         if target is None:
             self._access.authorize_non_resource_url(user, request)
         else:

@@ -33,7 +33,7 @@ class MetricsHandler:
 
     def handle(self, path: str) -> Response:
         """Return one of the `METRICS_PATHS` in Prometheus' text format."""
-        body = self._render_metrics() if path == "/metrics" else self._render_health_checks()
+        body = self._render_metrics() if path == "/metrics" else self._render_health_check_metrics()
         return Response(_OK, body, MEDIA_TYPE.encode())
 
     def _render_metrics(self) -> bytes:
@@ -45,7 +45,7 @@ class MetricsHandler:
         durations = b"".join(line for line in text.splitlines(keepends=True) if _DURATION in line)
         return text + durations.replace(_DURATION, _SLI_DURATION) + page.encode()
 
-    def _render_health_checks(self) -> bytes:
+    def _render_health_check_metrics(self) -> bytes:
         page, probes = MetricsPage(), ("healthz", "livez", "readyz")
         samples = [
             ({"name": "server", "type": probe}, self._health_check_gauge_value(probe))

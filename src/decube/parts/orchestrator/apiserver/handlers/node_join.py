@@ -118,7 +118,9 @@ class NodeJoinHandler:
         if self._machines and request.method == "POST" and request.path.startswith(JOIN_ROUTE):
             if not (token := _bearer_token(request)):
                 raise StatusError("Unauthorized", "the request needs a join token")
-            return await self._machines.handle(request, token, await _read_join_request(request))
+            return await self._machines.handle(
+                request, token, await _read_machine_join_request(request)
+            )
         raise path_not_found_error()
 
     async def _issue_node_certificate(self, request: ApiRequest) -> Response:
@@ -129,7 +131,9 @@ class NodeJoinHandler:
             is_same = self._certificates.csr_key_matches_certificate(
                 body.node, body.request, body.previous
             )
-            await self._tokens.verify_for_node_certificate(token, body.node, is_rejoining=is_same)
+            await self._tokens.authorize_node_certificate_request(
+                token, body.node, is_rejoining=is_same
+            )
             request.user = user_of_join_token(token)
         else:
             user = await self._access.authenticate_request(request)
@@ -175,7 +179,7 @@ def _bearer_token(request: ApiRequest) -> str:
     return token.strip() if scheme.lower() == "bearer" else ""
 
 
-async def _read_join_request(request: ApiRequest) -> JoinRequest:
+async def _read_machine_join_request(request: ApiRequest) -> JoinRequest:
     machine = _decode_request_body(await request.read_body(), JoinRequest)
     # The audit log has the path, but not the body.
     if request.path != JOIN_ROUTE + machine.role:

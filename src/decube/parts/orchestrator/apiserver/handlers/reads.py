@@ -30,7 +30,7 @@ from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_
 from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
-    read_key_value_or_raise,
+    read_stored_object,
     stored_object_to_json_without_type_meta,
     stored_object_to_response_json,
 )
@@ -91,9 +91,7 @@ class ReadHandler:
     async def get(self, target: ResourceRequest, query: QueryParameters, accept: str) -> Response:
         """Return one object in the format that `Accept` asks for. Raises `StatusError`."""
         kind, representation = target.kind, representation_from_accept_header(accept)
-        row = await read_key_value_or_raise(
-            self._version_converting_store(target), kind, *target.key
-        )
+        row = await read_stored_object(self._version_converting_store(target), kind, *target.key)
         # The defaults of a custom kind are applied at each read.
         weight = 0 if kind.custom is None else await estimate_validation_cpu_cost(kind, row.value)
         if representation == "object":
@@ -131,14 +129,14 @@ class ReadHandler:
         validate_list_options(request.query, is_watch=False)
         request.cleanup_callbacks.enter_context(self._lists.hold_slot_or_reject(request.user_name))
         if revision := request.query.get_int("resourceVersion"):
-            await self._reject_future_revision(revision)
+            await self._reject_too_large_resource_version(revision)
         query = parse_list_query(target, request.query)
         listing = open_list_iterator(
             self._version_converting_store(target), self._watch_caches.for_kind(target.kind), query
         )
         return await list_response(target.kind, listing, request, self._clock.now())
 
-    async def _reject_future_revision(self, revision: int) -> None:
+    async def _reject_too_large_resource_version(self, revision: int) -> None:
         """Raise `StatusError` for a resourceVersion newer than the store's, to force a relist."""
         current = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
         if revision > current.revision:
@@ -360,7 +358,7 @@ async def list_response(
     encoder = _ListEncoder(kind, request, now)
     rows = await listing.next_chunk()
     head, items = encoder.fields_except_items_and_metadata(), await encoder.encode_items(rows)
-    warnings = _unreadable_object_warnings(kind, listing.skip_reasons_by_storage_key())
+    warnings = _unreadable_object_warnings(kind, listing.unreadable_object_reasons())
     if not listing.is_complete:
         return ChunkedResponse(
             _encode_list_in_chunks(listing, encoder, head, items), warnings=warnings

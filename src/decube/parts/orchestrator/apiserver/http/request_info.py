@@ -143,7 +143,7 @@ def parse_request_info(method: str, path: str, query: QueryParameters) -> Reques
     return RequestInfo(verb, group, version, resource, subresource, namespace, name)
 
 
-def parse_resource_request(
+def parse_unknown_resource_request(
     method: str, path: str, query: QueryParameters
 ) -> ResourceRequest | None:
     """Return the authorization attributes of a request for an aggregated or unknown resource.

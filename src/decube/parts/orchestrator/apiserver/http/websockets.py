@@ -31,14 +31,14 @@ if TYPE_CHECKING:
 _PROTOCOL_HEADER: Final = b"sec-websocket-protocol"
 
 
-async def _send_base64(socket: WebSocket, chunk: bytes) -> None:
+async def _send_base64_text_frame(socket: WebSocket, chunk: bytes) -> None:
     await socket.send_text(base64.b64encode(chunk).decode())
 
 
 _LOG_PROTOCOLS: Final[Mapping[bytes, ChunkSender]] = {
     b"": WebSocket.send_bytes,
     b"binary.k8s.io": WebSocket.send_bytes,
-    b"base64.binary.k8s.io": _send_base64,
+    b"base64.binary.k8s.io": _send_base64_text_frame,
 }
 
 

@@ -25,7 +25,10 @@ from decube.kit.offload import HUGE, offload
 from decube.parts.orchestrator.apiserver.http.responses import Response
 from decube.parts.orchestrator.apiserver.openapi import v2_protobuf
 from decube.parts.orchestrator.apiserver.openapi.custom_resources import custom_resource_schemas
-from decube.parts.orchestrator.apiserver.openapi.v2_paths import SCALE_DEFINITION, swagger_paths
+from decube.parts.orchestrator.apiserver.openapi.v2_paths import (
+    SCALE_DEFINITION,
+    openapi_v2_paths_for_kind,
+)
 from decube.parts.orchestrator.apiserver.openapi.v2_schemas import kind_schema_to_v2
 from decube.parts.orchestrator.model import schema
 from decube.parts.orchestrator.model.kinds import built_in_kinds
@@ -155,7 +158,7 @@ def _encode_and_compress_sections(
     )
 
 
-class _DefinitionGroupVersionKinds(msgspec.Struct):
+class _GroupVersionKindExtension(msgspec.Struct):
     kinds: tuple[dict[str, str], ...] = msgspec.field(
         name="x-kubernetes-group-version-kind", default=()
     )
@@ -173,12 +176,12 @@ def _encode_built_in_kinds_openapi(wire_format: _DocumentWireFormat) -> _Fragmen
     names = {
         (f"{kind['group']}/{kind['version']}".removeprefix("/"), kind["kind"]): name
         for name, definition in definitions.items()
-        for kind in msgspec.json.decode(definition, type=_DefinitionGroupVersionKinds).kinds
+        for kind in msgspec.json.decode(definition, type=_GroupVersionKindExtension).kinds
     }
     paths = {
         path: msgspec.Raw(msgspec.json.encode(item))
         for kind in built_in_kinds()
-        for path, item in swagger_paths(kind, names)
+        for path, item in openapi_v2_paths_for_kind(kind, names)
     }
     return _encode_and_compress_sections(wire_format, {"paths": paths, "definitions": definitions})
 
@@ -194,7 +197,7 @@ def _encode_custom_resource_openapi(
         ("autoscaling/v1", "Scale"): SCALE_DEFINITION,
     }
     definitions = {name: kind_schema_to_v2(definition) for name, definition in schemas.items()}
-    paths = dict(swagger_paths(kind, names))
+    paths = dict(openapi_v2_paths_for_kind(kind, names))
     return _encode_and_compress_sections(wire_format, {"paths": paths, "definitions": definitions})
 
 

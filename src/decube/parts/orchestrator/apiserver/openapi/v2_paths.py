@@ -84,7 +84,9 @@ class _ResourceRoute(NamedTuple):
     subresource: Subresource | None = None
 
 
-def swagger_paths(kind: ResourceKind, names: DefinitionNames) -> Iterator[tuple[str, Any]]:
+def openapi_v2_paths_for_kind(
+    kind: ResourceKind, names: DefinitionNames
+) -> Iterator[tuple[str, Any]]:
     """Yield each path of a kind with its operations."""
     root = f"/apis/{kind.api_version}" if kind.group else f"/api/{kind.version}"
     items: dict[str, dict[str, Any]] = {}

@@ -134,7 +134,9 @@ class NetworkPolicyPeerIpPublisher:
             cache = self._caches.for_kind(kind).cache
             await cache.wait_until_loaded()
             revisions[kind] = cache.revision
-            await self._index_cached_objects(kind, [entry.row.key for entry in cache.entries()])
+            await self._update_peer_index_from_cache(
+                kind, [entry.row.key for entry in cache.entries()]
+            )
         async with asyncio.TaskGroup() as tasks:
             for kind, revision in revisions.items():
                 name = f"policies-{kind.resource}"
@@ -144,11 +146,13 @@ class NetworkPolicyPeerIpPublisher:
     async def _watch_and_index_kind(self, kind: ResourceKind, revision: Revision) -> None:
         async for events in self._caches.for_kind(kind).cache.watch(revision):
             entries = (event.after or event.before for event in events)
-            await self._index_cached_objects(
+            await self._update_peer_index_from_cache(
                 kind, [entry.row.key for entry in entries if entry is not None]
             )
 
-    async def _index_cached_objects(self, kind: ResourceKind, store_keys: Iterable[bytes]) -> None:
+    async def _update_peer_index_from_cache(
+        self, kind: ResourceKind, store_keys: Iterable[bytes]
+    ) -> None:
         """Update the NetworkPolicy peer index with the cached versions of the given objects."""
         cache = self._caches.for_kind(kind).cache
         async for batch in cooperative_batches(dict.fromkeys(store_keys), _BATCH_SIZE):

@@ -100,7 +100,7 @@ class ProxyHandler:
             "pod": backend.identity,
             "container": "",
             "query": query,
-            "headers": _forwarded_headers(request, len(body)),
+            "headers": _headers_for_proxy_target(request, len(body)),
             "path": path or "/",
             "port": backend.port,
             "is_secure": address.scheme == "https",
@@ -185,7 +185,7 @@ def path_after_proxy_subresource(target: ResourceRequest, request: ApiRequest) -
     return "".join(f"/{path}" for path in request.path.split("/", slashes)[slashes:])
 
 
-def _forwarded_headers(request: ApiRequest, body_bytes: int) -> dict[str, list[str]]:
+def _headers_for_proxy_target(request: ApiRequest, body_bytes: int) -> dict[str, list[str]]:
     headers: dict[str, list[str]] = {}
     for name, value in request.scope["headers"]:
         field = name.decode("latin-1")

@@ -78,12 +78,12 @@ def _format_policy_binding_param_ref(binding: Object, _: datetime) -> str:
     )
 
 
-def _format_token_audiences(driver: Object, _: datetime) -> str:
+def _format_csi_driver_token_requests(driver: Object, _: datetime) -> str:
     requests = driver["spec"].get("tokenRequests")
     return ",".join(request["audience"] for request in requests) if requests else _UNSET
 
 
-def _format_dangling_condition(schema: Object, _: datetime) -> str:
+def _format_flow_schema_dangling_status(schema: Object, _: datetime) -> str:
     return str(find_condition(schema["status"].get("conditions"), "Dangling").get("status", "?"))
 
 
@@ -178,7 +178,7 @@ EXTENSION_COLUMNS: Final = {
         Column(
             "StorageCapacity", field_cell_renderer("spec.storageCapacity", default=False), "boolean"
         ),
-        Column("TokenRequests", _format_token_audiences),
+        Column("TokenRequests", _format_csi_driver_token_requests),
         Column(
             "RequiresRepublish",
             field_cell_renderer("spec.requiresRepublish", default=False),
@@ -201,7 +201,7 @@ EXTENSION_COLUMNS: Final = {
         Column("MatchingPrecedence", field_cell_renderer("spec.matchingPrecedence")),
         Column("DistinguisherMethod", field_cell_renderer("spec.distinguisherMethod.type", NONE)),
         AGE,
-        Column("MissingPL", _format_dangling_condition),
+        Column("MissingPL", _format_flow_schema_dangling_status),
     ),
     "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io": (
         NAME,

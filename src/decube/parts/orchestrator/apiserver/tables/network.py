@@ -96,7 +96,7 @@ def _format_ingress_hosts(ingress: Ingress, _: datetime) -> str:
     return join_first_three_values(hosts) if hosts else "*"
 
 
-def _format_claim_capacity(claim: Object, _: datetime) -> str:
+def _format_pvc_capacity(claim: Object, _: datetime) -> str:
     capacity: str = claim.get("status", {}).get("capacity", {}).get("storage", "0")
     return capacity if claim["spec"].get("volumeName") else ""
 
@@ -115,7 +115,7 @@ def _format_volume_phase(obj: Object, now: datetime) -> str:
     )
 
 
-def _format_claim_ref(volume: PersistentVolume, _: datetime) -> str:
+def _format_pv_claim_ref(volume: PersistentVolume, _: datetime) -> str:
     claim = volume["spec"].get("claimRef")
     return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
 
@@ -180,7 +180,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         Column("Access Modes", _format_access_modes),
         Column("Reclaim Policy", field_cell_renderer("spec.persistentVolumeReclaimPolicy")),
         Column("Status", _format_volume_phase),
-        Column("Claim", _format_claim_ref),
+        Column("Claim", _format_pv_claim_ref),
         *_CLASSES,
         Column("Reason", field_cell_renderer("status.reason")),
         AGE,
@@ -190,7 +190,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         NAME,
         Column("Status", _format_volume_phase),
         Column("Volume", field_cell_renderer("spec.volumeName")),
-        Column("Capacity", _format_claim_capacity),
+        Column("Capacity", _format_pvc_capacity),
         Column("Access Modes", _format_access_modes),
         *_CLASSES,
         AGE,

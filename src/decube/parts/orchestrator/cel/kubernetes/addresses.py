@@ -20,7 +20,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, Type
 from decube.parts.orchestrator.cel.language.values import (
     NO_SUCH_OVERLOAD,
@@ -74,7 +74,7 @@ def _parse_ip_address(text: str) -> IPv4Address | IPv6Address:
         raise ValueError(f"ParseAddr({quote_like_go(text)}): {problem}") from None
 
 
-def _parse_ip(text: str) -> IpValue:
+def _parse_ip_value(text: str) -> IpValue:
     try:
         address = _parse_ip_address(text)
     except ValueError as error:
@@ -87,7 +87,7 @@ def _parse_ip(text: str) -> IpValue:
     return IpValue(address)
 
 
-def _parse_cidr(text: str) -> CidrValue:
+def _parse_cidr_value(text: str) -> CidrValue:
     try:
         cidr = _parse_network_prefix(text)
     except ValueError as error:
@@ -115,7 +115,7 @@ def _parse_network_prefix(text: str) -> CidrValue:
 
 
 def _format_ip(value: IpValue | CidrValue) -> str:
-    spend_steps(PARSING_STEPS)
+    charge_evaluation_steps(PARSING_STEPS)
     return str(value.address)
 
 
@@ -131,26 +131,26 @@ def _is_global_unicast(address: IPv4Address | IPv6Address) -> bool:
     return not (is_special or address.is_multicast or address == _BROADCAST)
 
 
-def _contains_ip(cidr: CidrValue, operand: IpValue | CidrValue | str) -> bool:
-    spend_steps(2 * PARSING_STEPS)
+def _cidr_contains_ip(cidr: CidrValue, operand: IpValue | CidrValue | str) -> bool:
+    charge_evaluation_steps(2 * PARSING_STEPS)
     try:
-        address = (_parse_ip(operand) if isinstance(operand, str) else operand).address
+        address = (_parse_ip_value(operand) if isinstance(operand, str) else operand).address
     except EvaluationError:
         raise EvaluationError(NO_SUCH_OVERLOAD) from None
     is_same_family = address.version == cidr.address.version
     return is_same_family and cidr.mask_host_bits(address) == cidr.mask_host_bits(cidr.address)
 
 
-def _contains_cidr(cidr: CidrValue, operand: CidrValue | str) -> bool:
-    other = _parse_cidr(operand) if isinstance(operand, str) else operand
-    return _contains_ip(cidr, other) and cidr.prefix_length <= other.prefix_length
+def _cidr_contains_cidr(cidr: CidrValue, operand: CidrValue | str) -> bool:
+    other = _parse_cidr_value(operand) if isinstance(operand, str) else operand
+    return _cidr_contains_ip(cidr, other) and cidr.prefix_length <= other.prefix_length
 
 
 def _mask_cidr_host_bits(cidr: CidrValue) -> CidrValue:
     return CidrValue(type(cidr.address)(cidr.mask_host_bits(cidr.address)), cidr.prefix_length)
 
 
-def _declare_cidr_contains(
+def _cidr_contains_overloads(
     function: str, test: Callable[..., bool], operand: Type
 ) -> Iterator[FunctionOverload]:
     def prefix_comparison_cost(prefix_bytes: int) -> int:
@@ -177,7 +177,7 @@ def _declare_cidr_contains(
         )
 
 
-def _declare_ip_predicate(
+def _ip_predicate_overload(
     function: str, test: Callable[[IPv4Address | IPv6Address], bool]
 ) -> FunctionOverload:
     return MemberOverload(function, [IP], BOOL, lambda ip: test(ip.address))
@@ -191,13 +191,13 @@ _ADDRESS_TESTS: Final[Mapping[str, Callable[[IPv4Address | IPv6Address], bool]]]
     "isGlobalUnicast": _is_global_unicast,
 }
 OVERLOADS: Final = (
-    *declare_string_parsing_functions("ip", "isIP", IP, _parse_ip),
-    *declare_string_parsing_functions("cidr", "isCIDR", CIDR, _parse_cidr),
+    *declare_string_parsing_functions("ip", "isIP", IP, _parse_ip_value),
+    *declare_string_parsing_functions("cidr", "isCIDR", CIDR, _parse_cidr_value),
     FunctionOverload(
         "ip.isCanonical",
         [STRING],
         BOOL,
-        lambda text: _format_ip(_parse_ip(text)) == text,
+        lambda text: _format_ip(_parse_ip_value(text)) == text,
         cost=lambda text: multiply_by_cost_factor(len(text), 2 * TRAVERSAL_FACTOR),
         estimate=lambda operands: CallCostEstimate(
             multiply_by_cost_factor(operands[0].size.max, 2 * TRAVERSAL_FACTOR)
@@ -208,10 +208,10 @@ OVERLOADS: Final = (
         "string", [CIDR], STRING, lambda cidr: f"{_format_ip(cidr)}/{cidr.prefix_length}"
     ),
     MemberOverload("family", [IP], INT, lambda ip: ip.address.version),
-    *(_declare_ip_predicate(function, test) for function, test in _ADDRESS_TESTS.items()),
+    *(_ip_predicate_overload(function, test) for function, test in _ADDRESS_TESTS.items()),
     MemberOverload("ip", [CIDR], IP, lambda cidr: IpValue(cidr.address)),
     MemberOverload("prefixLength", [CIDR], INT, lambda cidr: cidr.prefix_length),
     MemberOverload("masked", [CIDR], CIDR, _mask_cidr_host_bits),
-    *_declare_cidr_contains("containsIP", _contains_ip, IP),
-    *_declare_cidr_contains("containsCIDR", _contains_cidr, CIDR),
+    *_cidr_contains_overloads("containsIP", _cidr_contains_ip, IP),
+    *_cidr_contains_overloads("containsCIDR", _cidr_contains_cidr, CIDR),
 )

@@ -98,7 +98,7 @@ def _authorizer_for_service_account(
     return Authorizer(authorizer.is_allowed, AuthorizationQuery(service_account=(namespace, name)))
 
 
-def _authorize_verb(check: _AuthorizationCheck, verb: str) -> _AuthorizationDecision:
+def _run_authorization_check(check: _AuthorizationCheck, verb: str) -> _AuthorizationDecision:
     return _AuthorizationDecision(check.is_allowed(check.question._replace(verb=verb)))
 
 
@@ -141,7 +141,7 @@ OVERLOADS: Final = (
             "check",
             [receiver, STRING],
             _DECISION,
-            _authorize_verb,
+            _run_authorization_check,
             cost=lambda *_: _CHECK_COST,
             estimate=lambda _: CallCostEstimate(_CHECK_COST),
             is_always_charged=True,

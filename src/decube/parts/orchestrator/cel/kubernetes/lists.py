@@ -12,7 +12,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -91,11 +91,11 @@ def _find_item_index(
 def _value_traversal_cost(value: Value, *_: Value) -> int:
     """Return the CEL cost of traversing a value recursively, like `traversalCost`."""
     if isinstance(value, (str, bytes)):
-        spend_steps(cost := string_search_cost(value))
+        charge_evaluation_steps(cost := string_search_cost(value))
         return cost
     if not isinstance(value, (list, dict)):
         return 1
-    spend_steps(_STEPS_PER_ITEM * len(value))
+    charge_evaluation_steps(_STEPS_PER_ITEM * len(value))
     cost = sum(map(_value_traversal_cost, value))
     return cost + sum(_value_traversal_cost(value[key]) for key in value if isinstance(value, dict))
 

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     first_operand_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import Environment, FunctionOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.types import DYN, STRING, Type, struct
 from decube.parts.orchestrator.cel.language.values import (
     Duration,
@@ -72,7 +72,7 @@ def mutation_result_to_json(value: Value, type_name: str = "") -> JsonValue:
     Inside an `Object{…}`, the name of each literal must be its path: `Object.spec` for the field
     `spec`, and `Object.spec.containers` for the items of the list in that.
     """
-    spend_steps(_STEPS_PER_VALUE)
+    charge_evaluation_steps(_STEPS_PER_VALUE)
     if isinstance(value, StructValue):
         name = value.cel_type.name
         if type_name and name != type_name:
@@ -94,7 +94,7 @@ def mutation_result_to_json(value: Value, type_name: str = "") -> JsonValue:
         }
     if isinstance(value, list):
         return [mutation_result_to_json(item, type_name) for item in value]
-    spend_steps(_STEPS_PER_CHARACTER * len(value) if type(value) in (str, bytes) else 0)
+    charge_evaluation_steps(_STEPS_PER_CHARACTER * len(value) if type(value) in (str, bytes) else 0)
     if type(value) is float and math.isfinite(value):
         return int(value) if value.is_integer() else value
     if value is None or type(value) in (str, int, bool):

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.cel.kubernetes.schema_types import (
     unescape_field_name,
 )
 from decube.parts.orchestrator.cel.language import types
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.values import (
     KEY_CLASSES,
     MISSING,
@@ -92,7 +92,7 @@ def to_cel_value(value: JsonValue, schema: CelSchemaNode, *, shows_unknown: bool
 def _to_cel_list_or_map(
     value: JsonValue, schema: CelSchemaNode, element: CelSchemaNode, *, shows_unknown: bool
 ) -> Value:
-    spend_steps(_STEPS_PER_VALUE * len(value))
+    charge_evaluation_steps(_STEPS_PER_VALUE * len(value))
     if isinstance(value, dict):
         return {
             key: to_cel_value(item, element, shows_unknown=shows_unknown)
@@ -133,7 +133,7 @@ def _nanoseconds_per_unit(unit: str) -> int:
 
 
 def _decode_base64_bytes(text: str) -> bytes:
-    spend_steps(len(text) // _STEPS_PER_VALUE)
+    charge_evaluation_steps(len(text) // _STEPS_PER_VALUE)
     return decode_base64(text)
 
 
@@ -166,7 +166,7 @@ class _ObjectValue(MapWithCustomOperators):
         return len(self.json)
 
     def __iter__(self) -> Iterator[str]:
-        spend_steps(_STEPS_PER_VALUE * len(self.json))
+        charge_evaluation_steps(_STEPS_PER_VALUE * len(self.json))
         for name, value in self.json.items():
             if name in self._schema.properties and value is not None:
                 yield escape_field_name(name)
@@ -194,7 +194,7 @@ class _ObjectValue(MapWithCustomOperators):
         """Compare the known fields as CEL values, and the unknown ones as JSON."""
         if not isinstance(other, _ObjectValue):
             return super().equals(other)
-        spend_steps(_STEPS_PER_VALUE * len(self))
+        charge_evaluation_steps(_STEPS_PER_VALUE * len(self))
         return all(
             equals(self.field(name), other.field(name))
             if name in self._schema.properties
@@ -239,7 +239,7 @@ class _ListTypeMapValue(ListWithCustomOperators):
         self._keys = keys
 
     def _index_items_by_map_keys(self, items: list[Value]) -> dict[tuple[Value, ...], Value]:
-        spend_steps(_STEPS_PER_VALUE * len(items) * len(self._keys))
+        charge_evaluation_steps(_STEPS_PER_VALUE * len(items) * len(self._keys))
         names = [escape_field_name(key) for key in self._keys]
         return {
             tuple(_get_scalar_field_value(item, name) for name in names): item for item in items

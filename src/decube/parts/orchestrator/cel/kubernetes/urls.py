@@ -13,7 +13,7 @@ from decube.parts.orchestrator.cel.kubernetes.parsing import (
 )
 from decube.parts.orchestrator.cel.language.costs import estimate_string_copy_cost
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.types import STRING, list_type_of, map_type_of, struct
 from decube.parts.orchestrator.cel.language.values import EvaluationError, OpaqueValue
 
@@ -106,7 +106,7 @@ def _require_valid_percent_escapes(text: str) -> None:
 
 
 def _hostname_and_port(url: UrlValue) -> tuple[str, str]:
-    spend_steps(len(url.host))
+    charge_evaluation_steps(len(url.host))
     hostname, colon, port = url.host.rpartition(":")
     if not colon or not _PORT.fullmatch(f":{port}"):
         hostname, port = url.host, ""
@@ -114,14 +114,14 @@ def _hostname_and_port(url: UrlValue) -> tuple[str, str]:
 
 
 def _escaped_path(url: UrlValue) -> str:
-    spend_steps(len(url.path))
+    charge_evaluation_steps(len(url.path))
     if _ESCAPED_PATH.fullmatch(url.path):
         return url.path
     return quote_from_bytes(unquote_to_bytes(url.path), safe="$&+,/:;=@")
 
 
 def _parse_query(url: UrlValue) -> dict[str, list[str]]:
-    spend_steps(5 * len(url.query))
+    charge_evaluation_steps(5 * len(url.query))
     values: dict[str, list[str]] = {}
     for pair in url.query.split("&"):
         if pair and ";" not in pair and not _BAD_ESCAPE.search(pair):

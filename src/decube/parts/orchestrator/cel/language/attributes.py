@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.plans import CompiledExpression, EvaluationState
 from decube.parts.orchestrator.cel.language.values import (
     KEY_CLASSES,
@@ -39,14 +39,14 @@ def compile_loop_variable_lookup(slot: int) -> CompiledExpression:
     return CompiledExpression(lambda frame: frame.locals[slot], 1, root_cost=1)
 
 
-def compile_bound_variable_lookup(
+def compile_cel_bind_variable_lookup(
     slot: int, value: CompiledExpression, steps: int
 ) -> CompiledExpression:
     """Compile a read of a `cel.bind` variable, which is evaluated lazily on its first read."""
 
     def run(frame: EvaluationState) -> Value:
         if frame.locals[slot] is MISSING:
-            spend_steps(steps)
+            charge_evaluation_steps(steps)
             frame.add_cost_and_check_limit(value.cost)
             frame.locals[slot] = value.run(frame)
         return frame.locals[slot]

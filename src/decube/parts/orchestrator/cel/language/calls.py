@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language import types
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.plans import CompiledExpression, EvaluationState
 from decube.parts.orchestrator.cel.language.values import (
     NO_SUCH_OVERLOAD,
@@ -130,10 +130,12 @@ def _variadic_call_evaluator(
             frame.cost += 1
         elif is_charged:
             frame.add_cost_and_check_limit(cost := overload.cost(*values))
-            spend_steps(cost)
+            charge_evaluation_steps(cost)
         else:
             frame.cost += 1
-            spend_steps(sum(map(value_size_for_cost, values)) // _UNCHARGED_ITEMS_PER_STEP)
+            charge_evaluation_steps(
+                sum(map(value_size_for_cost, values)) // _UNCHARGED_ITEMS_PER_STEP
+            )
         return overload.implementation(*values)
 
     return run

@@ -36,7 +36,7 @@ def check_types(root: Node, environment: Environment) -> list[CompileIssue]:
     issues = _TypeChecker(environment).type_check_syntax_tree(root)
     if issues or not environment.checks_literals:
         return issues
-    return list(_find_invalid_literals(root, environment))
+    return list(_find_literal_errors(root, environment))
 
 
 class _TypeChecker:
@@ -260,7 +260,7 @@ def _type_mismatch_error(node: Node, expected: Type, actual: Type) -> CompileIss
     return CompileIssue(node.offset, f"expected type '{expected}' but found '{actual}'")
 
 
-def _find_invalid_literals(root: Node, environment: Environment) -> Iterator[CompileIssue]:
+def _find_literal_errors(root: Node, environment: Environment) -> Iterator[CompileIssue]:
     """Yield the errors of cel-go's `ASTValidator`s: invalid literal operands, and mixed types."""
     pending = [(root, False)]
     while pending:

@@ -6,7 +6,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.cel.language.costs import LITERAL_COSTS
-from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, spend_steps
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.plans import (
     CompiledExpression,
     EvaluationState,
@@ -62,7 +62,9 @@ def compile_comprehension_loop(loop: CompiledLoopParts) -> CompiledExpression:
             transform.cost + 1,
         )
     collect = _filter_and_map_evaluator(loop, transform, 2)
-    return CompiledExpression(lambda frame: _merge_maps(collect(frame)), loop.range.cost + 1)
+    return CompiledExpression(
+        lambda frame: _merge_disjoint_maps(collect(frame)), loop.range.cost + 1
+    )
 
 
 def _all_or_exists_evaluator(loop: CompiledLoopParts) -> Callable[[EvaluationState], bool]:
@@ -140,7 +142,7 @@ def _iterate_loop_range(loop: CompiledLoopParts, frame: EvaluationState) -> Iter
     steps = len(container) * loop.steps_per_iteration
     if steps > _STEPS_PER_BATCH:
         return _iterate_with_step_limit(items, loop.steps_per_iteration)
-    spend_steps(steps)
+    charge_evaluation_steps(steps)
     return items
 
 
@@ -156,19 +158,19 @@ def _iterate_with_step_limit(items: Iterable[Value], steps_per_item: int) -> Ite
     """Yield items, and count them against the step limit in batches, as the loop may end early."""
     iterator, batch_size = iter(items), 1 + _STEPS_PER_BATCH // steps_per_item
     for first in iterator:
-        spend_steps(batch_size * steps_per_item)
+        charge_evaluation_steps(batch_size * steps_per_item)
         yield first
         yield from islice(iterator, batch_size - 1)
 
 
-def _merge_maps(maps: list[Value]) -> dict[Value, Value]:
+def _merge_disjoint_maps(maps: list[Value]) -> dict[Value, Value]:
     merged: dict[Value, Value] = {}
     for entries in maps:
         if not isinstance(entries, dict):
             raise EvaluationError(
                 f"{NO_SUCH_OVERLOAD}: cel.@mapInsert(map, {type_of(entries).name})"
             )
-        spend_steps(len(entries))
+        charge_evaluation_steps(len(entries))
         for key in entries:
             if key in merged:
                 raise EvaluationError(

@@ -6,7 +6,7 @@ import copy
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.syntax import (
     ACCUMULATOR,
     ADD,
@@ -162,7 +162,7 @@ def _expand_opt_map_macro(call: Call) -> Node:
     node_count = sum(1 for _ in optional.descendants())
     if node_count > _COPIED_NODES_MAX:
         raise MacroError(optional, f"the receiver of {call.function}() is too large")
-    spend_steps(node_count * _STEPS_PER_COPIED_NODE)
+    charge_evaluation_steps(node_count * _STEPS_PER_COPIED_NODE)
     value = Call(at, "value", [copy.deepcopy(optional)], is_member=True)
     mapped: Node = VariableBinding(at, name, value, body)
     if call.function == "optMap":

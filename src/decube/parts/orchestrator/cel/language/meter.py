@@ -2,8 +2,8 @@
 
 CEL's *cost* decides what Kubernetes accepts, but it does not limit time or memory: adding two lists
 costs 1, and comparing two objects costs the same however deep they are. So whatever does work in
-proportion to its input also calls `spend_steps`, before it starts. The meter belongs to the thread,
-because an evaluation never waits.
+proportion to its input also calls `charge_evaluation_steps`, before it starts. The meter belongs to
+the thread, because an evaluation never waits.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class _RemainingStepCounter(threading.local):
 METER: Final = _RemainingStepCounter()
 
 
-def spend_steps(steps: int) -> None:
+def charge_evaluation_steps(steps: int) -> None:
     """Deduct steps from the CEL work budget. Raises the budget's error once it runs out."""
     METER.steps_left = steps_left = METER.steps_left - steps
     if steps_left < 0:
@@ -43,7 +43,7 @@ def spend_steps(steps: int) -> None:
 def limit_evaluation_steps(
     steps: int, error: type[Exception] = CostLimitExceeded
 ) -> Iterator[None]:
-    """Limit this thread's CEL work in a `with` block. Beyond it, `spend_steps` raises `error`."""
+    """Limit this thread's CEL work in a `with` block. More work raises `error`."""
     previous = METER.steps_left, METER.error
     METER.steps_left, METER.error = steps, error
     try:

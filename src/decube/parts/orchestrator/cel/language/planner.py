@@ -172,7 +172,7 @@ class ExpressionCompiler:
             self.node_count,
         )
         value = self.plan(node.value)
-        variable = attributes.compile_bound_variable_lookup(
+        variable = attributes.compile_cel_bind_variable_lookup(
             slot, value, self.node_count - nodes_before
         )
         self._locals = {**outer, node.name: variable}

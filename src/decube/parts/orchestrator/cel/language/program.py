@@ -13,7 +13,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.cel.language.checker import check_types
 from decube.parts.orchestrator.cel.language.estimator import estimate_cost
-from decube.parts.orchestrator.cel.language.meter import METER, CostLimitExceeded, spend_steps
+from decube.parts.orchestrator.cel.language.meter import (
+    METER,
+    CostLimitExceeded,
+    charge_evaluation_steps,
+)
 from decube.parts.orchestrator.cel.language.parser import parse
 from decube.parts.orchestrator.cel.language.planner import ExpressionCompiler
 from decube.parts.orchestrator.cel.language.plans import EvaluationState
@@ -50,8 +54,8 @@ class TypeCheckedExpression(NamedTuple):
 
 
 def parse_and_type_check(source: str, environment: Environment) -> TypeCheckedExpression:
-    """Parse and type-check an expression. Raises `CompileError`, and like `spend_steps`."""
-    spend_steps(len(source) * _COMPILE_STEPS_PER_CHARACTER)
+    """Parse and type-check an expression. Raises `CompileError`, or a step limit's error."""
+    charge_evaluation_steps(len(source) * _COMPILE_STEPS_PER_CHARACTER)
     try:
         root = parse(source)
         issues = (
@@ -98,12 +102,12 @@ class Program:
         self.variables = frozenset(planner.variables)
 
     def evaluate(self, variables: Mapping[str, Value], cost_limit: int) -> EvaluationResult:
-        """Evaluate the expression. Raises only like `spend_steps`, if a limit is active."""
+        """Evaluate the expression. Raises only the error of an enclosing step limit."""
         frame = EvaluationState(variables, self._local_count, cost_limit)
         withheld_steps = max(0, METER.steps_left - cost_limit * _STEPS_PER_COST)
         METER.steps_left -= withheld_steps
         try:
-            spend_steps(self._steps)
+            charge_evaluation_steps(self._steps)
             frame.cost = self._plan.cost
             value = self._plan.run(frame)
             frame.add_cost_and_check_limit(0)

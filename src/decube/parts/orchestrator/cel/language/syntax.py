@@ -35,7 +35,7 @@ class Node:
     offset: int
     type: Type = field(default=DYN, kw_only=True)
     reference: str = field(default="", kw_only=True)
-    """The variable or type that a `Identifier` or a dotted name refers to."""
+    """The variable or type that an `Identifier` or a dotted name refers to."""
 
     def children(self) -> Sequence[Node]:
         """Return the direct subexpressions."""

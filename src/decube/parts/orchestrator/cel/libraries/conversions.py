@@ -15,7 +15,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -66,7 +66,7 @@ def string_conversion_error(target: Type) -> EvaluationError:
 
 def format_double(number: float) -> str:
     """Format a number like Go's `%g`."""
-    spend_steps(PARSING_STEPS)
+    charge_evaluation_steps(PARSING_STEPS)
     if not math.isfinite(number):
         return {math.inf: "+Inf", -math.inf: "-Inf"}.get(number, "NaN")
     shortest = Decimal(repr(number)).normalize()
@@ -84,7 +84,7 @@ def decode_utf8(data: bytes) -> str:
 
 
 def _parse_int(text: str) -> int:
-    spend_steps(len(text))
+    charge_evaluation_steps(len(text))
     match = _INTEGER.fullmatch(text)
     if match is None or not INT_MIN <= (number := int(match[1] + match[2])) <= INT_MAX:
         raise string_conversion_error(INT)
@@ -92,7 +92,7 @@ def _parse_int(text: str) -> int:
 
 
 def _parse_uint(text: str) -> Uint:
-    spend_steps(len(text))
+    charge_evaluation_steps(len(text))
     match = _INTEGER.fullmatch(text)
     if match is None or match[1] or int(match[2]) > UINT_MAX:
         raise string_conversion_error(UINT)
@@ -100,7 +100,7 @@ def _parse_uint(text: str) -> Uint:
 
 
 def _parse_double(text: str) -> float:
-    spend_steps(len(text))
+    charge_evaluation_steps(len(text))
     match = _DOUBLE.fullmatch(text)
     if match is None or not (match.lastindex or math.isfinite(float(text))):
         raise string_conversion_error(DOUBLE)

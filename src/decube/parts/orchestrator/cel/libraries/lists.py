@@ -14,7 +14,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     multiply_by_cost_factor,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -54,11 +54,11 @@ def _slice_list(items: list[Value], start: int, end: int) -> list[Value]:
 def _flatten_list(items: list[Value], depth: int = 1) -> list[Value]:
     if depth < 0:
         raise EvaluationError("level must be non-negative")
-    spend_steps(2 * len(items))
+    charge_evaluation_steps(2 * len(items))
     flat: list[Value] = []
     for item in items:
         flat += _flatten_list(item, depth - 1) if depth and isinstance(item, list) else [item]
-    spend_steps(len(flat))
+    charge_evaluation_steps(len(flat))
     return flat
 
 
@@ -81,7 +81,7 @@ def _distinct_items(items: list[Value]) -> list[Value]:
 
 
 def _sort_by_keys(items: list[Value], keys: list[Value]) -> list[Value]:
-    spend_steps(
+    charge_evaluation_steps(
         sum(
             _SORT_STEPS_PER_ITEM + (len(key) // 100 if type(key) in (str, bytes) else 0)
             for key in keys

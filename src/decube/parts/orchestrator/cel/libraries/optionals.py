@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language import syntax
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     DYN,
@@ -47,7 +47,7 @@ def _optional_value_or_raise(optional: OptionalValue) -> Value:
 
 
 def _unwrap_present_optionals(items: list[Value]) -> list[Value]:
-    spend_steps(len(items))
+    charge_evaluation_steps(len(items))
     for item in items:
         if type(item) is not OptionalValue:
             raise EvaluationError(f"value {format_value_for_error(item)} is not optional")

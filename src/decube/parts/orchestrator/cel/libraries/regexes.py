@@ -12,7 +12,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     regex_match_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue, Constant
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, list_type_of
 from decube.parts.orchestrator.cel.language.values import EvaluationError
@@ -37,27 +37,29 @@ _TRANSITIONS_PER_STEP: Final = 200
 
 
 @lru_cache(256)
-def _compile_regex_or_error(pattern: str) -> Pattern | str:
+def _compile_regex_or_error_message(pattern: str) -> Pattern | str:
     """Compile a regular expression, or return Go's error message for an invalid one."""
-    spend_steps(len(pattern) * _STEPS_PER_INSTRUCTION)
+    charge_evaluation_steps(len(pattern) * _STEPS_PER_INSTRUCTION)
     if len(pattern) > _PATTERN_LENGTH_MAX:
         raise EvaluationError("error parsing regexp: expression too large")
     try:
         compiled = compile_pattern(pattern)
     except ValueError as error:
         problem, _, part = str(error).partition(": ")
-        spend_steps(_STEPS_PER_MATCH if part else _FAILED_COMPILATION_STEPS)
+        charge_evaluation_steps(_STEPS_PER_MATCH if part else _FAILED_COMPILATION_STEPS)
         return f"error parsing regexp: {_GO_PROBLEMS.get(problem, problem)}: `{part}`"
-    spend_steps(compiled.programsize * _STEPS_PER_INSTRUCTION)
+    charge_evaluation_steps(compiled.programsize * _STEPS_PER_INSTRUCTION)
     return compiled
 
 
 def _compile_regex_or_raise(pattern: str, text: str = "", error_prefix: str = "") -> Pattern:
     """Compile a regex, and count the steps of searching `text`. Raises `EvaluationError`."""
-    compiled = _compile_regex_or_error(pattern)
+    compiled = _compile_regex_or_error_message(pattern)
     if isinstance(compiled, str):
         raise EvaluationError(error_prefix + compiled)
-    spend_steps(_STEPS_PER_MATCH + len(text) * compiled.programsize // _TRANSITIONS_PER_STEP)
+    charge_evaluation_steps(
+        _STEPS_PER_MATCH + len(text) * compiled.programsize // _TRANSITIONS_PER_STEP
+    )
     return compiled
 
 
@@ -71,7 +73,7 @@ def _find_all_matches(text: str, pattern: str, count_max: int = -1) -> list[str]
     for match in _compile_regex_or_raise(pattern, text, "Illegal regex: ").finditer(text):
         if len(matches) == count_max:
             break
-        spend_steps(_STEPS_PER_MATCH + (len(text) - end) // 1000)
+        charge_evaluation_steps(_STEPS_PER_MATCH + (len(text) - end) // 1000)
         # Go skips an empty match directly after another match.
         if match.end() != end:
             matches.append(match.group())
@@ -98,7 +100,7 @@ def _validate_regex_literal(call: Call) -> CompileIssue | None:
     if (
         call.is_member
         and isinstance(pattern, Constant)
-        and isinstance(_compile_regex_or_error(pattern.value), str)
+        and isinstance(_compile_regex_or_error_message(pattern.value), str)
     ):
         return CompileIssue(pattern.offset, "invalid matches argument")
     return None

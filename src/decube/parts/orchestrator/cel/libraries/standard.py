@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.cel.language import syntax
 from decube.parts.orchestrator.cel.language.costs import CallCostEstimate, string_traversal_cost
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -93,16 +93,14 @@ def _wrap_with_overflow_check(
     return lambda left, right: check(compute(left, right))
 
 
-def _compare_with_double(
-    compare: Callable[[Value, Value], bool], left: float, right: float
-) -> bool:
+def _compare_as_doubles(compare: Callable[[Value, Value], bool], left: float, right: float) -> bool:
     if math.isnan(left) or math.isnan(right):
         raise EvaluationError("NaN values cannot be ordered")
     return compare(float(left), float(right))
 
 
 def _concatenate_lists(left: list[Value], right: list[Value]) -> list[Value]:
-    spend_steps(len(left) + len(right))
+    charge_evaluation_steps(len(left) + len(right))
     return left.concatenate(right) if isinstance(left, ListWithCustomOperators) else left + right
 
 
@@ -168,7 +166,7 @@ def _declare_comparison_operators() -> Iterator[FunctionOverload]:
                 function,
                 pair,
                 BOOL,
-                partial(_compare_with_double, compare) if DOUBLE in pair else compare,
+                partial(_compare_as_doubles, compare) if DOUBLE in pair else compare,
                 cost=_cost_of_comparison if is_text else None,
                 estimate=estimate_comparison_cost if is_text else None,
             )

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.types import INT, STRING, Type, list_type_of
 from decube.parts.orchestrator.cel.language.values import (
     NO_SUCH_OVERLOAD,
@@ -63,7 +63,7 @@ def _index_of(text: str, part: str, start: int = 0) -> int:
 
 def _last_index_of(text: str, part: str, start: int | None = None) -> int:
     # Unlike `find`, `rfind` can take quadratic time.
-    spend_steps(len(text) * len(part) // 100)
+    charge_evaluation_steps(len(text) * len(part) // 100)
     if start is None:
         return text.rfind(part)
     if _require_index_in_range(start) >= len(text) and part:
@@ -80,13 +80,13 @@ def _substring(text: str, start: int, end: int | None = None) -> str:
 
 def _replace_substring(text: str, old: str, new: str, count: int = -1) -> str:
     replacements = text.count(old) if count < 0 else min(count, text.count(old))
-    spend_steps(replacements * len(new) // _CHARACTERS_PER_STEP)
+    charge_evaluation_steps(replacements * len(new) // _CHARACTERS_PER_STEP)
     return text.replace(old, new, replacements)
 
 
 def _split_string(text: str, separator: str, count: int = -1) -> list[str]:
     count = len(text) + 1 if count < 0 else count
-    spend_steps(min(count, text.count(separator)))
+    charge_evaluation_steps(min(count, text.count(separator)))
     if count == 0:
         return []
     if separator:
@@ -103,7 +103,7 @@ def _join_strings(items: list[Value], separator: str = "") -> str:
 
 
 def _cost_of_join(items: list[Value], separator: str = "") -> int:
-    spend_steps(len(items))
+    charge_evaluation_steps(len(items))
     length = sum(len(item) for item in items if type(item) is str)
     return multiply_by_cost_factor(length + len(separator) * max(0, len(items) - 1), _COPY_FACTOR)
 

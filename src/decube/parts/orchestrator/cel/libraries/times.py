@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo
 
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue, Constant
 from decube.parts.orchestrator.cel.language.types import DURATION, INT, STRING, TIMESTAMP
 from decube.parts.orchestrator.cel.language.values import (
@@ -73,7 +73,7 @@ _DURATION_PARTS: Final = {
 
 def parse_duration(text: str) -> Duration:
     """Parse a duration such as `1h30m`, like `time.ParseDuration`. Raises `EvaluationError`."""
-    spend_steps(PARSING_STEPS + 5 * len(text))
+    charge_evaluation_steps(PARSING_STEPS + 5 * len(text))
     if _DURATION.fullmatch(text):
         total = sum(
             int(f"0{whole}{fraction}") * UNITS[unit] // 10 ** len(fraction)
@@ -86,7 +86,7 @@ def parse_duration(text: str) -> Duration:
 
 def parse_timestamp(text: str) -> Timestamp:
     """Parse a timestamp in the form of RFC 3339. Raises `EvaluationError`."""
-    spend_steps(PARSING_STEPS + len(text))
+    charge_evaluation_steps(PARSING_STEPS + len(text))
     if match := _TIMESTAMP.fullmatch(text):
         *fields, fraction, zone = match.groups("")
         year, month, day, hour, minute, second = map(int, fields)
@@ -94,7 +94,7 @@ def parse_timestamp(text: str) -> Timestamp:
             local = datetime(year, month, day, hour, minute, second, tzinfo=UTC)
             offset_s = _parse_zone_offset_s(zone) or 0
             seconds = (local - _EPOCH) // timedelta(seconds=1) - offset_s
-            return _timestamp_or_overflow_error(
+            return _timestamp_from_nanoseconds(
                 seconds * SECOND + int(fraction.ljust(9, "0")), offset_s
             )
     raise string_conversion_error(TIMESTAMP)
@@ -102,7 +102,7 @@ def parse_timestamp(text: str) -> Timestamp:
 
 def format_duration(duration: Duration) -> str:
     """Format a duration in seconds, such as `1.5s`, like CEL's `string(duration)`."""
-    spend_steps(PARSING_STEPS)
+    charge_evaluation_steps(PARSING_STEPS)
     return f"{Decimal(repr(duration.nanoseconds / SECOND)).normalize():f}s"
 
 
@@ -121,15 +121,15 @@ def _parse_zone_offset_s(zone: str) -> int | None:
     return match and int(f"{match[1]}60") * (int(match[2]) * 60 + int(match[3]))
 
 
-def _timestamp_or_overflow_error(nanoseconds: int, zone_offset_s: int = 0) -> Timestamp:
+def _timestamp_from_nanoseconds(nanoseconds: int, zone_offset_s: int = 0) -> Timestamp:
     if nanoseconds // SECOND not in _SECONDS:
         raise EvaluationError("timestamp overflow")
     return Timestamp(nanoseconds, zone_offset_s)
 
 
 def _to_datetime(timestamp: Timestamp, offset_s: int) -> datetime:
-    spend_steps(PARSING_STEPS)
-    local = _timestamp_or_overflow_error(timestamp.nanoseconds + offset_s * SECOND)
+    charge_evaluation_steps(PARSING_STEPS)
+    local = _timestamp_from_nanoseconds(timestamp.nanoseconds + offset_s * SECOND)
     return _EPOCH + timedelta(microseconds=local.nanoseconds // 1000)
 
 
@@ -139,7 +139,7 @@ def _extract_timestamp_component(
     offset_s = 0 if zone in ("", "UTC") else _parse_zone_offset_s(zone)
     if offset_s is not None:
         return extract(_to_datetime(timestamp, offset_s))
-    spend_steps(_ZONE_STEPS + len(zone))
+    charge_evaluation_steps(_ZONE_STEPS + len(zone))
     try:
         return extract(_to_datetime(timestamp, 0).astimezone(ZoneInfo(zone)))
     except OverflowError:
@@ -157,7 +157,7 @@ def _shift_timestamp_by_duration(
     timestamp: Timestamp, duration: Duration, sign: int = 1
 ) -> Timestamp:
     nanoseconds = timestamp.nanoseconds + sign * duration.nanoseconds
-    return _timestamp_or_overflow_error(nanoseconds, timestamp.zone_offset_s)
+    return _timestamp_from_nanoseconds(nanoseconds, timestamp.zone_offset_s)
 
 
 def _add_durations(left: Duration, right: Duration) -> Duration:
@@ -193,7 +193,7 @@ def _declare_time_component_getters() -> Iterator[FunctionOverload]:
 
 
 def _timestamp_from_seconds(seconds: int) -> Timestamp:
-    return _timestamp_or_overflow_error(seconds * SECOND)
+    return _timestamp_from_nanoseconds(seconds * SECOND)
 
 
 OVERLOADS: Final = (

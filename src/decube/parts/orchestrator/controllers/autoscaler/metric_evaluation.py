@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import (
     MetricError,
+    ParsedMetricTarget,
     PodMetric,
-    ResourceMetricTarget,
     calculate_replica_proposal,
 )
 from decube.parts.orchestrator.model.pods import is_ready
@@ -56,7 +56,7 @@ def evaluate_metric(
     now: datetime,
 ) -> MetricEvaluation:
     """Compare a metric's current value with its target. Raises `MetricError`."""
-    field, source = _metric_source_field_and_value(metric)
+    field, source = _metric_source_name_and_spec(metric)
     goal = _parse_metric_target(metric, behavior)
     try:
         if isinstance(reading, MetricError):
@@ -81,7 +81,7 @@ def evaluate_metric(
 
 def describe_metric_source(metric: MetricSpec) -> str:
     """Describe an HPA metric's source for an error message, such as "cpu resource"."""
-    field, source = _metric_source_field_and_value(metric)
+    field, source = _metric_source_name_and_spec(metric)
     match field:
         case "resource":
             return f"{source['name']} resource"
@@ -92,14 +92,14 @@ def describe_metric_source(metric: MetricSpec) -> str:
     return field
 
 
-def _metric_source_field_and_value(metric: MetricSpec) -> tuple[str, Object]:
+def _metric_source_name_and_spec(metric: MetricSpec) -> tuple[str, Object]:
     """Return the name and value of an HPA metric's source field, such as `resource` or `pods`."""
     field = metric["type"][:1].lower() + metric["type"][1:]
     return field, cast("Object", metric)[field]
 
 
-def _describe_metric(metric: MetricSpec, goal: ResourceMetricTarget) -> str:
-    field, source = _metric_source_field_and_value(metric)
+def _describe_metric(metric: MetricSpec, goal: ParsedMetricTarget) -> str:
+    field, source = _metric_source_name_and_spec(metric)
     if not goal.resource:
         owner = source["describedObject"]["kind"] if field == "object" else field
         return f"{owner} metric {source['metric']['name']}"
@@ -111,9 +111,9 @@ def _describe_metric(metric: MetricSpec, goal: ResourceMetricTarget) -> str:
 
 def _parse_metric_target(
     metric: MetricSpec, behavior: HorizontalPodAutoscalerBehavior
-) -> ResourceMetricTarget:
+) -> ParsedMetricTarget:
     """Parse an HPA metric's `target` and the scaling tolerances. Raises `MetricError`."""
-    field, source = _metric_source_field_and_value(metric)
+    field, source = _metric_source_name_and_spec(metric)
     target, resource = source["target"], source.get("name", "")
     quantity = target.get("averageValue") or (
         target.get("value") if field in ("object", "external") else None
@@ -137,12 +137,12 @@ def _parse_metric_target(
         for rules in (behavior.get("scaleDown", {}), behavior.get("scaleUp", {}))
     ]
     container = source.get("container", "")
-    return ResourceMetricTarget(resource, value, is_utilization, container, *tolerances)
+    return ParsedMetricTarget(resource, value, is_utilization, container, *tolerances)
 
 
 def _replicas_for_per_pod_metric(
     metrics: Mapping[str, PodMetric],
-    goal: ResourceMetricTarget,
+    goal: ParsedMetricTarget,
     workload: ScaleTargetReplicasAndPods,
     now: datetime,
 ) -> tuple[int, MetricValueStatus]:
@@ -156,7 +156,7 @@ def _replicas_for_per_pod_metric(
 
 
 def _replicas_for_value_target(
-    milli: int, goal: ResourceMetricTarget, workload: ScaleTargetReplicasAndPods
+    milli: int, goal: ParsedMetricTarget, workload: ScaleTargetReplicasAndPods
 ) -> tuple[int, MetricValueStatus]:
     """Return the replicas and status for a `Value` target, like `getUsageRatioReplicaCount`."""
     ratio = milli / goal.value
@@ -177,7 +177,7 @@ def _replicas_for_value_target(
 
 
 def _replicas_for_average_value_target(
-    milli: int, goal: ResourceMetricTarget, workload: ScaleTargetReplicasAndPods
+    milli: int, goal: ParsedMetricTarget, workload: ScaleTargetReplicasAndPods
 ) -> tuple[int, MetricValueStatus]:
     """Return the replicas for an `AverageValue` target, like `GetExternalPerPodMetricReplicas`."""
     existing = workload.status_replicas

@@ -35,7 +35,7 @@ class PodMetric(NamedTuple):
     window_s: float
 
 
-class ResourceMetricTarget(NamedTuple):
+class ParsedMetricTarget(NamedTuple):
     """A metric's target: `averageUtilization` in percent, or `averageValue` in milli-units."""
 
     resource: str
@@ -61,7 +61,7 @@ class ReplicaProposal(NamedTuple):
 def calculate_replica_proposal(
     pods: list[Pod],
     metrics: Mapping[str, PodMetric],
-    target: ResourceMetricTarget,
+    target: ParsedMetricTarget,
     current_replicas: int,
     now: datetime,
 ) -> ReplicaProposal:
@@ -110,7 +110,7 @@ def calculate_replica_proposal(
 
 
 def _usage_ratio_average_and_utilization(
-    usage: Mapping[str, int], requests: Mapping[str, int], target: ResourceMetricTarget
+    usage: Mapping[str, int], requests: Mapping[str, int], target: ParsedMetricTarget
 ) -> tuple[float, int, int | None]:
     """Return the ratio of usage to target, the average usage, and the utilization in percent."""
     total = sum(usage.values())
@@ -157,7 +157,7 @@ def _is_pod_initializing(pod: Pod, metric: PodMetric, now: datetime) -> bool:
     return is_unready and started + _INITIAL_READINESS_DELAY > transitioned
 
 
-def _pod_resource_request_milli_value(pod: Pod, target: ResourceMetricTarget) -> int:
+def _pod_resource_request_milli_value(pod: Pod, target: ParsedMetricTarget) -> int:
     """Return a pod's request for an HPA metric's resource, like `calculateRequests`.
 
     Ignores init containers. Raises `MetricError` if a container does not request the resource.

@@ -25,7 +25,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
     spec_labels_or_owners_changed,
 )
 from decube.parts.orchestrator.controllers.workloads.adoption import (
-    owned_objects_and_adoption_steps,
+    plan_adoption_and_release,
     watch_orphans_for_adoption,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
@@ -67,7 +67,7 @@ class DaemonSetController(Controller[DaemonSet]):
     def plan(self, daemon_set: DaemonSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec = daemon_set["spec"]
         history = RevisionHistory(daemon_set, snapshot)
-        pods, steps = owned_objects_and_adoption_steps(daemon_set, PODS, snapshot)
+        pods, steps = plan_adoption_and_release(daemon_set, PODS, snapshot)
         placement = DaemonNodeMatcher(spec["template"])
         nodes = {
             name_of(node): placement.node_eligibility(node)

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.controllers.daemon_set.placement import (
     target_node_name,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import shortest_requeue_delay_s
-from decube.parts.orchestrator.controllers.workloads.counts import scale_int_or_percent
+from decube.parts.orchestrator.controllers.workloads.counts import resolve_int_or_percent
 from decube.parts.orchestrator.controllers.workloads.history import controller_revision_hash_label
 from decube.parts.orchestrator.controllers.workloads.pods import seconds_until_pod_available
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
@@ -52,7 +52,7 @@ class DaemonSetRolloutPlanner:
         self._revision_hash, self._now = revision_hash, now
         self._min_ready_s = daemon_set["spec"].get("minReadySeconds", 0)
         rolling_update = daemon_set["spec"]["updateStrategy"].get("rollingUpdate") or {}
-        resolve = partial(scale_int_or_percent, total=self.desired_count, round_up=True)
+        resolve = partial(resolve_int_or_percent, total=self.desired_count, round_up=True)
         self._max_surge = resolve(rolling_update.get("maxSurge"))
         self._max_unavailable = max(1, resolve(rolling_update.get("maxUnavailable")))
 
@@ -73,7 +73,7 @@ class DaemonSetRolloutPlanner:
             if node.should_run and name not in self.pods_by_node:
                 self.nodes_needing_pods.append(name)
             elif node.should_continue_running:
-                self._plan_pods_on_node(name, node)
+                self._plan_pods_on_eligible_node(name, node)
             else:
                 self.pods_to_delete += self._non_terminating_pods_on_node(name)
         for name in self.pods_by_node:
@@ -85,7 +85,7 @@ class DaemonSetRolloutPlanner:
                     if not pod["spec"].get("nodeName")
                 ]
 
-    def _plan_pods_on_node(self, name: str, node: NodeEligibility) -> None:
+    def _plan_pods_on_eligible_node(self, name: str, node: NodeEligibility) -> None:
         pods = self._non_terminating_pods_on_node(name)
         for pod in filter(is_terminal, pods):
             self._plan_terminal_pod_delete(pod)

@@ -30,10 +30,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_delete,
     plan_update,
     warning_event,
-    with_events_to_record,
+    with_outcome_events,
 )
 from decube.parts.orchestrator.controllers.workloads.adoption import (
-    owned_objects_and_adoption_steps,
+    plan_adoption_and_release,
     watch_orphans_for_adoption,
 )
 from decube.parts.orchestrator.model.api import (
@@ -68,7 +68,7 @@ class DeploymentController(Controller[Deployment]):
 
     @override
     def plan(self, deployment: Deployment, snapshot: CacheSnapshot) -> ReconcilePlan:
-        owned, steps = owned_objects_and_adoption_steps(deployment, REPLICA_SETS, snapshot)
+        owned, steps = plan_adoption_and_release(deployment, REPLICA_SETS, snapshot)
         replica_sets = [PlannedReplicaSet(replica_set) for replica_set in owned]
         new = find_new_replica_set(deployment, replica_sets)
         old = [replica_set for replica_set in replica_sets if replica_set is not new]
@@ -141,7 +141,7 @@ def _plan_replica_set_write(planned: PlannedReplicaSet) -> Step | None:
         failed = warning_event(CREATE_ERROR, 'Failed to create new replica set "{name}": {error}')
         return CreateStep(REPLICA_SETS, mutate(stored), on_success=scaled, on_failure=failed)
     if scaled or annotations or stored["spec"].get("minReadySeconds", 0) != planned.min_ready_s:
-        return with_events_to_record(plan_update(stored, mutate), on_success=scaled)
+        return with_outcome_events(plan_update(stored, mutate), on_success=scaled)
     return None
 
 

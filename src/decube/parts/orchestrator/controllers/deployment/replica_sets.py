@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.workloads.counts import (
     parse_non_negative_int,
-    scale_int_or_percent,
+    resolve_int_or_percent,
 )
-from decube.parts.orchestrator.controllers.workloads.history import template_hash
+from decube.parts.orchestrator.controllers.workloads.history import pod_template_hash
 from decube.parts.orchestrator.model.metadata import (
     LAST_APPLIED_ANNOTATION,
     annotations_of,
@@ -83,7 +83,7 @@ def max_surge(deployment: Deployment) -> int:
     """Return `maxSurge` as a number of pods."""
     spec = deployment["spec"]
     rolling_update = spec["strategy"].get("rollingUpdate") or {}
-    return scale_int_or_percent(rolling_update.get("maxSurge"), spec["replicas"], round_up=True)
+    return resolve_int_or_percent(rolling_update.get("maxSurge"), spec["replicas"], round_up=True)
 
 
 def max_unavailable(deployment: Deployment) -> int:
@@ -92,7 +92,7 @@ def max_unavailable(deployment: Deployment) -> int:
     if strategy.get("type") != "RollingUpdate" or not desired:
         return 0
     limit = strategy["rollingUpdate"].get("maxUnavailable")
-    count = scale_int_or_percent(limit, desired, round_up=False)
+    count = resolve_int_or_percent(limit, desired, round_up=False)
     if not count and not max_surge(deployment):
         return 1
     return min(count, desired)
@@ -123,7 +123,7 @@ def new_replica_set(deployment: Deployment) -> ReplicaSet:
         deployment.get("status", {}).get("collisionCount", 0),
     )
     template, selector = spec["template"], spec["selector"]
-    suffix = template_hash(template, collision_count)
+    suffix = pod_template_hash(template, collision_count)
     metadata = template.get("metadata", {})
     labels = {**metadata.get("labels", {}), TEMPLATE_HASH_LABEL: suffix}
     return {

@@ -63,10 +63,10 @@ class RolloutState(NamedTuple):
 
 def calculate_status(state: RolloutState, snapshot: CacheSnapshot) -> DeploymentStatus:
     """Return the new status of a Deployment, like `calculateStatus` and `syncRolloutStatus`."""
-    status = _status_without_conditions(state)
+    status = _status_with_replica_counts(state)
     conditions = list(state.stored_deployment_status.get("conditions", []))
     if state.has_progress_deadline:
-        conditions = _with_pause_condition(state, conditions, snapshot)
+        conditions = _with_paused_or_resumed_condition(state, conditions, snapshot)
         conditions = _with_rollout_started_condition(state, conditions, snapshot)
     conditions = with_condition(conditions, _available_condition(state, status, snapshot))
     if state.is_rolling:
@@ -101,7 +101,7 @@ def seconds_until_progress_deadline(
     return (deadline - snapshot.now).total_seconds()
 
 
-def _status_without_conditions(state: RolloutState) -> DeploymentStatus:
+def _status_with_replica_counts(state: RolloutState) -> DeploymentStatus:
     statuses = [replica_set.status for replica_set in state.replica_sets]
     available = sum(replica_set.available_replicas for replica_set in state.replica_sets)
     planned = sum(replica_set.replicas for replica_set in state.replica_sets)
@@ -148,7 +148,7 @@ def _available_condition(
     )
 
 
-def _with_pause_condition(
+def _with_paused_or_resumed_condition(
     state: RolloutState, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
 ) -> list[DeploymentCondition]:
     """Set a Deployment's `Progressing` condition to Unknown when it is paused or resumed.

@@ -28,13 +28,13 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_delete,
     plan_update,
     warning_event,
-    with_events_to_record,
+    with_outcome_events,
 )
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
+    map_endpoint_slice_to_service,
     map_object_to_own_key,
-    map_slice_to_service,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
 from decube.parts.orchestrator.model.api import (
@@ -120,7 +120,7 @@ class EndpointSliceController(Controller[Service]):
     kind = SERVICES
     watches = (
         Watch(PODS, _map_pod_to_services),
-        Watch(ENDPOINT_SLICES, map_slice_to_service),
+        Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
         Watch(ENDPOINTS, map_object_to_own_key),
         Watch(NODES, _map_node_to_topology_aware_services, _has_node_zone_changed),
     )
@@ -172,7 +172,7 @@ def _plan_endpoint_slice_writes(
     steps += [plan_delete(stored) for stored in owned if stored["addressType"] not in families]
     message = f"Error updating Endpoint Slices for Service {'/'.join(key_of(service))}: {{error}}"
     failed = warning_event("FailedToUpdateEndpointSlices", message)
-    return [with_events_to_record(step, on_failure=failed) for step in steps]
+    return [with_outcome_events(step, on_failure=failed) for step in steps]
 
 
 def _zone_of_node(node_name: str, snapshot: CacheSnapshot) -> str:
@@ -246,7 +246,7 @@ def _plan_endpoints_write(
 
     message = f"Failed to update endpoint {namespace}/{name}: {{error}}"
     failed = warning_event("FailedToUpdateEndpoint", message)
-    return [with_events_to_record(plan_update(endpoints, mutate), on_failure=failed)]
+    return [with_outcome_events(plan_update(endpoints, mutate), on_failure=failed)]
 
 
 def _pods_to_endpoint_addresses(service: Service, pods: list[Pod]) -> Iterator[SubsetAddress]:

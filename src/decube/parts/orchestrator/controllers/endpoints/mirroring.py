@@ -24,8 +24,8 @@ from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import ReconcilePlan, Step, plan_delete
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
+    map_endpoint_slice_to_service,
     map_object_to_own_key,
-    map_slice_to_service,
     spec_labels_or_owners_changed,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
@@ -60,7 +60,7 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
     kind = ENDPOINTS
     watches = (
         Watch(SERVICES, map_object_to_own_key, spec_labels_or_owners_changed),
-        Watch(ENDPOINT_SLICES, map_slice_to_service),
+        Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
     )
 
     @override
@@ -88,13 +88,13 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
                 EndpointSliceTemplate(
                     endpoints, labels, annotations, family, _ENDPOINTS_PER_SLICE_MAX
                 ),
-                _mirrored_endpoints(endpoints, family) if should_mirror else (),
+                _endpoints_to_slice_endpoints(endpoints, family) if should_mirror else (),
                 [stored for stored in slices if stored["addressType"] == family],
             )
         return ReconcilePlan(steps)
 
 
-def _mirrored_endpoints(endpoints: Endpoints, family: str) -> Iterator[DesiredEndpoint]:
+def _endpoints_to_slice_endpoints(endpoints: Endpoints, family: str) -> Iterator[DesiredEndpoint]:
     """Convert an Endpoints object's addresses of one IP family to EndpointSlice endpoints."""
     for subset in endpoints.get("subsets", ()):
         ports: list[EndpointPort] = [{"name": "", **port} for port in subset.get("ports", ())]

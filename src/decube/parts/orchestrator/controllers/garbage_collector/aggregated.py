@@ -261,12 +261,12 @@ class AggregatedObjectMonitor:
             with suppress(StatusError, TimeoutError):
                 objects, version = await remote.list_metadata()
                 self._replace_graph_nodes_of_kind(remote.kind, objects)
-                while version := await self._apply_events_of_one_watch(remote, version):
+                while version := await self._watch_and_update_owner_graph(remote, version):
                     backoff.reset()
                     await self._clock.sleep(_RETRIES.initial_s)
             await backoff.pause()
 
-    async def _apply_events_of_one_watch(
+    async def _watch_and_update_owner_graph(
         self, remote: AggregatedResourceClient, version: str
     ) -> str:
         """Apply one watch's events. Return the `resourceVersion` to resume at, or "" to relist."""

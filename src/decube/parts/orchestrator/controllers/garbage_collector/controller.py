@@ -86,7 +86,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
     async def reconcile(self, key: bytes, context: ControllerContext) -> float | None:
         await self._graph.wait_for_revision(Revision(self._written_revisions.pop(key, 0)))
         entry = self._graph.get(key)
-        if entry is None or not self._graph.is_kind_of_key_served(key):
+        if entry is None or not self._graph.belongs_to_served_kind(key):
             return None
         # An owner is written before any reference to it. If it is missing now, it was deleted.
         revision = entry.row.mod_revision or await context.registry.current_store_revision()
@@ -100,12 +100,10 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         if self._aggregated is None:
             result = await send_api_writes(context.registry, steps)
         else:
-            result = await _send_local_and_aggregated_writes(
-                self._aggregated, entry, steps, context
-            )
+            result = await _verify_owners_and_send_writes(self._aggregated, entry, steps, context)
         if result.revisions:
             self._written_revisions[key] = max(result.revisions.values())
-        result.raise_for_failure()
+        result.raise_if_any_write_failed()
         # A conflicting write that leaves owners and finalizers unchanged does not enqueue the key.
         retry_s = _CONFLICT_RETRY_S if self._aggregated is None else _AGGREGATED_RETRY_S
         return retry_s if len(result.succeeded) < len(steps) else None
@@ -119,7 +117,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         return self._aggregated.is_initial_list_pending()
 
 
-async def _send_local_and_aggregated_writes(
+async def _verify_owners_and_send_writes(
     monitor: AggregatedObjectMonitor,
     entry: Entry[GraphNode],
     steps: list[Step],

@@ -25,7 +25,7 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
     with_metadata,
     without_finalizer,
-    without_owner_uids,
+    without_owner_references_to,
 )
 
 if TYPE_CHECKING:
@@ -58,7 +58,9 @@ def plan_garbage_collection(entry: Entry[GraphNode], graph: OwnerGraph) -> list[
         return []
     if owners.solid:
         return [
-            _plan_update_if_same_uid(entry, graph, partial(without_owner_uids, uids=stale_uids))
+            _plan_update_if_same_uid(
+                entry, graph, partial(without_owner_references_to, uids=stale_uids)
+            )
         ]
     if node.is_record:
         return []
@@ -71,7 +73,7 @@ def _plan_orphaning_or_foreground_deletion(
     """Plan the writes for a terminating object's `orphan` or `foregroundDeletion` finalizer."""
     node = entry.view
     if ORPHAN in node.finalizers:
-        orphan = partial(without_owner_uids, uids={node.uid})
+        orphan = partial(without_owner_references_to, uids={node.uid})
         steps = [
             _plan_update_if_same_uid(dependent, graph, orphan)
             for dependent in graph.dependents(node.uid)
@@ -99,7 +101,7 @@ def classify_owners(node: GraphNode, graph: OwnerGraph) -> OwnerClassification:
             states.solid.add(reference.uid)
         elif owner is None or owner.view.uid != reference.uid:
             states.dangling.add(reference.uid)
-        elif _is_deleting_dependents(owner.view):
+        elif _is_in_foreground_deletion(owner.view):
             states.waiting.add(reference.uid)
         else:
             states.solid.add(reference.uid)
@@ -112,7 +114,7 @@ def plan_cascading_delete(entry: Entry[GraphNode], graph: OwnerGraph) -> DeleteS
     return DeleteStep(kind, *kind.parse_key(entry.row.key), entry.view.uid, is_cleanup=True)
 
 
-def _is_deleting_dependents(node: GraphNode) -> bool:
+def _is_in_foreground_deletion(node: GraphNode) -> bool:
     return node.is_terminating and FOREGROUND in node.finalizers
 
 
@@ -136,7 +138,7 @@ def _plan_dependent_delete(
     node = entry.view
     dependents = list(graph.dependents(node.uid)) if has_waiting_owner else []
     blocks_owner = any(reference.block_owner_deletion for reference in node.owners)
-    if blocks_owner and any(_is_deleting_dependents(dependent.view) for dependent in dependents):
+    if blocks_owner and any(_is_in_foreground_deletion(dependent.view) for dependent in dependents):
         return _plan_update_if_same_uid(entry, graph, _without_block_owner_deletion)
     policy = "Background"
     if ORPHAN in node.finalizers:

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.controllers.job.outcome import (
     COMPLETIONS_REACHED,
     JOB_COMPLETE,
     JobOutcome,
-    early_job_failure_or_success,
+    evaluate_job_termination_criteria,
     job_finished_condition,
     outcome_from_conditions,
     seconds_until_active_deadline,
@@ -35,7 +35,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.workloads.adoption import (
-    owned_objects_and_adoption_steps,
+    plan_adoption_and_release,
     watch_orphans_for_adoption,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
@@ -95,11 +95,9 @@ class JobController(Controller[Job]):
             return ReconcilePlan()
         if finished := job_finished_condition(job):
             return _plan_job_delete_after_ttl(job, finished, snapshot)
-        pods, steps = owned_objects_and_adoption_steps(
-            job, PODS, snapshot, finalizer=TRACKING_FINALIZER
-        )
+        pods, steps = plan_adoption_and_release(job, PODS, snapshot, finalizer=TRACKING_FINALIZER)
         tracker = JobPodTracker(job, pods)
-        outcome = early_job_failure_or_success(tracker, snapshot.now)
+        outcome = evaluate_job_termination_criteria(tracker, snapshot.now)
         actions = JobPodPlan()
         if outcome is not None:
             actions = JobPodPlan([*map(plan_pod_delete, tracker.active)], deleted=tracker.active)
@@ -257,22 +255,24 @@ class JobPodFinalizerController(Controller[Pod]):
             return ReconcilePlan([plan_update(pod, _without_tracking_finalizer_unless_adopted)])
         job_key = (namespace_of(pod), owner["name"])
 
-        def is_running_owner_job(job: Job | None) -> bool:
+        def is_owner_job_unfinished(job: Job | None) -> bool:
             return (
                 job is not None and uid_of(job) == owner["uid"] and not job_finished_condition(job)
             )
 
-        async def has_no_running_job(registry: Registry) -> bool:
+        async def is_owner_job_gone_or_finished(registry: Registry) -> bool:
             try:
-                return not is_running_owner_job(await registry.get(JOBS, *job_key))
+                return not is_owner_job_unfinished(await registry.get(JOBS, *job_key))
             except StatusError as error:
                 if error.reason != "NotFound":
                     raise
                 return True
 
-        if is_running_owner_job(snapshot.get(JOBS, *job_key)):
+        if is_owner_job_unfinished(snapshot.get(JOBS, *job_key)):
             return ReconcilePlan()
-        return ReconcilePlan([plan_finalizer_removal(pod, TRACKING_FINALIZER, has_no_running_job)])
+        return ReconcilePlan(
+            [plan_finalizer_removal(pod, TRACKING_FINALIZER, is_owner_job_gone_or_finished)]
+        )
 
 
 def _without_tracking_finalizer_unless_adopted(pod: Pod) -> Pod:

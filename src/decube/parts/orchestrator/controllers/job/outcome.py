@@ -63,7 +63,7 @@ def outcome_from_conditions(status: JobStatus) -> JobOutcome | None:
     return None
 
 
-def early_job_failure_or_success(tracker: JobPodTracker, now: datetime) -> JobOutcome | None:
+def evaluate_job_termination_criteria(tracker: JobPodTracker, now: datetime) -> JobOutcome | None:
     """Return why a Job fails or succeeds before it reaches `completions`, or else None."""
     return (
         outcome_from_conditions(tracker.status)

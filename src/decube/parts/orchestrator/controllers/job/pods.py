@@ -62,7 +62,7 @@ def plan_job_pods(tracker: JobPodTracker, now: datetime) -> JobPodPlan:
         return JobPodPlan()
     missing = min(missing, BURST_REPLICAS)
     if tracker.has_backoff_limit_per_index:
-        return _plan_pods_with_backoff_per_index(tracker, missing, now)
+        return _plan_creates_after_index_backoff(tracker, missing, now)
     succeeded = (pod for pod in tracker.pods if phase_of(pod) == "Succeeded")
     if backoff_s := remaining_job_backoff_s(
         succeeded, filter(tracker.is_pod_failed, tracker.pods), now
@@ -116,7 +116,7 @@ def _pending_completion_indexes(tracker: JobPodTracker, count: int) -> list[int]
     return list(islice(pending, count))
 
 
-def _plan_pods_with_backoff_per_index(
+def _plan_creates_after_index_backoff(
     tracker: JobPodTracker, count: int, now: datetime
 ) -> JobPodPlan:
     """Plan creating an Indexed Job's pods for the pending indexes whose backoff has expired."""

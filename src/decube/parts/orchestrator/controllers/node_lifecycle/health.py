@@ -126,7 +126,7 @@ class NodeHealthTracker:
             if now_s <= expiry_s:
                 next_expiry_s = min(next_expiry_s, expiry_s)
             else:
-                mutate = partial(_with_unknown_conditions, now=snapshot.timestamp)
+                mutate = partial(_with_conditions_set_to_unknown, now=snapshot.timestamp)
                 steps.append(plan_update(snapshot.decode_full_object(cached), mutate, "status"))
         self._observations, self.next_expiry_s = observations, next_expiry_s
         self.newly_not_ready = newly_not_ready
@@ -192,7 +192,7 @@ def _node_zone_key(node: Node) -> str:
     return "/".join(region_and_zone) if any(region_and_zone) else ""
 
 
-def _with_unknown_conditions(node: Node, now: str) -> Node:
+def _with_conditions_set_to_unknown(node: Node, now: str) -> Node:
     """Set the conditions that the kubelet reports to Unknown, like `tryUpdateNodeHealth`."""
     status = node.get("status", {})
     conditions = {condition["type"]: condition for condition in status.get("conditions") or ()}

@@ -78,7 +78,7 @@ class NodeMonitorController(CustomQueueController[str]):
         )
         steps: list[Step] = []
         for batch in self._health.plan_node_updates_in_batches(
-            snapshot, now_s, registry.last_node_lease_renewal_s
+            snapshot, now_s, registry.last_node_heartbeat_time_s
         ):
             steps += batch
             await asyncio.sleep(0)
@@ -141,12 +141,12 @@ class OrphanedPodCollector:
                 cleanup = cleanups.setdefault(orphan.node_name, OrphanedPodCleanupPlan([], []))
                 cleanup.deletions.append(plan_delete(pod, grace_period_s=0))
                 if not is_terminal(pod):
-                    disruption = _node_deleted_condition(snapshot.timestamp)
+                    disruption = _orphaned_pod_disruption_condition(snapshot.timestamp)
                     cleanup.status_updates.append(plan_marking_pod_failed(pod, disruption))
         return cleanups
 
 
-def _node_deleted_condition(now: str) -> PodCondition:
+def _orphaned_pod_disruption_condition(now: str) -> PodCondition:
     return {
         "type": "DisruptionTarget",
         "status": "True",

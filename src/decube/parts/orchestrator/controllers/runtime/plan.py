@@ -187,7 +187,7 @@ def plan_delete(
     return DeleteStep(kind, *key_of(obj), uid, finalizer=finalizer, grace_period_s=grace_period_s)
 
 
-def with_events_to_record(
+def with_outcome_events(
     step: _StepT,
     *,
     on_success: EventToRecord | None = None,
@@ -259,7 +259,7 @@ class ApiWriteReport(msgspec.Struct):
             if event.involved_object is not None or own_count <= _SUCCESS_EVENTS_MAX:
                 yield event
 
-    def raise_for_failure(self) -> None:
+    def raise_if_any_write_failed(self) -> None:
         """Raise if an API write failed or was rejected, so that the key is retried with backoff."""
         if self.error is not None:
             raise self.error
@@ -311,7 +311,7 @@ async def send_api_writes(
         create
         for step in steps
         if isinstance(step, CreateStep)
-        for create in await _split_batch_creates(registry, step)
+        for create in await _split_bulk_create_if_needed(registry, step)
     ]
     updates_and_deletes = [step for step in steps if not isinstance(step, CreateStep)]
     independent = [step for step in creates if not step.depends_on]
@@ -323,7 +323,9 @@ async def send_api_writes(
     return result
 
 
-async def _split_batch_creates(registry: Registry, step: CreateStep[Any]) -> list[CreateStep[Any]]:
+async def _split_bulk_create_if_needed(
+    registry: Registry, step: CreateStep[Any]
+) -> list[CreateStep[Any]]:
     """Split a batch create into one request per object, if admission must see each of them."""
     if step.copies == 1 or await registry.can_create_in_bulk(step.kind, namespace_of(step.obj)):
         return [step]

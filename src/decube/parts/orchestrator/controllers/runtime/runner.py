@@ -212,7 +212,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         state.has_unknown_writes = result.error is not None
         if result.error is None and result.first_api_error is not None:
             state.last_rejection = result.first_api_error.message
-        result.raise_for_failure()
+        result.raise_if_any_write_failed()
 
         if state.last_rejection:
             state.last_rejection = ""

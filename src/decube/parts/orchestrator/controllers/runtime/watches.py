@@ -68,7 +68,9 @@ def map_to_all_objects_in_namespace(kind: ResourceKind) -> MapFunc:
     )
 
 
-def map_slice_to_service(endpoint_slice: CachedObject, _: CacheSnapshot) -> Iterable[ObjectKey]:
+def map_endpoint_slice_to_service(
+    endpoint_slice: CachedObject, _: CacheSnapshot
+) -> Iterable[ObjectKey]:
     """Map an EndpointSlice to the Service in its `kubernetes.io/service-name` label."""
     return ((endpoint_slice.namespace, endpoint_slice.labels.get(SERVICE_NAME, "")),)
 

@@ -25,7 +25,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_update,
     shortest_requeue_delay_s,
     warning_event,
-    with_events_to_record,
+    with_outcome_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
@@ -39,12 +39,12 @@ from decube.parts.orchestrator.controllers.stateful_set.pods import (
     pod_ordinal,
 )
 from decube.parts.orchestrator.controllers.workloads.adoption import (
-    owned_objects_and_adoption_steps,
+    plan_adoption_and_release,
     watch_orphans_for_adoption,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import (
     omit_empty_fields,
-    scale_int_or_percent,
+    resolve_int_or_percent,
 )
 from decube.parts.orchestrator.controllers.workloads.history import (
     RevisionHistory,
@@ -99,7 +99,7 @@ class StatefulSetController(Controller[StatefulSet]):
     @override
     def plan(self, stateful_set: StatefulSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         history = RevisionHistory(stateful_set, snapshot)
-        pods, steps = owned_objects_and_adoption_steps(stateful_set, PODS, snapshot)
+        pods, steps = plan_adoption_and_release(stateful_set, PODS, snapshot)
         rollout = _StatefulSetRolloutPlanner(stateful_set, pods, history, snapshot)
         if not is_terminating(stateful_set):
             steps += history.steps
@@ -193,7 +193,7 @@ class _StatefulSetRolloutPlanner:
             return []
         rolling_update, replicas = strategy.get("rollingUpdate") or {}, len(self._ordinals)
         limit = rolling_update.get("maxUnavailable", 1)
-        max_unavailable = max(1, scale_int_or_percent(limit, replicas, round_up=False))
+        max_unavailable = max(1, resolve_int_or_percent(limit, replicas, round_up=False))
         available = sum(
             self._is_pod_available(self._pods.get(ordinal)) for ordinal in self._ordinals
         )
@@ -238,7 +238,7 @@ class _StatefulSetRolloutPlanner:
     def _attach_events_to_pod_write(self, step: Step, verb: str) -> Step:
         """Attach the success and failure Events to a pod's write, like `recordPodEvent`."""
         action = f"{verb} Pod {{name}} in StatefulSet {name_of(self._stateful_set)}"
-        return with_events_to_record(
+        return with_outcome_events(
             step,
             on_success=EventToRecord(f"Successful{verb.title()}", f"{action} successful"),
             on_failure=warning_event(f"Failed{verb.title()}", f"{action} failed error: {{error}}"),

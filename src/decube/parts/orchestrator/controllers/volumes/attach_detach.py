@@ -22,9 +22,9 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.volumes.references import (
-    attached_volume_name,
     claim_names_of_pod,
     csi_driver_of_volume,
+    pv_name_of_attachment,
     scheduled_pods_using_claim,
 )
 from decube.parts.orchestrator.model.api import (
@@ -47,7 +47,7 @@ from decube.parts.orchestrator.model.pods import is_terminal
 from decube.parts.orchestrator.model.taints import is_out_of_service
 from decube.parts.orchestrator.model.volumes import (
     csi_driver_requires_attach,
-    unique_volume_name,
+    csi_volume_name_in_node_status,
     volume_attachment_name,
 )
 
@@ -61,11 +61,11 @@ _MULTI_NODE_ACCESS_MODES: Final = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 
 
 def _map_attachment_to_volume(attachment: CachedObject, _: CacheSnapshot) -> Iterator[ObjectKey]:
-    if name := attached_volume_name(attachment):
+    if name := pv_name_of_attachment(attachment):
         yield "", name
 
 
-def _map_claims_to_volumes(
+def _volume_keys_of_claims(
     keys: Iterable[ObjectKey], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     for key in keys:
@@ -75,12 +75,12 @@ def _map_claims_to_volumes(
 
 
 def _map_claim_to_volume(claim: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
-    return _map_claims_to_volumes([claim.key], snapshot)
+    return _volume_keys_of_claims([claim.key], snapshot)
 
 
 def _map_pod_to_volumes(pod: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
     claim_names = claim_names_of_pod(pod) if pod.node_name else ()
-    return _map_claims_to_volumes(((pod.namespace, name) for name in claim_names), snapshot)
+    return _volume_keys_of_claims(((pod.namespace, name) for name in claim_names), snapshot)
 
 
 def _map_node_to_attached_volumes(
@@ -125,13 +125,15 @@ class AttachDetachController(Controller[PersistentVolume]):
         attachments = [
             snapshot.decode_full_object(attachment)
             for attachment in snapshot.list_undecoded_objects(VOLUME_ATTACHMENTS)
-            if attached_volume_name(attachment) == name
+            if pv_name_of_attachment(attachment) == name
         ]
         for attachment in attachments:
             node_name = attachment["spec"]["nodeName"]
             if node_name in desired_nodes or is_terminating(attachment):
                 continue
-            if delay_s := _detach_delay_s(source, snapshot.get(NODES, "", node_name), snapshot.now):
+            if delay_s := _seconds_until_detach_allowed(
+                source, snapshot.get(NODES, "", node_name), snapshot.now
+            ):
                 plan.requeue_after_s = shortest_requeue_delay_s([plan.requeue_after_s, delay_s])
             else:
                 plan.steps.append(plan_delete(attachment))
@@ -166,12 +168,14 @@ def _node_names_using_volume(volume: PersistentVolume, snapshot: CacheSnapshot) 
     return {pod.node_name for pod in pods if not is_terminal(snapshot.decode_full_object(pod))}
 
 
-def _detach_delay_s(source: CSIPersistentVolumeSource, node: Node | None, now: datetime) -> float:
+def _seconds_until_detach_allowed(
+    source: CSIPersistentVolumeSource, node: Node | None, now: datetime
+) -> float:
     """Return how long to wait for a node to unmount a volume, or 0 if it can be detached now."""
     if node is None or is_out_of_service(node):
         return 0.0
     status = node.get("status", {})
-    unique_name = unique_volume_name(source["volumeHandle"], source["driver"])
+    unique_name = csi_volume_name_in_node_status(source["volumeHandle"], source["driver"])
     if unique_name not in status.get("volumesInUse", ()):
         return 0.0
     ready = find_condition(status.get("conditions"), "Ready")

@@ -106,9 +106,9 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         volume_name = claim["spec"].get("volumeName", "")
         volume = snapshot.get(PERSISTENT_VOLUMES, "", volume_name) if volume_name else None
         if BIND_COMPLETED in annotations_of(claim):
-            return _plan_bound_claim_sync(claim, volume)
+            return _plan_rebind_or_mark_claim_lost(claim, volume)
         if not volume_name:
-            return _plan_unbound_claim_sync(claim, snapshot)
+            return _plan_binding_or_provisioning(claim, snapshot)
         if volume is None:
             return ReconcilePlan()
         if "claimRef" in volume["spec"] and not _is_reserved_for_claim(volume, claim):
@@ -122,7 +122,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         return _plan_next_claim_binding_step(claim, volume)
 
 
-def _plan_unbound_claim_sync(
+def _plan_binding_or_provisioning(
     claim: PersistentVolumeClaim, snapshot: CacheSnapshot
 ) -> ReconcilePlan:
     """Plan binding a PVC without `volumeName` to the best PV, or report why it stays Pending."""
@@ -178,7 +178,7 @@ def _plan_provisioning_request(claim: PersistentVolumeClaim, provisioner: str) -
     return plan
 
 
-def _plan_bound_claim_sync(
+def _plan_rebind_or_mark_claim_lost(
     claim: PersistentVolumeClaim, volume: PersistentVolume | None
 ) -> ReconcilePlan:
     """Plan finishing the binding of a PVC annotated `bind-completed`, or marking it Lost."""

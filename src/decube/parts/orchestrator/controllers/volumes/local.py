@@ -41,7 +41,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     NODE_LABEL,
     VolumeDirectoryState,
     is_local_volume,
-    is_volume_deletion_requested,
+    is_volume_data_deletion_requested,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
     node_name_of_volume,
@@ -143,7 +143,7 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
         plan = ReconcilePlan()
         if _with_node_label_and_cleanup_finalizer(volume) != volume:
             plan.steps.append(plan_update(volume, _with_node_label_and_cleanup_finalizer))
-        if is_volume_deletion_requested(volume):
+        if is_volume_data_deletion_requested(volume):
             plan.requeue_after_s = _NODE_POLL_S
         elif should_delete_volume(volume, LOCAL_PROVISIONER):
             plan.events.append(_VOLUME_KEPT)
@@ -155,7 +155,7 @@ def _can_delete_volume_object(volume: PersistentVolume, snapshot: CacheSnapshot)
     state = volume_directory_state(volume)
     if is_terminating(volume) and not has_finalizer(volume, FINALIZER):
         return False  # already released by this controller
-    if is_volume_deletion_requested(volume):
+    if is_volume_data_deletion_requested(volume):
         is_node_deleted = snapshot.get(NODES, "", node_name_of_volume(volume)) is None
         settled_states = (
             VolumeDirectoryState.PENDING,

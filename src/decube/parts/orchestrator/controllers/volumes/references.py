@@ -132,6 +132,6 @@ def csi_driver_of_volume(volume: CachedObject[PersistentVolume]) -> str:
     return volume.decode_selected_fields(_STORAGE_OBJECT).spec.csi.driver
 
 
-def attached_volume_name(attachment: CachedObject[VolumeAttachment]) -> str:
+def pv_name_of_attachment(attachment: CachedObject[VolumeAttachment]) -> str:
     """Return `spec.source.persistentVolumeName` of a VolumeAttachment, or ""."""
     return attachment.decode_selected_fields(_STORAGE_OBJECT).spec.source.persistent_volume_name

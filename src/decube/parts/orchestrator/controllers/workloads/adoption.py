@@ -38,7 +38,7 @@ from decube.parts.orchestrator.model.metadata import (
     with_finalizer,
     with_metadata,
     without_finalizer,
-    without_owner_uids,
+    without_owner_references_to,
 )
 from decube.parts.orchestrator.model.pods import has_no_containers
 
@@ -85,7 +85,7 @@ def watch_orphans_for_adoption(
     return Watch(kind, owners_selecting_orphan)
 
 
-def owned_objects_and_adoption_steps(
+def plan_adoption_and_release(
     owner: DaemonSet | Deployment | Job | ReplicaSet | StatefulSet,
     kind: ResourceKind[AnyObjectT],
     snapshot: CacheSnapshot,
@@ -142,5 +142,7 @@ def _plan_orphan_adoption(
 def _plan_controller_reference_removal(obj: AnyObjectT, owner: AnyObject, finalizer: str) -> Step:
     return plan_update(
         obj,
-        lambda current: without_finalizer(without_owner_uids(current, {uid_of(owner)}), finalizer),
+        lambda current: without_finalizer(
+            without_owner_references_to(current, {uid_of(owner)}), finalizer
+        ),
     )

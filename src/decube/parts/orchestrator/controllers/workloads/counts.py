@@ -8,7 +8,7 @@ from typing import TypeVar, cast
 _StatusT = TypeVar("_StatusT", bound=Mapping[str, object])
 
 
-def scale_int_or_percent(value: int | str | None, total: int, *, round_up: bool) -> int:
+def resolve_int_or_percent(value: int | str | None, total: int, *, round_up: bool) -> int:
     """Resolve a count or a percentage of `total`, like `intstr.GetScaledValueFromIntOrPercent`.
 
     `25%` of 10 is 2, or 3 with `round_up`. None is 0.

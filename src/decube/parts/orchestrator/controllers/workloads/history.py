@@ -19,7 +19,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_update,
 )
 from decube.parts.orchestrator.controllers.workloads.adoption import (
-    owned_objects_and_adoption_steps,
+    plan_adoption_and_release,
 )
 from decube.parts.orchestrator.model.api import (
     ControllerRevision,
@@ -58,9 +58,7 @@ class RevisionHistory:
     """
 
     def __init__(self, owner: DaemonSet | StatefulSet, snapshot: CacheSnapshot) -> None:
-        revisions, self.steps = owned_objects_and_adoption_steps(
-            owner, CONTROLLER_REVISIONS, snapshot
-        )
+        revisions, self.steps = plan_adoption_and_release(owner, CONTROLLER_REVISIONS, snapshot)
         revisions.sort(key=_revision_number)
         patch = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
         matching = [revision for revision in revisions if revision.get("data") == patch]
@@ -110,7 +108,7 @@ def controller_revision_hash_label(obj: ControllerRevision | Pod) -> str:
     return labels_of(obj).get(REVISION_HASH_LABEL, "")
 
 
-def template_hash(template: PodTemplateSpec, collision_count: int) -> str:
+def pod_template_hash(template: PodTemplateSpec, collision_count: int) -> str:
     """Return a short hash of a pod template for names and labels, in place of `ComputeHash`."""
     encoded = _SORTED_ENCODER.encode([template, collision_count or 0])
     digits = f"{int.from_bytes(hashlib.sha256(encoded).digest()[:4])}"
@@ -131,7 +129,7 @@ def _new_controller_revision(
     owner: DaemonSet | StatefulSet, patch: object, number: int, collision_count: int
 ) -> ControllerRevision:
     template = owner["spec"]["template"]
-    revision_hash = template_hash(template, collision_count)
+    revision_hash = pod_template_hash(template, collision_count)
     labels = template.get("metadata", {}).get("labels", {})
     return {
         "metadata": {

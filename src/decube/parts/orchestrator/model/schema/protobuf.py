@@ -17,8 +17,8 @@ import msgspec
 from decube.kit.documents.json_reader import check_limits, decode_json
 from decube.kit.documents.limits import TooDeep
 from decube.parts.orchestrator.model.schema.types import (
+    direct_fields_of_struct,
     go_struct_name_of_kind,
-    struct_fields_without_inlining,
 )
 
 if TYPE_CHECKING:
@@ -91,9 +91,7 @@ def _read_varint(content: bytes, offset: int) -> tuple[int, int]:
 @cache
 def _message_decoder(name: str) -> Callable[[bytes], dict[str, Any]]:
     """Return a function that decodes the protobuf message of a Kubernetes API struct."""
-    by_number = {
-        field.number: (key, field) for key, field in struct_fields_without_inlining(name).items()
-    }
+    by_number = {field.number: (key, field) for key, field in direct_fields_of_struct(name).items()}
 
     def decode_message(content: bytes) -> dict[str, Any]:
         result: dict[str, Any] = {}

@@ -70,7 +70,7 @@ def is_atomic_struct(struct: str) -> bool:
 
 
 @cache
-def struct_fields_without_inlining(struct: str) -> dict[str, GoStructField]:
+def direct_fields_of_struct(struct: str) -> dict[str, GoStructField]:
     """Return a struct's direct fields, with inlined structs unexpanded. Raises `KeyError`."""
     return msgspec.json.decode(
         _load_api_type_catalog().types[struct], type=dict[str, GoStructField]
@@ -81,6 +81,6 @@ def struct_fields_without_inlining(struct: str) -> dict[str, GoStructField]:
 def json_fields_of_struct(struct: str) -> dict[str, GoStructField]:
     """Return a struct's JSON fields in order, with inlined structs expanded. Raises `KeyError`."""
     fields: dict[str, GoStructField] = {}
-    for name, field in struct_fields_without_inlining(struct).items():
+    for name, field in direct_fields_of_struct(struct).items():
         fields |= json_fields_of_struct(field.type) if name.startswith("<") else {name: field}
     return fields

@@ -35,9 +35,9 @@ from decube.parts.orchestrator.registry.admission.plugins.default_classes import
     set_default_storage_class,
 )
 from decube.parts.orchestrator.registry.admission.plugins.limit_ranger import (
+    enforce_limit_ranges_on_pod,
+    enforce_limit_ranges_on_pvc,
     set_default_container_resources,
-    validate_claim_limits,
-    validate_pod_limits,
 )
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
     admit_node_restriction,
@@ -127,10 +127,10 @@ _CREATE_PLUGINS: Final[Mapping[str, tuple[tuple[AdmissionPluginName, Plugin], ..
         ("ServiceAccount", admit_service_account),
         ("Priority", admit_priority),
         ("RuntimeClass", admit_runtime_class),
-        ("LimitRanger", validate_pod_limits),
+        ("LimitRanger", enforce_limit_ranges_on_pod),
     ),
     "persistentvolumeclaims": (
-        ("LimitRanger", validate_claim_limits),
+        ("LimitRanger", enforce_limit_ranges_on_pvc),
         ("DefaultStorageClass", set_default_storage_class),
         ("StorageObjectInUseProtection", add_pvc_protection_finalizer),
     ),
@@ -178,7 +178,7 @@ class _PolicyAndWebhookChain:
 
     async def mutate(self, attributes: AdmissionAttributes) -> None:
         """Run the mutating policies and webhooks, and reinvoke them if the object changed."""
-        exposed = _attributes_with_scale_objects(attributes)
+        exposed = _convert_attributes_to_scale(attributes)
         plugins: dict[AdmissionPluginName, MutatingAdmissionPlugin] = {
             "MutatingAdmissionPolicy": self._mutating_policies,
             "MutatingAdmissionWebhook": self._webhooks,
@@ -201,7 +201,7 @@ class _PolicyAndWebhookChain:
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run the validating policies and webhooks."""
-        exposed = _attributes_with_scale_objects(attributes)
+        exposed = _convert_attributes_to_scale(attributes)
         if "ValidatingAdmissionPolicy" not in self._disabled:
             await self._validating_policies.validate(exposed)
         if "ValidatingAdmissionWebhook" not in self._disabled:
@@ -228,9 +228,7 @@ class AdmissionChain:
         kind, user = attributes.kind, attributes.options.user
         if attributes.operation == "CREATE":
             await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
-        elif "LimitRanger" not in self._disabled and (
-            pod := _pod_if_resize_changes_spec(attributes)
-        ):
+        elif "LimitRanger" not in self._disabled and (pod := _get_resized_pod(attributes)):
             await set_default_container_resources(pod, self._listers)
         if self._dynamic is not None and await self._dynamic.may_match_write(kind, user):
             await self._dynamic.mutate(attributes)
@@ -247,9 +245,9 @@ class AdmissionChain:
             await validate_pod_certificate_request(attributes, self._listers)
         if attributes.options.authorize_grant is not None and attributes.new is not None:
             await attributes.options.authorize_grant(attributes.new, attributes.old)
-        if pod := _pod_if_resize_changes_spec(attributes):
+        if pod := _get_resized_pod(attributes):
             if "LimitRanger" not in self._disabled:
-                await validate_pod_limits(pod, self._listers)
+                await enforce_limit_ranges_on_pod(pod, self._listers)
             if "PodResizeValidator" not in self._disabled:
                 await validate_resize_fits_node(pod, self._listers)
         if "PersistentVolumeClaimResize" not in self._disabled:
@@ -265,7 +263,7 @@ class AdmissionChain:
             await self._dynamic.validate(attributes)
 
 
-def _pod_if_resize_changes_spec(attributes: AdmissionAttributes) -> Pod | None:
+def _get_resized_pod(attributes: AdmissionAttributes) -> Pod | None:
     """Return the new pod of a request to `pods/resize`, unless its spec is unchanged."""
     new, old = attributes.new, attributes.old
     if attributes.options.subresource != RESIZE_SUBRESOURCE or new is None or old is None:
@@ -297,7 +295,7 @@ async def _run_built_in_plugins_on_create(
             await plugin(attributes.new or {}, listers)
 
 
-def _attributes_with_scale_objects(attributes: AdmissionAttributes) -> AdmissionAttributes:
+def _convert_attributes_to_scale(attributes: AdmissionAttributes) -> AdmissionAttributes:
     """Return an admission request with its objects converted to Scale if it is for `/scale`."""
     if attributes.options.subresource != _SCALE or attributes.new is None or attributes.old is None:
         return attributes

@@ -79,7 +79,9 @@ class ObjectLister:
         )
         return next(matches, None)
 
-    async def get_key_value(self, kind: ResourceKind, namespace: str, name: str) -> KeyValue | None:
+    async def get_storage_entry(
+        self, kind: ResourceKind, namespace: str, name: str
+    ) -> KeyValue | None:
         """Return an object as stored, from the cache or store, or None. Raises `StatusError`."""
         key = kind.key(namespace, name)
         entry = self._watch_caches.for_kind(kind).cache.get(key)
@@ -88,14 +90,14 @@ class ObjectLister:
         result = await self._store.range(RangeRequest(range=KeyRange(key)))
         return require_readable_object(kind, result.kvs[0]) if result.kvs else None
 
-    async def get_key_value_after_own_writes(
+    async def get_storage_entry_after_own_writes(
         self, kind: ResourceKind, namespace: str, name: str
     ) -> KeyValue | None:
         """Return an object as stored, once the cache contains this server's own writes."""
         cache = self._watch_caches.for_kind(kind).cache
         if not self._cache_has_own_writes(kind, cache):
             await self._wait_for_own_writes(kind, cache)
-        return await self.get_key_value(kind, namespace, name)
+        return await self.get_storage_entry(kind, namespace, name)
 
     async def list_in_namespace_with_limit(
         self, kind: ResourceKind[ObjectT], namespace: str, count_max: int
@@ -111,11 +113,11 @@ class ObjectLister:
         self, kind: ResourceKind[ObjectT], namespace: str, name: str, *, wait_s: float = 0.0
     ) -> ObjectT | None:
         """Return an object by name, waiting up to `wait_s` for it to exist; None if missing."""
-        row = await self.get_key_value(kind, namespace, name)
+        row = await self.get_storage_entry(kind, namespace, name)
         while row is None and wait_s > 0:
             await self._clock.sleep(_POLL_INTERVAL_S)
             wait_s -= _POLL_INTERVAL_S
-            row = await self.get_key_value(kind, namespace, name)
+            row = await self.get_storage_entry(kind, namespace, name)
         if row is None:
             return None
         (row,) = await convert_stored_objects(kind, [row], self.converter)

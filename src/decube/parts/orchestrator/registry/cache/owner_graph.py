@@ -160,7 +160,7 @@ class OwnerGraph:
             await cache.wait_until_loaded()
             await cache.wait_until(revision)
 
-    def is_kind_of_key_served(self, key: bytes) -> bool:
+    def belongs_to_served_kind(self, key: bytes) -> bool:
         """Return whether a storage key belongs to a kind that is currently served."""
         return self._find_kind_of_key(key) is not None
 
@@ -185,7 +185,7 @@ class OwnerGraph:
         """Yield the objects whose `ownerReferences` contain a uid."""
         for cache in self.caches:
             for entry in cache.select("owner", uid):
-                if self.is_kind_of_key_served(entry.row.key):
+                if self.belongs_to_served_kind(entry.row.key):
                     yield entry
         yield from self.aggregated.select("owner", uid)
 
@@ -209,14 +209,14 @@ class OwnerGraph:
         """Yield the storage keys of undecodable objects; none while the graph is not running."""
         for cache in self.caches if self._is_running else ():
             for entry in cache.select(_UNREADABLE_INDEX, ""):
-                if self.is_kind_of_key_served(entry.row.key):
+                if self.belongs_to_served_kind(entry.row.key):
                     yield entry.row.key
 
     def objects_in_namespace(self, namespace: str) -> Iterator[Entry[GraphNode]]:
         """Yield the objects of all stored kinds in a namespace."""
         for cache in self.caches:
             for entry in cache.select("namespace", namespace):
-                if self.is_kind_of_key_served(entry.row.key):
+                if self.belongs_to_served_kind(entry.row.key):
                     yield entry
 
     def objects_of_resource(self, group: str, resource: str) -> Iterator[Entry[GraphNode]]:

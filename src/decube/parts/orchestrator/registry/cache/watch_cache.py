@@ -141,7 +141,7 @@ class CacheWatcher:
         events = self._buffer
         if self._replay_after is not None:
             try:
-                events, next_revision = self._watch_cache.event_batch_and_next_revision(
+                events, next_revision = self._watch_cache.read_event_history_page(
                     self._replay_after, self._scope
                 )
             except Compacted:
@@ -234,7 +234,7 @@ class WatchCache:
     ) -> CacheWatcher:
         """Start a watch after a revision; `unsubscribe` ends it. Raises a 410 `StatusError`."""
         await self._synced.wait()
-        scope = _narrowest_watcher_index_key(namespace, selection)
+        scope = _index_key_for_watcher(namespace, selection)
         subscription = CacheWatcher(self, scope, revision)
         try:
             if self.cache.changes_between(Revision(revision), self.revision):
@@ -245,7 +245,7 @@ class WatchCache:
         self._subscriptions.setdefault(scope, set()).add(subscription)
         return subscription
 
-    def event_batch_and_next_revision(
+    def read_event_history_page(
         self, revision: int, scope: Scope
     ) -> tuple[list[WatchEvent], int | None]:
         """Return a batch of past events, and the revision to continue after. Raises `Compacted`."""
@@ -272,14 +272,14 @@ class WatchCache:
         self, namespace: str, selection: SelectionPredicate, subscription: CacheWatcher
     ) -> None:
         """Stop sending events to a watch."""
-        scope = _narrowest_watcher_index_key(namespace, selection)
+        scope = _index_key_for_watcher(namespace, selection)
         group = self._subscriptions.get(scope, set())
         group.discard(subscription)
         if not group:
             self._subscriptions.pop(scope, None)
 
 
-def _narrowest_watcher_index_key(namespace: str, selection: SelectionPredicate) -> Scope:
+def _index_key_for_watcher(namespace: str, selection: SelectionPredicate) -> Scope:
     """Return the object name, node or namespace under which a watch is indexed for dispatch."""
     if name := selection.exact_match_value_of_field("metadata.name"):
         scope = namespace or selection.exact_match_value_of_field("metadata.namespace")

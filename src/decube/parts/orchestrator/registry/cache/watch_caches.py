@@ -52,7 +52,7 @@ class WatchCacheManager:
         return {
             key: self.owner_graph.kind_of_storage_key(key)
             for key in keys
-            if self.owner_graph.is_kind_of_key_served(key)
+            if self.owner_graph.belongs_to_served_kind(key)
         }
 
     async def wait_until_synced(self, kind: ResourceKind) -> None:

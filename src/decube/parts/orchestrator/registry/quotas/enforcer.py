@@ -28,7 +28,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     pod_limits,
     pod_requests,
-    positive_resource_differences,
+    subtract_resources_keep_positive,
 )
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.quotas.evaluator import (
@@ -111,7 +111,7 @@ class QuotaEnforcer:
         increase = (
             usage
             if old is None
-            else positive_resource_differences(usage, quota_usage_of_object(kind, old, now))
+            else subtract_resources_keep_positive(usage, quota_usage_of_object(kind, old, now))
         )
         changed: list[ResourceQuota] = []
         for quota in quotas:
@@ -119,9 +119,7 @@ class QuotaEnforcer:
                 continue
             was_counted = old is not None and matches_scopes(quota, kind, old)
             needed = increase if was_counted else usage
-            if needed and (
-                used := _new_quota_usage_or_raise_if_exceeded(quota, kind, item, needed)
-            ):
+            if needed and (used := _check_quota_and_add_usage(quota, kind, item, needed)):
                 changed.append(
                     {**quota, "status": {**quota["status"], "used": format_resources(used)}}
                 )
@@ -149,7 +147,7 @@ def _pod_fields_affecting_quota(spec: PodSpec) -> tuple[ResourceList, ResourceLi
     return requests, limits, "activeDeadlineSeconds" in spec
 
 
-def _new_quota_usage_or_raise_if_exceeded(
+def _check_quota_and_add_usage(
     quota: ResourceQuota, kind: ResourceKind, item: Object, usage: ResourceList
 ) -> ResourceList | None:
     """Return a quota's `status.used` plus an object's usage, or None if that changes nothing.

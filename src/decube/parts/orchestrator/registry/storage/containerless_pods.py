@@ -38,7 +38,7 @@ def fill_containerless_pod_defaults(pod: Object) -> None:
     metadata.setdefault("uid", "")
     metadata.setdefault("creationTimestamp", None)
     status = pod.setdefault("status", {})
-    status["phase"] = _kubernetes_pod_phase(status)
+    status["phase"] = _pod_phase_or_unknown(status)
 
 
 def encode_containerless_pod(record: Object, old_value: bytes, now: str) -> bytes:
@@ -51,14 +51,14 @@ def encode_containerless_pod(record: Object, old_value: bytes, now: str) -> byte
         metadata[_UPDATE_TIMESTAMP] = updated
     spec.pop("containers", None)
     old_status = old.get("status", {})
-    if status.get("phase") == _kubernetes_pod_phase(old_status):
+    if status.get("phase") == _pod_phase_or_unknown(old_status):
         status.pop("phase")
         if "phase" in old_status:
             status["phase"] = old_status["phase"]
     return msgspec.json.encode({"metadata": metadata, "spec": spec, "status": status})
 
 
-def _kubernetes_pod_phase(status: dict[str, Any]) -> str:
+def _pod_phase_or_unknown(status: dict[str, Any]) -> str:
     phase = status.get("phase")
     return phase if phase in PHASES else "Unknown"
 

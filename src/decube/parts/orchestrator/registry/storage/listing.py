@@ -114,7 +114,7 @@ class ListIterator:
         selection, limit = self._query.selection, self._query.limit
         rows = []
         for index, row in enumerate(result.kvs):
-            if not self._is_readable_else_record_skip(row):
+            if not self._check_readable_and_record_error(row):
                 continue
             if selection.matches_everything or selection.matches(row, decode_indexed_fields(row)):
                 rows.append(row)
@@ -133,14 +133,14 @@ class ListIterator:
             self._keys = KeyRange(result.kvs[-1].key + b"\0", self._keys.end)
         return rows
 
-    def skip_reasons_by_storage_key(self) -> dict[bytes, str]:
+    def unreadable_object_reasons(self) -> dict[bytes, str]:
         """Return the undecodable objects that this LIST skipped, or will skip on later pages."""
         cached = {} if self._cache is None or self.is_complete else self._cache.unreadable
         start, end = self._keys.key, self._keys.end
         following = {key: reason for key, reason in cached.items() if start <= key < end}
         return self.unreadable | following
 
-    def _is_readable_else_record_skip(self, row: KeyValue) -> bool:
+    def _check_readable_and_record_error(self, row: KeyValue) -> bool:
         entry = None if self._cache is None else self._cache.get(row.key)
         if entry is not None and entry.row.mod_revision == row.mod_revision:
             return True

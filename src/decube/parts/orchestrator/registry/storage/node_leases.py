@@ -62,7 +62,7 @@ class NodeLeaseStore(DelegatingStore):
         self._is_leader = is_leader
         self._heartbeats: dict[bytes, _InMemoryLeaseRenewal] = {}
 
-    def last_node_lease_renewal_s(self, node: str) -> float:
+    def last_node_heartbeat_time_s(self, node: str) -> float:
         """Return the monotonic time of a node's last in-memory renewal, 0 if it has none."""
         heartbeat = self._heartbeats.get(_KEY_PREFIX + node.encode())
         return 0.0 if heartbeat is None else heartbeat.last_s

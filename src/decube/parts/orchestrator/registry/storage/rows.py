@@ -133,7 +133,7 @@ def decode_stored_object(
     return cast("ObjectT", item)
 
 
-def with_default_status(kind: ResourceKind, item: Object) -> Object:
+def with_crd_status_defaults(kind: ResourceKind, item: Object) -> Object:
     """Return a new object as reads return it: a create drops the `status` of a custom resource."""
     if kind.custom is None or "status" in item:
         return item
@@ -150,16 +150,16 @@ def _has_schema_defaults(kind: ResourceKind) -> bool:
     )
 
 
-async def read_key_value_or_raise(
+async def read_stored_object(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
     """Read an object's key-value pair. Raises `StatusError` if it is missing or undecodable."""
     return require_readable_object(
-        kind, await read_unvalidated_key_value_or_raise(store, kind, namespace, name)
+        kind, await read_stored_object_unchecked(store, kind, namespace, name)
     )
 
 
-async def read_unvalidated_key_value_or_raise(
+async def read_stored_object_unchecked(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
     """Read an object's key-value pair, even if undecodable. Raises `StatusError` if missing."""

@@ -81,7 +81,7 @@ class NamespaceLifecycle:
         self._store = store
         self._active_revisions: dict[str, int] = {}
 
-    async def txn_condition_namespace_is_active(
+    async def active_namespace_preconditions(
         self, kind: ResourceKind, metadata: dict[str, Any]
     ) -> tuple[Compare, ...]:
         """Return the transaction condition that the object's namespace is unchanged and active.

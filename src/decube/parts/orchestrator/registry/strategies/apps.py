@@ -28,7 +28,7 @@ from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.claims import validate_claim_spec
 from decube.parts.orchestrator.validation.pod_specs import set_pod_spec_defaults
 from decube.parts.orchestrator.validation.values import (
-    unscaled_int_or_percent,
+    int_or_percent_value,
     validate_at_most_100_percent,
     validate_format,
     validate_int_or_percent,
@@ -132,7 +132,7 @@ def _validate_deployment_strategy(
         surge, unavailable = rolling["maxSurge"], rolling["maxUnavailable"]
         validate_int_or_percent(unavailable, f"{field_path}.maxUnavailable", errors)
         validate_int_or_percent(surge, f"{field_path}.maxSurge", errors)
-        if not unscaled_int_or_percent(surge) and not unscaled_int_or_percent(unavailable):
+        if not int_or_percent_value(surge) and not int_or_percent_value(unavailable):
             detail = "may not be 0 when `maxSurge` is 0"
             errors.invalid(f"{field_path}.maxUnavailable", unavailable, detail)
         validate_at_most_100_percent(unavailable, f"{field_path}.maxUnavailable", errors)
@@ -194,10 +194,10 @@ def _validate_daemon_set_update_strategy(
         for validate in (validate_int_or_percent, validate_at_most_100_percent):
             validate(unavailable, f"{field_path}.maxUnavailable", errors)
             validate(surge, f"{field_path}.maxSurge", errors)
-        if unscaled_int_or_percent(unavailable) and unscaled_int_or_percent(surge):
+        if int_or_percent_value(unavailable) and int_or_percent_value(surge):
             detail = "may not be set when maxUnavailable is non-zero"
             errors.invalid(f"{field_path}.maxSurge", surge, detail)
-        elif not unscaled_int_or_percent(unavailable) and not unscaled_int_or_percent(surge):
+        elif not int_or_percent_value(unavailable) and not int_or_percent_value(surge):
             errors.required(f"{field_path}.maxUnavailable", "cannot be 0 when maxSurge is 0")
 
 
@@ -322,6 +322,6 @@ def _validate_stateful_set_update_strategy(
         validate_non_negative(rolling, ("partition",), field_path, errors)
         unavailable = rolling["maxUnavailable"]
         validate_int_or_percent(unavailable, f"{field_path}.maxUnavailable", errors)
-        if not unscaled_int_or_percent(unavailable):
+        if not int_or_percent_value(unavailable):
             errors.invalid(f"{field_path}.maxUnavailable", unavailable, "cannot be 0")
         validate_at_most_100_percent(unavailable, f"{field_path}.maxUnavailable", errors)

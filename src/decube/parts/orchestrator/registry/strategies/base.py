@@ -94,7 +94,7 @@ class Strategy(Generic[ObjectT]):
     def record_transition_times(self, obj: ObjectT, old: ObjectT, now: str, /) -> None:
         """Set the server-managed transition timestamps in an updated status, if it has any."""
 
-    def apply_cluster_networks(
+    def init_ip_families(
         self, _obj: ObjectT, _old: ObjectT | None, _networks: ClusterNetworks, /
     ) -> FieldErrorList:
         """Set the fields of a prepared object that depend on the cluster's networks.

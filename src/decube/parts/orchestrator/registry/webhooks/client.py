@@ -20,7 +20,7 @@ from decube.kit.crypto.trust import client_context
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     ResolvedEndpoint,
-    ServiceBackend,
+    ServiceResolverDependencies,
     resolve_host,
     resolve_service,
 )
@@ -64,7 +64,7 @@ async def post_review_to_webhook(
     config: WebhookClientConfig, review: Object, timeout_s: int, pool: WebhookConnectionPool
 ) -> bytes:
     """POST an AdmissionReview or ConversionReview; return the response. Raises `WebhookFailed`."""
-    target = await _resolve_webhook_address(config, pool.backend)
+    target = await _resolve_webhook_target(config, pool.backend)
     url = f"{target.url}?timeout={timeout_s}s"
     context = _tls_context(config.get("caBundle") or "")
     address, port, _ = target.endpoint
@@ -105,8 +105,8 @@ def _http_error_message(response: Response) -> str:
     return f'an error on the server ("{body}") has prevented the request from succeeding'
 
 
-async def _resolve_webhook_address(
-    config: WebhookClientConfig, listers: ServiceBackend
+async def _resolve_webhook_target(
+    config: WebhookClientConfig, listers: ServiceResolverDependencies
 ) -> WebhookTarget:
     """Resolve the `url` or `service` of a `clientConfig`. Raises `WebhookFailed`."""
     url = config.get("url", "")

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.client.http_client import Request, Response
     from decube.parts.orchestrator.registry.webhooks.service_resolver import (
         ResolvedEndpoint,
-        ServiceBackend,
+        ServiceResolverDependencies,
     )
 
 _IDLE_CONNECTIONS_MAX: Final = 64
@@ -46,7 +46,7 @@ class _PooledConnection(NamedTuple):
 class WebhookConnectionPool:
     """Sends requests to webhooks over pooled connections, which are reused only during `run`."""
 
-    def __init__(self, backend: ServiceBackend) -> None:
+    def __init__(self, backend: ServiceResolverDependencies) -> None:
         self.backend = backend
         self._idle: list[_PooledConnection] = []
         self._has_idle = asyncio.Event()

@@ -48,7 +48,7 @@ class PodTunnelDialer(Protocol):
         ...
 
 
-class ServiceBackend(Protocol):
+class ServiceResolverDependencies(Protocol):
     """Provides the cached objects and pod tunnels needed to reach a Service."""
 
     tunnels: PodTunnelDialer | None
@@ -73,7 +73,7 @@ class ResolvedEndpoint(NamedTuple):
 
 
 async def resolve_service(
-    listers: ServiceBackend, namespace: str, name: str, port: int
+    listers: ServiceResolverDependencies, namespace: str, name: str, port: int
 ) -> ResolvedEndpoint:
     """Pick a random ready endpoint of a Service's port. Raises `Unavailable`."""
     service = await listers.get_from_cache_or_store(SERVICES, namespace, name)
@@ -99,7 +99,7 @@ async def resolve_service(
     if node is not None and is_simulated(node):
         message = f'service "{name}" leads to a simulated pod, to which this server sends nothing'
         raise Unavailable(message)
-    address = first_allowed_ip(endpoint["addresses"][:1], allows_loopback=False)
+    address = first_allowed_destination_ip(endpoint["addresses"][:1], allows_loopback=False)
     return ResolvedEndpoint(address, target_port, pod)
 
 
@@ -110,11 +110,13 @@ async def resolve_host(name: str, port: int, *, allows_loopback: bool) -> Resolv
     except OSError as error:
         raise Unavailable(f"lookup {name}: {system_reason(error)}") from error
     addresses = (str(info[4][0]) for info in infos)
-    return ResolvedEndpoint(first_allowed_ip(addresses, allows_loopback=allows_loopback), port)
+    return ResolvedEndpoint(
+        first_allowed_destination_ip(addresses, allows_loopback=allows_loopback), port
+    )
 
 
 def open_tunnel_to_endpoint(
-    listers: ServiceBackend, endpoint: ResolvedEndpoint
+    listers: ServiceResolverDependencies, endpoint: ResolvedEndpoint
 ) -> AbstractAsyncContextManager[socket.socket | None]:
     """Open a tunnel to an endpoint's pod via its node agent; yield None to connect directly."""
     if endpoint.pod is None or listers.tunnels is None:
@@ -122,7 +124,7 @@ def open_tunnel_to_endpoint(
     return listers.tunnels.open(endpoint.pod, endpoint.port)
 
 
-def first_allowed_ip(addresses: Iterable[str], *, allows_loopback: bool) -> str:
+def first_allowed_destination_ip(addresses: Iterable[str], *, allows_loopback: bool) -> str:
     """Return the first IP address to which this server may connect. Raises `Unavailable`."""
     rejections = []
     for address in addresses:
@@ -140,7 +142,7 @@ def name_of_service_port(service: Service, port: int) -> str | None:
 
 
 async def _target_pod_of_endpoint(
-    endpoint: Endpoint, namespace: str, listers: ServiceBackend
+    endpoint: Endpoint, namespace: str, listers: ServiceResolverDependencies
 ) -> Pod | None:
     """Return the pod in an endpoint's `targetRef`, if it really has the endpoint's address."""
     reference = endpoint.get("targetRef") or {}

@@ -41,7 +41,7 @@ class AssignedPod(NamedTuple):
 
 
 @dataclass(slots=True)
-class StorageObjectCache:
+class VolumeBindingCache:
     """The cached volumes, claims and storage classes. `version` rises with every change."""
 
     claims: dict[ObjectKey, structs.PersistentVolumeClaim] = field(default_factory=dict)
@@ -60,7 +60,7 @@ class SchedulerCache:
 
     def __init__(self) -> None:
         self.nodes = NodeTable()
-        self.storage = StorageObjectCache()
+        self.storage = VolumeBindingCache()
         self.disruption_budgets: dict[ObjectKey, structs.PodDisruptionBudget] = {}
         self.pods: dict[ObjectKey, AssignedPod] = {}
         self.pods_by_node: dict[str, dict[ObjectKey, AssignedPod]] = {}
@@ -109,7 +109,7 @@ class SchedulerCache:
         return any(count and lower < priority for lower, count in self._pods_by_priority.items())
 
     @contextmanager
-    def preserve_change_counters(self) -> Iterator[None]:
+    def ignore_simulated_pod_changes(self) -> Iterator[None]:
         """Let preemption remove pods and add them back without this counting as a cache change."""
         versions = self.removals, self.pods_version
         try:

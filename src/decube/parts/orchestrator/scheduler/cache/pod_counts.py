@@ -58,7 +58,7 @@ class MatchingPodCounter:
         rows[row] += delta
         if not rows[row]:
             del rows[row]
-        for counts in self._counts_for_selectors_matching_pod(pod):
+        for counts in self._pod_counts_of_matching_selectors(pod):
             counts[row] += delta
         for term in _pod_affinity_terms(pod):
             if term not in self._by_term:
@@ -83,7 +83,7 @@ class MatchingPodCounter:
             self._selector_counts_of.clear()
         return counts
 
-    def affinity_term_counts_matching_pod(
+    def affinity_terms_selecting_pod(
         self, pod: PodInfo
     ) -> list[tuple[ExistingPodAffinityTerm, NodeValues]]:
         """Return existing pods' affinity terms that select a pod, with their counts per node."""
@@ -101,7 +101,7 @@ class MatchingPodCounter:
         """Return whether a pod matches all the selectors."""
         return all(selector.matches(pod, self.namespace_labels) for selector in selectors)
 
-    def _counts_for_selectors_matching_pod(self, pod: PodInfo) -> list[NodeValues]:
+    def _pod_counts_of_matching_selectors(self, pod: PodInfo) -> list[NodeValues]:
         """Return the per-node pod counts of each cached label selector that matches a pod."""
         arrays = self._selector_counts_of.get(pod)
         if arrays is None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import numpy as np
 
 from decube.parts.orchestrator.model.node_affinity import (
-    NodeTermMatcher,
+    NodeSelectorTermMatcher,
     RequiredNodeAffinityMatcher,
 )
 from decube.parts.orchestrator.scheduler.plugins.interface import (
@@ -58,12 +58,12 @@ class NodeAffinityPlugin:
     def _sum_preferred_affinity_weights(self, pod: PodInfo) -> NodeValues:
         weights = np.zeros(self._nodes.node_array_length, np.int64)
         for term in _preferred_affinity_terms(pod) or ():
-            matcher = NodeTermMatcher(term.get("preference", {}))
+            matcher = NodeSelectorTermMatcher(term.get("preference", {}))
             weights += term.get("weight", 0) * self._nodes_matching_affinity(matcher)
         return weights
 
     def _nodes_matching_affinity(
-        self, matcher: RequiredNodeAffinityMatcher | NodeTermMatcher
+        self, matcher: RequiredNodeAffinityMatcher | NodeSelectorTermMatcher
     ) -> NodeMask:
         return self._nodes.mask_of_matching_nodes(
             lambda node: matcher.matches(node.metadata.name, node.metadata.labels)

@@ -65,7 +65,7 @@ class InterPodAffinityPlugin:
     def filter_existing_anti_affinity(self, pod: PodInfo) -> Rejections:
         """Reject the nodes where the pod would violate an existing pod's required anti-affinity."""
         rejected = self._nodes.new_node_mask(value=False)
-        for existing, counts in self._pod_counts.affinity_term_counts_matching_pod(pod):
+        for existing, counts in self._pod_counts.affinity_terms_selecting_pod(pod):
             if existing.is_required_anti_affinity:
                 rejected |= (
                     self._nodes.sum_by_topology_domain(existing.term.topology_key, counts) > 0
@@ -83,7 +83,7 @@ class InterPodAffinityPlugin:
         ]
         terms += [
             (existing.term, counts)
-            for existing, counts in pod_counts.affinity_term_counts_matching_pod(pod)
+            for existing, counts in pod_counts.affinity_terms_selecting_pod(pod)
             if not existing.is_required_anti_affinity
         ]
         total = None

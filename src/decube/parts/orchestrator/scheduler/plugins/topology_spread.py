@@ -99,7 +99,7 @@ class PodTopologySpreadPlugin:
                 by_domain = counts * weight + (spec.max_skew - 1)
                 by_domain[0] = 0
                 total += by_domain[domains]
-        return _normalize_scores_reversed(np.rint(total).astype(np.int64), scored)
+        return _normalize_scores_lower_is_better(np.rint(total).astype(np.int64), scored)
 
     def _nodes_with_topology_labels(
         self, constraints: Iterable[SpreadConstraint], nodes: NodeMask
@@ -125,7 +125,7 @@ def _topology_normalizing_weight(domain_count: SupportsInt) -> float:
     return float(np.log(int(domain_count) + 2))
 
 
-def _normalize_scores_reversed(values: NodeValues, scored: NodeMask) -> NodeValues:
+def _normalize_scores_lower_is_better(values: NodeValues, scored: NodeMask) -> NodeValues:
     """Scale node scores so that the lowest raw value scores highest. Unscored nodes get 0."""
     scored_values = values[scored]
     if not len(scored_values):

@@ -76,7 +76,7 @@ class VolumeBindingPlugin:
         row = self._nodes.rows[node]
         return [
             ClaimBinding(claim, next((name for name in volumes if volumes[name][row]), ""))
-            for claim, volumes in self._choose_volumes_on_all_nodes(pod).items()
+            for claim, volumes in self._find_matching_volumes_per_node(pod).items()
         ]
 
     def assume_bindings(self, pod: PodInfo, bindings: Iterable[ClaimBinding]) -> None:
@@ -87,7 +87,7 @@ class VolumeBindingPlugin:
                 storage.assumed_claims[name] = pod.namespace, claim
                 storage.version += 1
 
-    def _choose_volumes_on_all_nodes(self, pod: PodInfo) -> dict[str, dict[str, NodeMask]]:
+    def _find_matching_volumes_per_node(self, pod: PodInfo) -> dict[str, dict[str, NodeMask]]:
         """Return for each unbound claim of a pod its volumes, and the nodes on which it gets each.
 
         On one node, no two claims get the same volume. Like `findMatchingVolumes`.
@@ -123,7 +123,7 @@ class VolumeBindingPlugin:
     def _compute_filter_rejections(self, pod: PodInfo) -> Rejections:
         conflict = self._nodes.new_node_mask(value=False)
         no_volume, no_capacity = conflict.copy(), conflict.copy()
-        chosen = self._choose_volumes_on_all_nodes(pod)
+        chosen = self._find_matching_volumes_per_node(pod)
         for name in pod.claims:
             claim = self._storage.claims[pod.namespace, name]
             if _is_claim_bound(claim):

@@ -18,7 +18,7 @@ _PEM_BLOCK: Final = re.compile(
 """A block with its headers. Go's `pem.Decode` skips one whose content is not base64."""
 
 
-def key_pair_warnings(certificate_pem: bytes, key_pem: bytes) -> Iterator[str]:
+def tls_key_pair_warnings(certificate_pem: bytes, key_pem: bytes) -> Iterator[str]:
     """Warn unless a key belongs to the first certificate, like Go's `tls.X509KeyPair`."""
     for name, pem in (("certificate", certificate_pem), ("key", key_pem)):
         if not _PEM_BLOCK.search(pem):

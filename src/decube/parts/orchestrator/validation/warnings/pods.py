@@ -49,14 +49,14 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
     spec, prefix = pod["spec"], f"{path}." if path else ""
     spec_path = f"{prefix}spec"
     yield from _node_selector_warnings(spec, spec_path)
-    yield from _pod_selector_warnings(spec, spec_path)
+    yield from _spread_and_pod_affinity_warnings(spec, spec_path)
     annotations = pod["metadata"].get("annotations", {})
     for key, message in _annotation_warnings(spec):
         if key in annotations:
             yield f"{prefix}metadata.annotations[{key}]: {message}"
     for index, volume in enumerate(spec.get("volumes", ())):
         yield from _volume_warnings(volume, f"{spec_path}.volumes[{index}]")
-    yield from _address_and_pull_secret_warnings(spec, spec_path)
+    yield from _ip_and_image_pull_secret_warnings(spec, spec_path)
     yield from fractional_byte_warnings(spec.get("overhead", {}), f"{spec_path}.overhead")
     for container_path, container in _containers_with_field_paths(spec, spec_path):
         yield from _container_warnings(container, container_path)
@@ -90,7 +90,7 @@ def _node_selector_warnings(spec: PodSpec, path: str) -> Iterator[str]:
         yield from node_selector_term_warnings(preferred["preference"], term_path)
 
 
-def _pod_selector_warnings(spec: PodSpec, path: str) -> Iterator[str]:
+def _spread_and_pod_affinity_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     """Warn about topology spread constraints, and about affinity terms that select no pods."""
     affinity = spec.get("affinity", {})
     for index, constraint in enumerate(spec.get("topologySpreadConstraints", ())):
@@ -122,7 +122,7 @@ def _annotation_warnings(spec: PodSpec) -> Iterator[tuple[str, str]]:
             yield f"container.apparmor.security.beta.kubernetes.io/{name}", _APP_ARMOR
 
 
-def _address_and_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str]:
+def _ip_and_image_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     addresses = (alias["ip"] for alias in spec.get("hostAliases", ()))
     for index, address, is_repeated in enumerate_with_duplicate_flag(addresses):
         if is_repeated:

@@ -13,12 +13,12 @@ from decube.containers.types import Resources
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.runtime.isolation import (
     ensure_user_namespace_id_range,
-    verify_runtime_isolates_pod,
+    verify_security_settings_supported,
 )
 from decube.parts.orchestrator.agent.runtime.resources import (
-    container_resources,
+    container_cgroup_resources,
     oom_score_adj,
-    pod_resources,
+    pod_cgroup_resources,
 )
 
 if TYPE_CHECKING:
@@ -49,13 +49,13 @@ def pod(*resources: object, **spec: object) -> Pod:
 def test_a_pod_is_limited_by_itself_or_by_all_its_containers(
     target: Pod, memory_mib: int, cpus: float, shares: int
 ) -> None:
-    found = pod_resources(target)
+    found = pod_cgroup_resources(target)
     assert (found.memory_bytes, found.cpus, found.cpu_shares) == (memory_mib * MIB, cpus, shares)
 
 
 def test_a_cpu_limit_gives_shares_beside_a_request_for_memory() -> None:
     target = pod({"requests": {"memory": "1Mi"}}, resources={"limits": {"cpu": "2"}})
-    assert container_resources(target, target["spec"]["containers"][0]).cpu_shares == 2048
+    assert container_cgroup_resources(target, target["spec"]["containers"][0]).cpu_shares == 2048
 
 
 def test_oom_scores_count_the_requests_of_the_pod_and_protect_sidecars() -> None:
@@ -109,4 +109,4 @@ def test_settings_that_the_runtime_would_ignore_are_named(
     target: Pod, features: RuntimeFeatures, setting: str
 ) -> None:
     with pytest.raises(PodConfigError, match=setting):
-        verify_runtime_isolates_pod(target, features)
+        verify_security_settings_supported(target, features)

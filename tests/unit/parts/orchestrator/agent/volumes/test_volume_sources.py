@@ -13,7 +13,7 @@ from decube.parts.orchestrator.agent.volumes.nfs import nfs_export
 from decube.parts.orchestrator.agent.volumes.projected import (
     ProjectedFile,
     read_volume_file,
-    trust_anchors,
+    trust_bundles_to_pem,
     write_volume_files_atomically,
 )
 from decube.parts.orchestrator.agent.volumes.sources import (
@@ -49,12 +49,12 @@ BUNDLES: list[Any] = [
     ],
 )
 def test_trust_anchors_are_selected_and_distinct(source: dict[str, Any], expected: str) -> None:
-    assert trust_anchors(source, BUNDLES).decode() == expected
+    assert trust_bundles_to_pem(source, BUNDLES).decode() == expected
 
 
 def test_a_missing_trust_bundle_is_an_error() -> None:
     with pytest.raises(PodConfigError, match="no ClusterTrustBundle matches"):
-        trust_anchors({"name": "absent"}, [])
+        trust_bundles_to_pem({"name": "absent"}, [])
 
 
 @pytest.mark.parametrize("path", ["{root}/file", "../../file", "a/../../../file", "a\0b", ""])

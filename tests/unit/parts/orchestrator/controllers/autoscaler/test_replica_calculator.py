@@ -9,8 +9,8 @@ import pytest
 
 from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import (
     MetricError,
+    ParsedMetricTarget,
     PodMetric,
-    ResourceMetricTarget,
     calculate_replica_proposal,
 )
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from tests.support.orchestrator.controllers import Json
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-HALF = ResourceMetricTarget("cpu", 50, is_utilization=True)
+HALF = ParsedMetricTarget("cpu", 50, is_utilization=True)
 
 
 def pod(name: str, phase: str = "Running", age: int = 3600, ready: str = "True") -> Json:
@@ -32,7 +32,7 @@ def pod(name: str, phase: str = "Running", age: int = 3600, ready: str = "True")
     }
 
 
-def needed(target: ResourceMetricTarget, *milli: int | None, others: tuple[Json, ...] = ()) -> int:
+def needed(target: ParsedMetricTarget, *milli: int | None, others: tuple[Json, ...] = ()) -> int:
     """Return the size for pods that use this much, None without a measurement."""
     pods = [pod(f"{number}") for number in range(len(milli))]
     samples = {
@@ -48,7 +48,7 @@ def needed(target: ResourceMetricTarget, *milli: int | None, others: tuple[Json,
 def test_the_size_is_in_proportion_to_the_load() -> None:
     assert needed(HALF, 1000, 1000) == 4
     assert needed(HALF, 100, 100, 100, 100) == 1
-    assert needed(ResourceMetricTarget("cpu", 200, is_utilization=False), 500, 500) == 5
+    assert needed(ParsedMetricTarget("cpu", 200, is_utilization=False), 500, 500) == 5
 
 
 def test_a_small_difference_changes_nothing() -> None:

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.listing import ListParameters, read_list_page
 from decube.parts.orchestrator.registry.storage.rows import (
-    read_key_value_or_raise,
+    read_stored_object,
     stored_object_to_response_json,
 )
 from decube.parts.orchestrator.registry.storage.selection import parse_selection_predicate
@@ -61,7 +61,7 @@ async def test_an_event_has_both_forms(store: Store, registry: Registry) -> None
     old = await registry.get(EVENTS, *KEY)
     assert (old["involvedObject"]["name"], old["message"]) == ("a", "it runs")
     assert old["reportingComponent"] == "example.com/agent"
-    row = await read_key_value_or_raise(store, EVENTS_V1, *KEY)
+    row = await read_stored_object(store, EVENTS_V1, *KEY)
     assert b'"note":"it runs"' in stored_object_to_response_json(EVENTS_V1, row.value, 1)
     for kind, fields in (
         (EVENTS_V1, "regarding.name=a"),
@@ -94,7 +94,7 @@ async def test_the_newer_version_has_no_old_fields(registry: Registry) -> None:
 
 async def test_events_expire(store: Store, registry: Registry) -> None:
     await registry.create(EVENTS_V1, BODY, WriteOptions())
-    row = await read_key_value_or_raise(store, EVENTS, *KEY)
+    row = await read_stored_object(store, EVENTS, *KEY)
     assert row.lease != NO_LEASE
     assert (await store.lease_status(row.lease)).granted_ttl_s == 3660
-    assert (await read_key_value_or_raise(store, NAMESPACES, "", "default")).lease == NO_LEASE
+    assert (await read_stored_object(store, NAMESPACES, "", "default")).lease == NO_LEASE

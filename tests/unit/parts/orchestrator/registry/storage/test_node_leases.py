@@ -69,7 +69,7 @@ async def test_a_renewal_is_read_but_not_written(server: Server) -> None:
     )
     assert b"00:00:10.0" in page.rows[0].value
     assert await server.registry.current_store_revision() == before
-    assert server.store.last_node_lease_renewal_s("n1") == server.clock.monotonic_s()
+    assert server.store.last_node_heartbeat_time_s("n1") == server.clock.monotonic_s()
 
 
 async def test_other_changes_are_written_with_the_latest_time(server: Server) -> None:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from tests.support.access.certificates import TestCa
 
-from decube.parts.orchestrator.validation.warnings.key_pairs import key_pair_warnings
+from decube.parts.orchestrator.validation.warnings.key_pairs import tls_key_pair_warnings
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -17,8 +17,8 @@ def test_a_placeholder_is_no_pem_data(tmp_path: Path) -> None:
     pair = TestCa(tmp_path).issue("shop", "shop.example")
     certificate, key = pair.cert_file.read_bytes(), pair.key_file.read_bytes()
     placeholder = b"-----BEGIN CERTIFICATE-----\n<yours>\n-----END CERTIFICATE-----\n"
-    assert list(key_pair_warnings(placeholder, key)) == [
+    assert list(tls_key_pair_warnings(placeholder, key)) == [
         "tls: failed to find any PEM data in certificate input"
     ]
-    assert not list(key_pair_warnings(certificate, key))
-    assert not list(key_pair_warnings(certificate.replace(b"\n", b"\r\n"), key))
+    assert not list(tls_key_pair_warnings(certificate, key))
+    assert not list(tls_key_pair_warnings(certificate.replace(b"\n", b"\r\n"), key))

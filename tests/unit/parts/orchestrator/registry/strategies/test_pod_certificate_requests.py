@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from tests.support.orchestrator.pod_signer import decided_status, issued_status
 
-from decube.parts.orchestrator.agent.volumes.pod_certificate_keys import generate_key_and_proof
+from decube.parts.orchestrator.agent.volumes.pod_certificate_keys import generate_key_and_stub_csr
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.registry.strategies.pod_certificate_requests import (
     PodCertificateRequestStrategy,
@@ -26,7 +26,7 @@ def request(key_type: str = "ECDSAP256", **spec: object) -> Object:
         for owner in ("pod", "serviceAccount", "node")
         for field in ("Name", "UID")
     }
-    proof = generate_key_and_proof(key_type)[1]
+    proof = generate_key_and_stub_csr(key_type)[1]
     item = {"spec": {**SIGNER, **names, "stubPKCS10Request": proof, **spec}, "status": {}}
     STRATEGY.set_defaults(item)
     return item

@@ -128,7 +128,7 @@ def list_default_drop_chains(
     if not (pods := first_of_family(traffic.cluster_cidrs, table.family)):
         return
     port = traffic.tunnel_port
-    firewall = "ufw" if is_ufw(table) else "iptables"
+    firewall = "ufw" if is_managed_by_ufw(table) else "iptables"
     for chain, hook in _BUILT_IN_CHAINS.items():
         if not _chain_drops_by_default(table, chain):
             continue
@@ -148,7 +148,7 @@ def list_default_drop_chains(
         yield DefaultDropChain(firewall, hook, " && ".join(commands))
 
 
-def is_ufw(table: FilterTable) -> bool:
+def is_managed_by_ufw(table: FilterTable) -> bool:
     """Return whether ufw manages a table."""
     return any(_UFW_DEFAULTS.match(rule) for rule in table.rules.get("INPUT", ()))
 

@@ -64,11 +64,11 @@ def find_chain_blocking_pods(
         matches += (f"{family} {direction}addr {cidr}" for direction in directions)
     place = f"{chain.family} {chain.table} {chain.name}"
     script = "; ".join(f"insert rule {place} {match} accept" for match in matches)
-    command = f"{nft_command_for_admin()} '{script}'"
+    command = f"{nft_program_name_or_path()} '{script}'"
     return DefaultDropChain(f"the nftables chain {place}", chain.hook, command, is_managed=False)
 
 
-def nft_command_for_admin() -> str:
+def nft_program_name_or_path() -> str:
     """Return how an administrator calls `nft`: by its path, if only the release has one."""
     release = running_release()
     if release is None or shutil.which("nft", path=user_environment().get("PATH")):

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
-from decube.parts.orchestrator.agent.network.firewall.nftables import nft_command_for_admin
+from decube.parts.orchestrator.agent.network.firewall.nftables import nft_program_name_or_path
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -164,7 +164,7 @@ def _port_list_contains(listed: str, number: int) -> bool:
 
 
 def _iptables_fix_for_closed_ports(table: iptables.FilterTable, ports: list[Port]) -> ClosedPorts:
-    if iptables.is_ufw(table):
+    if iptables.is_managed_by_ufw(table):
         return ClosedPorts("ufw", ports, " && ".join(f"ufw allow {port}" for port in ports))
     commands = (
         f"{table.program} -I INPUT -p {protocol} --dport {number} -j ACCEPT"
@@ -183,5 +183,5 @@ def _nftables_fix_for_closed_ports(chain: FilterChain, ports: list[Port]) -> Clo
         f"insert rule {place} {protocol} dport {number} accept" for number, protocol in ports
     )
     return ClosedPorts(
-        f"the nftables chain {place}", ports, f"{nft_command_for_admin()} '{script}'"
+        f"the nftables chain {place}", ports, f"{nft_program_name_or_path()} '{script}'"
     )

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.agent.network.paths.plan import (
     plan_routes_to_peers,
     tunnel_port,
 )
-from decube.parts.orchestrator.agent.network.paths.prober import PathProber
+from decube.parts.orchestrator.agent.network.paths.prober import PeerReachabilityProber
 from decube.parts.orchestrator.agent.network.paths.wireguard import WireGuardDevice
 from decube.parts.orchestrator.agent.network.reconciler import DesiredNetworkProvider
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
@@ -53,7 +53,7 @@ class NodeRoutingInputs(NamedTuple):
     peers: Mapping[str, PeerNode]
 
 
-class NodePathController:
+class InterNodeRouteController:
     """Routes pod traffic to other nodes, directly or through a tunnel, and sets the pods' MTU."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
@@ -72,7 +72,7 @@ class NodePathController:
         self._reconciler = reconciler
         self._problems = problems
         self._configured_mtu = configured_mtu
-        self._prober = PathProber(self._on_probe_round, clock)
+        self._prober = PeerReachabilityProber(self._handle_probe_round_results, clock)
         self._inputs: NodeRoutingInputs | None = None
         self._plan: InterNodeRoutingPlan | None = None
         self._verdicts: dict[str, bool] = {}
@@ -81,7 +81,10 @@ class NodePathController:
         impact = "the pods of some nodes cannot be reached"
         reconciler.add(
             DesiredNetworkProvider(
-                _ROUTES_FAILED, impact, self._plan_paths, self._configure_probes_mtu_and_wireguard
+                _ROUTES_FAILED,
+                impact,
+                self._plan_inter_node_routes,
+                self._configure_probes_mtu_and_wireguard,
             )
         )
 
@@ -108,13 +111,13 @@ class NodePathController:
         return None if self._inputs is None else self._inputs.mode
 
     @property
-    def _tunnel_address(self) -> str:
+    def _local_tunnel_endpoint_ip(self) -> str:
         """The node's IP in the cluster's primary family, which all nodes are likely to have."""
         addresses = self._inputs.addresses if self._inputs else ("",)
         return first_of_family(addresses, self._networks.families[0]) or addresses[0]
 
     def _tunnel_mtu(self, observed: ObservedNetwork) -> int:
-        address = self._tunnel_address
+        address = self._local_tunnel_endpoint_ip
         self._underlay_mtu = mtu.find_underlay_mtu(address, observed) or self._underlay_mtu
         derived = self._underlay_mtu - mtu.tunnel_overhead_bytes(
             self._tunnel_mode or "auto", address
@@ -125,12 +128,12 @@ class NodePathController:
         """Raise an MTU to the IPv6 minimum if the cluster uses IPv6; the kernel then fragments."""
         return max(size, mtu.IPV6_MTU_MIN) if IPV6 in self._networks.families else size
 
-    def _plan_paths(self, observed: ObservedNetwork) -> DesiredNetwork | None:
+    def _plan_inter_node_routes(self, observed: ObservedNetwork) -> DesiredNetwork | None:
         inputs = self._inputs
         if inputs is None or inputs.mode is None or not inputs.pod_cidrs:
             return None
         local = LocalNode(
-            self._tunnel_address,
+            self._local_tunnel_endpoint_ip,
             inputs.pod_cidrs,
             self._networks.pod_cidrs,
             inputs.mode,
@@ -147,7 +150,7 @@ class NodePathController:
             return
         self._prober.set_targets(plan.probe_targets)
         errors = {f"node {name}": error for name, error in plan.errors.items()}
-        self._problems.report_or_clear_object_errors(_NO_PATH, errors)
+        self._problems.report_problem_if_errors_else_clear(_NO_PATH, errors)
         await self._update_pod_interface_mtu(observed)
         if not any(link.name == WIREGUARD_LINK for link in plan.network.links):
             return
@@ -171,7 +174,7 @@ class NodePathController:
         if ports:
             await asyncio.to_thread(mtu.set_pod_interface_mtu, ports, size)
 
-    def _on_probe_round(self) -> None:
+    def _handle_probe_round_results(self) -> None:
         verdicts = self._prober.verdicts()
         if verdicts != self._verdicts:
             for name, is_working in verdicts.items():
@@ -187,4 +190,4 @@ class NodePathController:
             if name in peers and peers[name].is_ready
         }
         remedy = f"allow UDP port {tunnel_port(self._tunnel_mode or 'auto')} between the nodes"
-        self._problems.report_or_clear_object_errors(_UNREACHABLE, silent, remedy)
+        self._problems.report_problem_if_errors_else_clear(_UNREACHABLE, silent, remedy)

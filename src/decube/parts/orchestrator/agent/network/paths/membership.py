@@ -40,7 +40,7 @@ _INVALID_MODE: Final = NodeProblem(NETWORK_DEGRADED, "TunnelModeInvalid")
 _NOT_PUBLISHED: Final = NodeProblem(NETWORK_DEGRADED, "TunnelNotPublished")
 
 
-class PodNetworkMembership:
+class PeerNodeTracker:
     """Tracks the tunnel mode and the peer nodes, and calls `on_change` when they change."""
 
     def __init__(
@@ -94,7 +94,9 @@ class PodNetworkMembership:
                     peers[name] = peer
                 else:
                     peers.pop(name, None)
-            self._problems.report_or_clear_object_errors(_INVALID_ADDRESS, self._invalid_nodes)
+            self._problems.report_problem_if_errors_else_clear(
+                _INVALID_ADDRESS, self._invalid_nodes
+            )
             self._has_listed_nodes = True
             if peers != before:
                 self.peers = before = dict(sorted(peers.items()))

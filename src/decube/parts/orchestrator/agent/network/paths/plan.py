@@ -26,8 +26,8 @@ from decube.parts.orchestrator.agent.network.desired import (
     Route,
     VxlanConfig,
 )
-from decube.parts.orchestrator.agent.network.paths.claims import PodCidrAndKeyOwnership
-from decube.parts.orchestrator.agent.network.uplink import Uplink
+from decube.parts.orchestrator.agent.network.paths.claims import PeerConflictResolver
+from decube.parts.orchestrator.agent.network.uplink import UplinkConflictChecker
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -58,7 +58,7 @@ class LocalNode(NamedTuple):
     tunnel_mtu: int
 
 
-class ProbeRoute(NamedTuple):
+class ProbePacketAddresses(NamedTuple):
     """The addresses of a probe, and the source from which the peer sends its own."""
 
     source: str
@@ -70,9 +70,9 @@ class ProbeRoute(NamedTuple):
 class ProbeTarget(NamedTuple):
     """The reachability probes to send to one peer node."""
 
-    control: ProbeRoute
+    control: ProbePacketAddresses
     """Takes the path of the tunnel. A response shows that the peer's agent runs."""
-    direct: tuple[ProbeRoute, ...] = ()
+    direct: tuple[ProbePacketAddresses, ...] = ()
     """Have pod addresses and bypass the tunnel, one for each IP family."""
 
 
@@ -105,8 +105,8 @@ def plan_routes_to_peers(
 
     Of two peers with overlapping pod CIDRs or the same WireGuard key, only the older gets a path.
     """
-    errors, claims, reachable = {}, PodCidrAndKeyOwnership(local.pod_cidrs), []
-    uplink = Uplink([local.address], observed)
+    errors, claims, reachable = {}, PeerConflictResolver(local.pod_cidrs), []
+    uplink = UplinkConflictChecker([local.address], observed)
     for peer in sorted(peers, key=lambda peer: (peer.creation_timestamp, peer.name)):
         if error := _claim_peer_cidrs_and_key(local, peer, claims, uplink):
             errors[peer.name] = error
@@ -123,7 +123,7 @@ def tunnel_port(mode: TunnelMode) -> int:
 
 
 def _claim_peer_cidrs_and_key(
-    local: LocalNode, peer: PeerNode, claims: PodCidrAndKeyOwnership, uplink: Uplink
+    local: LocalNode, peer: PeerNode, claims: PeerConflictResolver, uplink: UplinkConflictChecker
 ) -> str:
     """Claim a peer node's pod CIDRs and key. Return why it gets no route, or ""."""
     for cidr in peer.pod_cidrs:
@@ -173,9 +173,9 @@ def _plan_vxlan(
         )
         endpoint, mac = _peer_tunnel_endpoint_ip(peer, local), _vtep_mac(peer.pod_cidrs)
         if peer.mode and (peer.is_ready or endpoint not in live_ips):
-            control = ProbeRoute(local.address, endpoint, endpoint, endpoint)
+            control = ProbePacketAddresses(local.address, endpoint, endpoint, endpoint)
             targets[peer.name] = ProbeTarget(
-                control, tuple(_pod_network_probe_routes(local, gateways))
+                control, tuple(_probe_addresses_per_pod_cidr(local, gateways))
             )
             if not is_direct_working.get(peer.name, in_tunnel.isdisjoint(gateways)):
                 # Reverse path filters would drop the probes that find out when it works again.
@@ -191,7 +191,9 @@ def _plan_vxlan(
             if cidr in gateways:
                 routes.append(Route(cidr, gateway=gateways[cidr]))
                 continue
-            vtep = _link_local_ip(mac) if is_ipv6(cidr) else _reserved_ips_of_pod_cidr(cidr).vtep
+            vtep = (
+                _vtep_link_local_ip(mac) if is_ipv6(cidr) else _reserved_ips_of_pod_cidr(cidr).vtep
+            )
             routes.append(Route(cidr, VXLAN_LINK, vtep, is_onlink=not is_ipv6(cidr)))
             neighbours.append(Neighbour(VXLAN_LINK, vtep, mac))
             fdb_entries[mac] = FdbEntry(VXLAN_LINK, mac, endpoint)
@@ -225,7 +227,7 @@ def _plan_wireguard(
             _peer_tunnel_endpoint_ip(peer, local), WIREGUARD_PORT, frozenset(peer.pod_cidrs)
         )
         bridges = {cidr: _reserved_ips_of_pod_cidr(cidr).bridge for cidr in peer.pod_cidrs}
-        if control := next(_pod_network_probe_routes(local, bridges), None):
+        if control := next(_probe_addresses_per_pod_cidr(local, bridges), None):
             targets[peer.name] = ProbeTarget(control)
     network = DesiredNetwork(
         links=(Link(WIREGUARD_LINK, "wireguard", mtu=local.tunnel_mtu),),
@@ -273,14 +275,14 @@ def _reserved_ips_of_pod_cidr(pod_cidr: str) -> _ReservedPodCidrIps:
     return _ReservedPodCidrIps(str(first), str(first + (first != last)), str(last))
 
 
-def _pod_network_probe_routes(
+def _probe_addresses_per_pod_cidr(
     local: LocalNode, next_hops: Mapping[str, str]
-) -> Iterator[ProbeRoute]:
+) -> Iterator[ProbePacketAddresses]:
     """Yield a probe between pod addresses for each pod CIDR of a peer, through its next hop."""
     for cidr, next_hop in next_hops.items():
         if own_cidr := first_of_family(local.pod_cidrs, ip_family_of(cidr)):
             own, other = _reserved_ips_of_pod_cidr(own_cidr), _reserved_ips_of_pod_cidr(cidr)
-            yield ProbeRoute(own.probe_source, other.bridge, next_hop, other.probe_source)
+            yield ProbePacketAddresses(own.probe_source, other.bridge, next_hop, other.probe_source)
 
 
 def _unreachable_routes_for_probe_ips(local: LocalNode) -> Iterator[Route]:
@@ -314,7 +316,7 @@ def _vtep_mac(pod_cidrs: tuple[str, ...]) -> str:
     return bytes((2, *number.to_bytes(4, "big"), 2)).hex(":")
 
 
-def _link_local_ip(mac: str) -> str:
+def _vtep_link_local_ip(mac: str) -> str:
     """Return the link-local IP that stands for a VTEP as an IPv6 gateway. No device needs it."""
     return str(IPv6Address(_LINK_LOCAL_PREFIX | int(mac.replace(":", ""), 16)))
 

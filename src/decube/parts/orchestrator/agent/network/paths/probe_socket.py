@@ -22,7 +22,7 @@ from decube.parts.orchestrator.agent.network.paths.plan import VXLAN_PORT
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.agent.network.paths.plan import ProbeRoute
+    from decube.parts.orchestrator.agent.network.paths.plan import ProbePacketAddresses
 
 _MAGIC: Final = b"DCP1"
 """In place of the VXLAN flags, with the bit for a valid network id cleared."""
@@ -56,7 +56,7 @@ class ProbeSocket:
         self._senders: dict[socket.AddressFamily, socket.socket] = {}
         self._open = ExitStack()
 
-    def send(self, route: ProbeRoute, probe: Probe) -> None:
+    def send(self, route: ProbePacketAddresses, probe: Probe) -> None:
         """Send a probe, and from now on receive in its family. Raises `OSError` without sockets."""
         family = socket_family_of(route.source)
         sender = self._senders.get(family) or self._open_sockets(family)
@@ -110,7 +110,7 @@ def _attach_probe_bpf_filter(receiver: socket.socket) -> None:
 
 
 @lru_cache(512)
-def _encode_probe_packet(route: ProbeRoute, probe: Probe) -> bytes:
+def _encode_probe_packet(route: ProbePacketAddresses, probe: Probe) -> bytes:
     """Encode a probe with its UDP and IP headers."""
     addresses = ip_address(route.source).packed + ip_address(route.destination).packed
     payload, protocol = _PAYLOAD.pack(_MAGIC, *probe), socket.IPPROTO_UDP

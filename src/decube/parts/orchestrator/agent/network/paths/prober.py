@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.network.paths.plan import ProbeRoute, ProbeTarget
+    from decube.parts.orchestrator.agent.network.paths.plan import ProbePacketAddresses, ProbeTarget
 
 _RESPONSE_WAIT_S: Final = 0.3
 _PAUSE_S: Final = 1.7
@@ -48,7 +48,7 @@ class PeerProbeState:
     target: ProbeTarget
     heard_at_s: float
     is_direct_working: bool | None = None
-    responses: set[ProbeRoute] = field(default_factory=set)
+    responses: set[ProbePacketAddresses] = field(default_factory=set)
     """The probes that got a response in the current round."""
     is_urgent: bool = True
     """Whether to probe again without a pause."""
@@ -69,7 +69,7 @@ class PeerProbeState:
         self.is_urgent = self.is_direct_working != is_working
 
 
-class PathProber:
+class PeerReachabilityProber:
     """Probes the peers, responds to their probes, and calls `on_round` after each round."""
 
     def __init__(self, on_round: Callable[[], None], clock: Clock) -> None:
@@ -79,7 +79,7 @@ class PathProber:
         self._nonce = os.urandom(_NONCE_BYTES)
         self._peers: dict[str, PeerProbeState] = {}
         """The peer whose turn is next comes first."""
-        self._by_source: dict[str, tuple[PeerProbeState, ProbeRoute]] = {}
+        self._by_source: dict[str, tuple[PeerProbeState, ProbePacketAddresses]] = {}
         self._has_urgent_peer = asyncio.Event()
 
     def set_targets(self, targets: Mapping[str, ProbeTarget]) -> None:

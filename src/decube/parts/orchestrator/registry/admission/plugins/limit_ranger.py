@@ -45,7 +45,7 @@ async def set_default_container_resources(pod: Pod, listers: ObjectLister | None
         )
 
 
-async def validate_pod_limits(pod: Pod, listers: ObjectLister | None) -> None:
+async def enforce_limit_ranges_on_pod(pod: Pod, listers: ObjectLister | None) -> None:
     """Validate a pod against its namespace's LimitRanges. Raises `StatusError`."""
     for limit_range in await _list_limit_ranges(pod, listers):
         all_violations = (
@@ -61,7 +61,9 @@ async def validate_pod_limits(pod: Pod, listers: ObjectLister | None) -> None:
             raise forbidden(PODS, pod["metadata"].get("name", ""), _join_violations(violations))
 
 
-async def validate_claim_limits(claim: PersistentVolumeClaim, listers: ObjectLister | None) -> None:
+async def enforce_limit_ranges_on_pvc(
+    claim: PersistentVolumeClaim, listers: ObjectLister | None
+) -> None:
     """Validate a claim's storage request against the LimitRanges. Raises `StatusError`."""
     requests = parse_resources(claim["spec"].get("resources", {}).get("requests"))
     for limit_range in await _list_limit_ranges(claim, listers):

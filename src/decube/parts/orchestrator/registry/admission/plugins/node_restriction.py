@@ -136,7 +136,7 @@ async def _certificate_request_denial_reason(
 
 
 def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:
-    """Return why a node's agent may not make an update to its own Node, or "" if it may."""
+    """Return why a node's agent may not create or update its own Node, or "" if it may."""
     if old is not None and new.get("spec", {}).get("taints") != old.get("spec", {}).get("taints"):
         return f'node "{node}" is not allowed to modify taints'
     if _is_metadata_field_changed("ownerReferences", new, old):

@@ -90,7 +90,7 @@ async def validate_pod_security(attributes: AdmissionAttributes, listers: Object
     if attributes.kind is NAMESPACES:
         await _validate_namespace_security_labels(attributes, item, listers)
         return
-    row = await listers.get_key_value_after_own_writes(NAMESPACES, "", attributes.namespace)
+    row = await listers.get_storage_entry_after_own_writes(NAMESPACES, "", attributes.namespace)
     if row is None or _PREFIX.encode() not in row.value:
         return
     if is_pod and attributes.old is not None and _pod_images(item) == _pod_images(attributes.old):
@@ -98,14 +98,14 @@ async def validate_pod_security(attributes: AdmissionAttributes, listers: Object
     labels = labels_of(decode_stored_object(NAMESPACES, row.value, 0))
     await offload(
         await estimate_validation_cpu_cost(attributes.kind, item),
-        _enforce_warn_and_audit_pod,
+        _evaluate_pod_security_modes,
         attributes,
         item,
         labels,
     )
 
 
-def _enforce_warn_and_audit_pod(
+def _evaluate_pod_security_modes(
     attributes: AdmissionAttributes, item: Object, labels: Mapping[str, str]
 ) -> None:
     """Check a pod in its namespace's `enforce`, `warn` and `audit` modes. Raises `StatusError`."""

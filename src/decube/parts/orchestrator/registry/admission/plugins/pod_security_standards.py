@@ -51,7 +51,7 @@ class _PodSecurityInspector:
         self.containers = all_containers(self.spec)
         self.is_windows = version >= 25 and _value_at_field_path(self.spec, "os.name") == "windows"  # noqa: PLR2004
 
-    def forbidden_security_context_setters_and_values(
+    def find_forbidden_security_settings(
         self, path: str, is_forbidden: Callable[[Any], bool]
     ) -> tuple[list[str], list[Any]]:
         """Return the pod or containers that set a forbidden `securityContext`, and the values."""
@@ -129,7 +129,7 @@ def _forbidden_setting_violations(
 
 
 def _check_app_armor(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
-    setters, types = pod.forbidden_security_context_setters_and_values(
+    setters, types = pod.find_forbidden_security_settings(
         "appArmorProfile.type", lambda profile: profile not in _ALLOWED_PROFILES
     )
     annotated = sorted(
@@ -150,7 +150,7 @@ def _check_app_armor(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolatio
 def _added_capability_violation_details(
     pod: _PodSecurityInspector, allowed: frozenset[str]
 ) -> Iterator[str]:
-    setters, lists = pod.forbidden_security_context_setters_and_values(
+    setters, lists = pod.find_forbidden_security_settings(
         "capabilities.add", lambda added: not allowed.issuperset(added)
     )
     if setters:
@@ -215,14 +215,14 @@ def _check_probe_hosts(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolat
 
 
 def _check_privileged(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
-    setters, _ = pod.forbidden_security_context_setters_and_values("privileged", bool)
+    setters, _ = pod.find_forbidden_security_settings("privileged", bool)
     return _forbidden_setting_violations(
         "privileged", setters, "set securityContext.privileged=true"
     )
 
 
 def _check_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
-    setters, values = pod.forbidden_security_context_setters_and_values(
+    setters, values = pod.find_forbidden_security_settings(
         "procMount", lambda value: value != "Default"
     )
     action = f"set securityContext.procMount to {_join_quoted_names(sorted(set(values)))}"
@@ -231,7 +231,7 @@ def _check_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
 
 def _check_selinux(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     allowed = {"", *(name for name, since in _SELINUX_TYPES_SINCE.items() if pod.version >= since)}
-    setters, options = pod.forbidden_security_context_setters_and_values(
+    setters, options = pod.find_forbidden_security_settings(
         "seLinuxOptions",
         lambda option: bool(
             option.get("type", "") not in allowed or option.get("user") or option.get("role")
@@ -248,7 +248,7 @@ def _check_selinux(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]
 
 
 def _check_baseline_seccomp(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
-    setters, types = pod.forbidden_security_context_setters_and_values(
+    setters, types = pod.find_forbidden_security_settings(
         "seccompProfile.type", lambda profile: profile not in _ALLOWED_PROFILES
     )
     return _forbidden_setting_violations(
@@ -266,9 +266,7 @@ def _check_sysctls(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]
 
 
 def _check_host_process(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
-    setters, _ = pod.forbidden_security_context_setters_and_values(
-        "windowsOptions.hostProcess", bool
-    )
+    setters, _ = pod.find_forbidden_security_settings("windowsOptions.hostProcess", bool)
     return _forbidden_setting_violations(
         "hostProcess", setters, "set securityContext.windowsOptions.hostProcess=true"
     )
@@ -315,18 +313,14 @@ def _check_restricted_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurit
 
 def _check_run_as_non_root(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     reason, field = "runAsNonRoot != true", "securityContext.runAsNonRoot"
-    setters, _ = pod.forbidden_security_context_setters_and_values(
-        "runAsNonRoot", lambda value: not value
-    )
+    setters, _ = pod.find_forbidden_security_settings("runAsNonRoot", lambda value: not value)
     yield from _forbidden_setting_violations(reason, setters, f"set {field}=false")
     if not setters and (containers := pod.describe_containers_without_field("runAsNonRoot")):
         yield PodSecurityViolation(reason, f"pod or {containers} must set {field}=true")
 
 
 def _check_run_as_user(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
-    setters, _ = pod.forbidden_security_context_setters_and_values(
-        "runAsUser", lambda uid: uid == 0
-    )
+    setters, _ = pod.find_forbidden_security_settings("runAsUser", lambda uid: uid == 0)
     return _forbidden_setting_violations("runAsUser=0", setters, "set runAsUser=0")
 
 

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.registry.admission.attributes import (
     convert_attributes_to_version,
     convert_object_to_request_version,
 )
-from decube.parts.orchestrator.registry.admission.matching import require_namespace_object
+from decube.parts.orchestrator.registry.admission.matching import require_request_namespace
 from decube.parts.orchestrator.registry.admission.policies.bindings import (
     AdmissionPolicyLister,
     BindingMisconfigured,
@@ -137,12 +137,11 @@ class MutatingPolicyDispatcher:
         """Return each combination of policy, binding and parameter that matches a request."""
         invocations = []
         for policy in policies:
-            kind = await policy.matcher.kind_version_if_request_matches(attributes, self._listers)
+            kind = await policy.matcher.find_matching_kind(attributes, self._listers)
             for binding, matcher in policy.bindings if kind else ():
                 if (
                     kind is None
-                    or await matcher.kind_version_if_request_matches(attributes, self._listers)
-                    is None
+                    or await matcher.find_matching_kind(attributes, self._listers) is None
                 ):
                     continue
                 name = name_of(binding)
@@ -174,7 +173,7 @@ class MutatingPolicyDispatcher:
             return False
         for mutation in spec["mutations"]:
             try:
-                mutated = await self._object_after_mutation(invocation, mutation, attributes)
+                mutated = await self._apply_mutation(invocation, mutation, attributes)
                 attributes.new = self._defaulter(attributes, mutated)
             except StatusError as status_error:
                 raise internal_error(status_error.message) from status_error
@@ -189,7 +188,7 @@ class MutatingPolicyDispatcher:
     ) -> dict[str, Any]:
         namespaced = attributes.kind.is_namespaced
         namespace = (
-            await require_namespace_object(attributes, self._listers) if namespaced else None
+            await require_request_namespace(attributes, self._listers) if namespaced else None
         )
         converted = await convert_attributes_to_version(
             attributes, invocation.kind, self._listers.converter
@@ -199,7 +198,7 @@ class MutatingPolicyDispatcher:
             converted, invocation.kind, invocation.params, namespace
         )
 
-    async def _object_after_mutation(
+    async def _apply_mutation(
         self, invocation: _PolicyInvocation, mutation: Mutation, attributes: AdmissionAttributes
     ) -> Object:
         """Apply one policy mutation; return the new object. Raises `ValueError`, `TypeError`."""

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.admission.attributes import convert_attributes_to_version
-from decube.parts.orchestrator.registry.admission.matching import require_namespace_object
+from decube.parts.orchestrator.registry.admission.matching import require_request_namespace
 from decube.parts.orchestrator.registry.admission.policies.bindings import (
     AdmissionPolicyLister,
     BindingMisconfigured,
@@ -60,15 +60,11 @@ class ValidatingPolicyDispatcher:
         """Evaluate all matching policies. Raises a `StatusError` for the first denial."""
         denials: list[StatusError] = []
         for policy in await self._policies.list_policies_with_bindings():
-            kind = await policy.matcher.kind_version_if_request_matches(attributes, self._listers)
+            kind = await policy.matcher.find_matching_kind(attributes, self._listers)
             for binding, matcher in policy.bindings if kind else ():
-                if kind and await matcher.kind_version_if_request_matches(
-                    attributes, self._listers
-                ):
+                if kind and await matcher.find_matching_kind(attributes, self._listers):
                     violations = await self._policy_violations(policy, binding, attributes, kind)
-                    denials += _warn_audit_and_yield_denials(
-                        policy, binding, attributes, violations
-                    )
+                    denials += _apply_validation_actions(policy, binding, attributes, violations)
         if denials:
             raise denials[0]
 
@@ -90,7 +86,7 @@ class ValidatingPolicyDispatcher:
         converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)
         namespace = None
         if attributes.kind.is_namespaced:
-            namespace = await require_namespace_object(attributes, self._listers)
+            namespace = await require_request_namespace(attributes, self._listers)
         violations = []
         for param in params:
             inputs = policy.expressions.cel_variables_for_request(converted, kind, param, namespace)
@@ -158,7 +154,7 @@ def _violation_for_failed_validation(rule: Validation, message: str) -> _PolicyV
     return _PolicyViolation(detail, cast("Reason", rule.get("reason") or "Invalid"))
 
 
-def _warn_audit_and_yield_denials(
+def _apply_validation_actions(
     policy: _Policy,
     binding: ValidatingAdmissionPolicyBinding,
     attributes: AdmissionAttributes,

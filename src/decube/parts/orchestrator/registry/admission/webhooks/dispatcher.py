@@ -83,7 +83,7 @@ class WebhookDispatcher:
         for webhook in await self._mutating.list_webhooks():
             if not is_first_pass and webhook.key not in reinvocation.to_reinvoke:
                 continue
-            kind, converted = await self._matched_kind_and_converted_attributes(webhook, attributes)
+            kind, converted = await self._match_and_convert_request(webhook, attributes)
             if kind is None:
                 continue
             response = await self._call_webhook_and_raise_if_denied(
@@ -102,7 +102,7 @@ class WebhookDispatcher:
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Call the validating webhooks. Raises the first denial as a `StatusError`."""
         matches = [
-            (webhook, *await self._matched_kind_and_converted_attributes(webhook, attributes))
+            (webhook, *await self._match_and_convert_request(webhook, attributes))
             for webhook in await self._validating.list_webhooks()
         ]
         calls = [
@@ -114,14 +114,14 @@ class WebhookDispatcher:
             if isinstance(outcome, BaseException):
                 raise outcome
 
-    async def _matched_kind_and_converted_attributes(
+    async def _match_and_convert_request(
         self, webhook: _WebhookWithMatcher, attributes: AdmissionAttributes
     ) -> tuple[ResourceKind | None, AdmissionAttributes]:
         """Return the API version in which a webhook matches a request, and the converted request.
 
         The version is None if the webhook does not match.
         """
-        kind = await webhook.matcher.kind_version_if_request_matches(attributes, self._listers)
+        kind = await webhook.matcher.find_matching_kind(attributes, self._listers)
         if kind is None:
             return None, attributes
         converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)

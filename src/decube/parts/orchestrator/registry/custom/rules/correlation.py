@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.cel.language.meter import spend_steps
+from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.values import equals
 
 if TYPE_CHECKING:
@@ -37,7 +37,7 @@ class OldAndNewValue:
         if type(new) is not type(old):
             return False
         if isinstance(new, dict):
-            spend_steps(10 * len(new))
+            charge_evaluation_steps(10 * len(new))
             return new.keys() == old.keys() and all(
                 (child := self.schema.field_schema(name))
                 and OldAndNewValue(value, old[name], child).is_unchanged()
@@ -60,7 +60,7 @@ def match_old_list_items_by_key(
     """Yield for each new list item the old item with the same list map keys, or None."""
     keys = _list_map_key_names(schema)
     candidates = old if keys and isinstance(old, list) else []
-    spend_steps(10 * (len(items) + len(candidates)))
+    charge_evaluation_steps(10 * (len(items) + len(candidates)))
     by_key = {_list_item_key_values(item, keys): item for item in reversed(candidates)}
     for item in items:
         yield by_key.get(key) if by_key and (key := _list_item_key_values(item, keys)) else None

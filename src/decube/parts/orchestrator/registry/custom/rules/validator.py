@@ -17,7 +17,7 @@ from decube.parts.orchestrator.cel.kubernetes.environment import (
     message_expression_result_or_empty,
 )
 from decube.parts.orchestrator.cel.kubernetes.schema_values import to_cel_value
-from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, spend_steps
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, charge_evaluation_steps
 from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, NONE, OptionalValue
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
 from decube.parts.orchestrator.registry.custom.rules.correlation import (
@@ -130,13 +130,13 @@ class CelRuleValidator:
             return
 
     def _validate_field_recursively(self, field: _FieldUnderValidation) -> None:
-        spend_steps(_STEPS_PER_VALUE)
+        charge_evaluation_steps(_STEPS_PER_VALUE)
         path, schema, value, old, _ = field
         if value is not None and schema.source.get(VALIDATIONS):
             self._evaluate_cel_rules_of_field(field)
         if isinstance(value, dict):
             old_fields = old if isinstance(old, dict) else {}
-            spend_steps(len(value))
+            charge_evaluation_steps(len(value))
             for name, item in value.items():
                 if (child := schema.field_schema(name)) is not None and child.has_cel_rules:
                     step = f".{name}" if name in schema.property_schemas else f"[{name}]"

@@ -85,7 +85,7 @@ def _validate_schema_node(
     _validate_list_type(schema, path, errors)
     _validate_pattern_and_combinators(schema, schema, path, path, errors)
     if level == "root" or schema.get("x-kubernetes-embedded-resource"):
-        _validate_type_and_object_meta_schemas(schema, path, level, errors)
+        _validate_kind_and_metadata_schemas(schema, path, level, errors)
     if "default" in schema:
         _validate_default_value(schema, path, level, errors)
     for child_path, child, child_level in _child_schemas_with_paths(schema, path):
@@ -162,7 +162,7 @@ def _validate_map_schema(schema: Object, path: str, level: str, errors: FieldErr
         errors.unsupported(f"{path}.x-kubernetes-map-type", map_type, ["atomic", "granular"])
 
 
-def _validate_type_and_object_meta_schemas(
+def _validate_kind_and_metadata_schemas(
     schema: Object, path: str, level: str, errors: FieldErrorList
 ) -> None:
     """Validate what a schema specifies for `apiVersion`, `kind` and `metadata`."""

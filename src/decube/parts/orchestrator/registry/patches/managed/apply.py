@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.patches.managed.entries import (
     Managers,
     index_managed_fields_by_manager,
     manager_id,
-    release_field_ownership,
+    remove_changed_fields_from_managers,
     sorted_managed_fields,
 )
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
@@ -39,10 +39,10 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     AppliedFieldCollector,
     diff_fields,
-    field_paths_set_in_value,
     field_set_including_parents,
     merge_apply_configuration,
     remove_fields,
+    to_field_set,
     without_unmanaged_fields,
     without_unmanaged_paths,
 )
@@ -94,7 +94,7 @@ def apply_configuration(
     """
     shape, managers = (
         object_type.shape,
-        _managed_fields_or_before_first_apply(live, object_type, writer),
+        _existing_or_default_field_managers(live, object_type, writer),
     )
     mentioned = recursive_difference(fields_of_apply_configuration(config, shape), writer.ignored)
     owned_fields = without_unmanaged_paths(mentioned)
@@ -114,7 +114,7 @@ def apply_configuration(
     ).without_fields(writer.ignored)
     if not is_forced:
         _raise_on_field_conflicts(managers, diff.added_or_modified, entry)
-    release_field_ownership(managers, diff, name)
+    remove_changed_fields_from_managers(managers, diff, name)
     if not owned_fields:
         del managers[name]
     elif item == live:
@@ -134,7 +134,7 @@ def fields_of_apply_configuration(config: Object, shape: MergeSchema) -> FieldSe
     return fields
 
 
-def _managed_fields_or_before_first_apply(
+def _existing_or_default_field_managers(
     live: Object, object_type: ObjectMergeSchema, writer: FieldManager
 ) -> Managers:
     """Return an object's field managers; without any, `before-first-apply` owns all fields."""
@@ -167,17 +167,15 @@ def _prune_fields_no_longer_applied(
     """Remove the fields that a field manager no longer applies, unless another one owns them."""
     last, present = (
         field_set_including_parents(last, shape),
-        field_set_including_parents(field_paths_set_in_value(item, shape), shape),
+        field_set_including_parents(to_field_set(item, shape), shape),
     )
     kept = remove_fields(item, last, shape)
     kept_fields = union(
-        field_set_including_parents(field_paths_set_in_value(kept, shape), shape),
+        field_set_including_parents(to_field_set(kept, shape), shape),
         field_set_including_parents(owned, shape),
     )
     kept = remove_fields(item, difference(present, kept_fields), shape)
-    lost = difference(
-        present, field_set_including_parents(field_paths_set_in_value(kept, shape), shape)
-    )
+    lost = difference(present, field_set_including_parents(to_field_set(kept, shape), shape))
     pruned: Object = remove_fields(item, intersection(lost, last), shape)
     return pruned
 
@@ -198,7 +196,7 @@ def apply_with_client_side_migration(
         return apply_configuration(live, config, object_type, writer, is_forced=is_forced)
     own_managers: tuple[str, ...] = ()
     if writer.manager == _DECUBE:
-        live, own_managers = _adopt_client_side_fields(live, writer), (_DECUBE,)
+        live, own_managers = _take_over_client_side_apply_fields(live, writer), (_DECUBE,)
     try:
         result = apply_configuration(live, config, object_type, writer, is_forced=is_forced)
     except ApplyConflict as conflicts:
@@ -219,7 +217,7 @@ def apply_with_client_side_migration(
     return ApplyResult({**result.item, "metadata": metadata}, result.entries)
 
 
-def _adopt_client_side_fields(live: Object, writer: FieldManager) -> Object:
+def _take_over_client_side_apply_fields(live: Object, writer: FieldManager) -> Object:
     """Return an object in which `writer` owns the fields of client-side `kubectl apply`."""
     managers = index_managed_fields_by_manager(live["metadata"].get("managedFields"))
     applied = []

@@ -234,7 +234,7 @@ def _client_supplied_managed_fields(client_entries: list[ManagedEntry] | None) -
 def _take_field_ownership(managers: Managers, diff: FieldDiff, writer: FieldManager) -> None:
     """Make the writer of an update the owner of the fields that it changed."""
     written = diff.added_or_modified
-    release_field_ownership(managers, diff)
+    remove_changed_fields_from_managers(managers, diff)
     if written:
         entry = writer.managed_fields_entry(UPDATE, written)
         name = manager_id(entry)
@@ -243,7 +243,9 @@ def _take_field_ownership(managers: Managers, diff: FieldDiff, writer: FieldMana
         managers[name] = entry
 
 
-def release_field_ownership(managers: Managers, diff: FieldDiff, kept: JsonValue = None) -> None:
+def remove_changed_fields_from_managers(
+    managers: Managers, diff: FieldDiff, kept: JsonValue = None
+) -> None:
     """Remove the changed fields from the `managedFields` entry of every manager except `kept`."""
     written = diff.added_or_modified
     for name, entry in list(managers.items()):

@@ -92,7 +92,9 @@ def merge_schema_of_type(type_name: str, list_keys: str = "") -> MergeSchema:
         if list_keys in ("", _ATOMIC):
             return ATOMIC
         struct = type_name[2:]
-        keys = {} if list_keys == _SET else _list_key_defaults(struct, list_keys.split(","))
+        keys = (
+            {} if list_keys == _SET else _list_map_keys_with_defaults(struct, list_keys.split(","))
+        )
         return MergeSchema(items=merge_schema_of_type(struct), keys=keys)
     if list_keys == _ATOMIC or (list_keys != _GRANULAR and is_atomic_struct(type_name)):
         return ATOMIC
@@ -108,7 +110,7 @@ def merge_schema_of_type(type_name: str, list_keys: str = "") -> MergeSchema:
     )
 
 
-def _list_key_defaults(struct: str, names: list[str]) -> dict[str, Any]:
+def _list_map_keys_with_defaults(struct: str, names: list[str]) -> dict[str, Any]:
     """Return a list's key fields in sorted order, each with its value in an item that omits it."""
     fields = json_fields_of_struct(struct)
     return {

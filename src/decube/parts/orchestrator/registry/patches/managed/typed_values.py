@@ -240,7 +240,7 @@ def _has_separately_owned_children(value: JsonValue, shape: MergeSchema) -> bool
     )
 
 
-def field_paths_set_in_value(value: JsonValue, shape: MergeSchema) -> FieldSet:
+def to_field_set(value: JsonValue, shape: MergeSchema) -> FieldSet:
     """Return the fields that a value sets, as a `FieldsV1` set, ignoring schema errors."""
     return AppliedFieldCollector().collect_fields(value, shape)
 

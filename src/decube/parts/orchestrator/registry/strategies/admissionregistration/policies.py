@@ -67,7 +67,7 @@ class ValidatingAdmissionPolicyStrategy(AdmissionConfigurationStrategy[Validatin
             errors.required("spec.validations", detail)
             errors.required("spec.auditAnnotations", detail)
         for index, rule in enumerate(spec.get("validations") or ()):
-            _validate_policy_validation(rule, f"spec.validations[{index}]", errors)
+            _validate_cel_validation_rule(rule, f"spec.validations[{index}]", errors)
         _validate_audit_annotations(policy, errors)
 
 
@@ -100,7 +100,7 @@ class ValidatingAdmissionPolicyBindingStrategy(
             errors.required(path, "at least one validation action is required")
 
 
-def _validate_policy_validation(rule: Validation, path: str, errors: FieldErrorList) -> None:
+def _validate_cel_validation_rule(rule: Validation, path: str, errors: FieldErrorList) -> None:
     if not (rule.get("expression") or "").strip():
         errors.required(f"{path}.expression", "expression is not specified")
     for name in ("messageExpression", "message"):

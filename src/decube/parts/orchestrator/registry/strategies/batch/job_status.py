@@ -36,7 +36,7 @@ def validate_job_status_transition(job: Job, old: Job, errors: FieldErrorList) -
     _validate_start_and_completion_time(spec, status, old_status, errors)
     _validate_pod_counts(spec, status, old_status, errors)
     _validate_uncounted_pods(status, errors)
-    _validate_completed_failed_indexes(spec, status, errors)
+    _validate_job_status_indexes(spec, status, errors)
 
 
 def _true_condition_types(status: JobStatus) -> set[str]:
@@ -139,9 +139,7 @@ def _validate_uncounted_pods(status: JobStatus, errors: FieldErrorList) -> None:
         errors.invalid(path, uncounted, "must be empty for finished job")
 
 
-def _validate_completed_failed_indexes(
-    spec: JobSpec, status: JobStatus, errors: FieldErrorList
-) -> None:
+def _validate_job_status_indexes(spec: JobSpec, status: JobStatus, errors: FieldErrorList) -> None:
     completed, failed = status.get("completedIndexes", ""), status.get("failedIndexes", "")
     if completed and spec.get("completionMode") != "Indexed":
         detail = "cannot set non-empty completedIndexes when non-indexed completion mode"

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.service_accounts import (
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.warnings.fields import annotation_warnings
-from decube.parts.orchestrator.validation.warnings.key_pairs import key_pair_warnings
+from decube.parts.orchestrator.validation.warnings.key_pairs import tls_key_pair_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -104,7 +104,7 @@ class SecretStrategy(StatuslessStrategy[Secret]):
         data = secret.get("data", {})
         if secret["type"] == "kubernetes.io/tls":
             pems = (base64.b64decode(data.get(key, "")) for key in ("tls.crt", "tls.key"))
-            yield from key_pair_warnings(*pems)
+            yield from tls_key_pair_warnings(*pems)
 
 
 def _validate_data_keys(data: dict[str, str], path: str, errors: FieldErrorList) -> None:

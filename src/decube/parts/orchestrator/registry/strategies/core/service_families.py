@@ -33,7 +33,7 @@ _FIELDS_PER_FAMILY: Final[tuple[tuple[Literal["clusterIPs", "ipFamilies"], str, 
 )
 
 
-def resolve_ip_families(
+def default_and_validate_ip_families(
     spec: ServiceSpec, old: ServiceSpec, cluster_families: Sequence[str], errors: FieldErrorList
 ) -> None:
     """Default a Service's `ipFamilyPolicy` and `ipFamilies` in place, like `initIPFamilyFields`.

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
 )
 from decube.parts.orchestrator.registry.strategies.core.endpoints import validate_endpoint_ip
 from decube.parts.orchestrator.registry.strategies.core.service_families import (
-    resolve_ip_families,
+    default_and_validate_ip_families,
     validate_ip_families_update,
 )
 from decube.parts.orchestrator.validation import formats
@@ -99,13 +99,15 @@ class ServiceStrategy(CoreGroupStrategy[Service]):
             service["status"] = {"loadBalancer": {}}
         _set_default_cluster_ips(spec)
 
-    def apply_cluster_networks(
+    def init_ip_families(
         self, service: Service, old: Service | None, networks: ClusterNetworks
     ) -> FieldErrorList:
         """Complete and validate the IP families, and validate the cluster IPs against them."""
         errors, spec = FieldErrorList(), service["spec"]
         if spec["type"] != "ExternalName":
-            resolve_ip_families(spec, old["spec"] if old else {}, networks.families, errors)
+            default_and_validate_ip_families(
+                spec, old["spec"] if old else {}, networks.families, errors
+            )
         return errors
 
     def validate(self, service: Service, errors: FieldErrorList) -> None:

@@ -131,7 +131,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
             errors.required("spec.nodeAffinity", "Local volume requires node affinity")
         if name := spec.get("storageClassName"):
             validate_format(name, formats.subdomain, "spec.storageClassName", errors)
-        _validate_attributes_class_of_volume(spec, errors)
+        _validate_attributes_class_name(spec, errors)
         if spec["volumeMode"] not in VOLUME_MODES:
             errors.unsupported("spec.volumeMode", spec["volumeMode"], VOLUME_MODES)
 
@@ -168,9 +168,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
         yield from volume_source_warnings(spec, "spec")
 
 
-def _validate_attributes_class_of_volume(
-    spec: PersistentVolumeSpec, errors: FieldErrorList
-) -> None:
+def _validate_attributes_class_name(spec: PersistentVolumeSpec, errors: FieldErrorList) -> None:
     name, path = spec.get("volumeAttributesClassName"), "spec.volumeAttributesClassName"
     if name is None:
         return

@@ -29,7 +29,7 @@ def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
     strategy, errors = strategy_of(built_in_kind("v1", kind)), FieldErrorList()
     strategy.set_defaults(item)
     strategy.prepare_for_create(item)
-    errors += strategy.apply_cluster_networks(item, None, DEFAULT_NETWORKS)
+    errors += strategy.init_ip_families(item, None, DEFAULT_NETWORKS)
     strategy.validate_create(item, errors)
     return item, [error.field for error in errors]
 
@@ -41,7 +41,7 @@ def changed(kind: str, old: dict[str, Any], **spec: object) -> tuple[dict[str, A
     strategy = strategy_of(built_in_kind("v1", kind))
     strategy.set_defaults(item)
     strategy.prepare_for_update(item, old)
-    errors += strategy.apply_cluster_networks(item, old, DEFAULT_NETWORKS)
+    errors += strategy.init_ip_families(item, old, DEFAULT_NETWORKS)
     strategy.validate_update(item, old, errors)
     return item, [error.field for error in errors]
 
