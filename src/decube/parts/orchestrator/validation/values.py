@@ -153,9 +153,9 @@ def validate_cidr(cidr: str, path: str, errors: FieldErrorList) -> None:
     """Validate an IP range in CIDR notation."""
     address, _, length = cidr.partition("/")
     try:
-        network = ipaddress.ip_network(
-            (_empty_if_ipv6_zone_suffix(address), int(length)), strict=False
-        )
+        # `int` alone would also accept a sign, spaces and underscores.
+        bits = int(length) if length.isascii() and length.isdigit() else -1
+        network = ipaddress.ip_network((_empty_if_ipv6_zone_suffix(address), bits), strict=False)
     except ValueError:
         example = "(e.g. 10.9.8.0/24 or 2001:db8::/64)"
         errors.invalid(path, cidr, f"must be a valid CIDR value, {example}")

@@ -167,6 +167,7 @@ def completion_indexes_error(indexes: str, completions: int) -> str:
     if not _INDEXES.fullmatch(indexes):
         return f'cannot convert string to integer for index: "{indexes}"'
     numbers = [int(index) for index in re.split("[,-]", indexes)]
-    if any(first >= second for first, second in pairwise(numbers)):
-        return f"non-increasing order, previous: {numbers[0]}, current: {numbers[-1]}"
+    for previous, current in pairwise(numbers):
+        if previous >= current:
+            return f"non-increasing order, previous: {previous}, current: {current}"
     return f'too large index: "{numbers[-1]}"' if numbers[-1] >= completions else ""
