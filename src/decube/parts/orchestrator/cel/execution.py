@@ -29,7 +29,7 @@ class _AttemptStepLimitExceeded(Exception):
 async def run_with_step_limit(work: Callable[[], T], *, is_large: bool = False) -> T:
     """Run side-effect-free CEL work with a step limit, retrying in a thread if it takes long.
 
-    With `is_large` it starts in a thread. Beyond `STEPS_MAX`, `spend` raises `CostLimitExceeded`.
+    With `is_large` it starts in a thread. Work beyond `STEPS_MAX` raises `CostLimitExceeded`.
     """
     attempts = ((0, _INLINE_STEPS), (LARGE, _LARGE_STEPS))
     for weight, steps in attempts[is_large:]:

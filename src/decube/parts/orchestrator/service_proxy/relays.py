@@ -44,7 +44,7 @@ class TcpRelay:
     def accept(
         self, connect: Connect, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Start relaying a client's connection to the endpoint connection from `connect`."""
+        """Start relaying a client's connection to an endpoint, which `connect` dials."""
         client_ip = (writer.get_extra_info("peername") or ("",))[0]
         if reason := self._connection_limit_error(client_ip):
             self._on_rejection(reason)
