@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.parts.jobs.definitions.secrets import SecretService
     from decube.parts.jobs.definitions.service import DefinitionService
-    from decube.parts.jobs.types import StepJob
+    from decube.parts.jobs.types import Step, StepJob
 
 
 class UnsetSecret(NamedTuple):
@@ -59,15 +59,22 @@ class JobCatalog:
         catalog.get = get
         return catalog
 
-    async def reachable_jobs(self, name: str) -> dict[str, Job]:
-        """Return a job and those that its steps name at any depth, without unreadable ones."""
+    async def reachable_jobs(self, name: str, *, is_certain: bool = False) -> dict[str, Job]:
+        """Return a job and those that its steps name at any depth, without unreadable ones.
+
+        With `is_certain`, steps that run only under a condition or after a failure do not count.
+        """
         jobs: dict[str, Job] = {}
         remaining = [name]
         while remaining:
             if (name := remaining.pop()) not in jobs:
                 with suppress(NotFound, Invalid, Corrupt):
                     jobs[name] = await self.get(name)
-                    remaining += (step.job for step in jobs[name].spec.steps if step.job)
+                    remaining += (
+                        step.job
+                        for step in jobs[name].spec.steps
+                        if step.job and not (is_certain and _is_conditional(step))
+                    )
         return jobs
 
     async def admit(self, job: Job, user: User, given: Mapping[str, str]) -> RunArguments:
@@ -91,9 +98,9 @@ class JobCatalog:
         return jobs
 
     async def unset_secrets(self, job: str) -> list[UnsetSecret]:
-        """Return the secrets without a value, of a job and of those that its steps name."""
+        """Return the secrets without a value, for which a successful run of a job would wait."""
         unset: list[UnsetSecret] = []
-        for owner, definition in (await self.reachable_jobs(job)).items():
+        for owner, definition in (await self.reachable_jobs(job, is_certain=True)).items():
             declared = [secret.name for secret in definition.spec.env_vars.secrets]
             present = await self._secrets.names(owner) if declared else ()
             unset += (UnsetSecret(owner, name) for name in declared if name not in present)
@@ -106,6 +113,10 @@ class JobCatalog:
     async def secrets(self, job: str, sealed: str) -> Mapping[str, str]:
         """Return a job's secrets and a run's secret arguments, decrypted. Raises `KeyMissing`."""
         return {**await self._secrets.of_job(job), **self._secrets.open(sealed)}
+
+
+def _is_conditional(step: Step) -> bool:
+    return bool(step.conditions) or step.when == "failure"
 
 
 def _authorize(job: Job, user: User) -> None:

@@ -15,7 +15,7 @@ from decube.access.users import user_name_error
 from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, quoted
-from decube.parts.jobs.definitions.arguments import value_error
+from decube.parts.jobs.definitions.arguments import match_weight, value_error
 from decube.parts.jobs.definitions.steps import (
     EXECUTOR_VARIABLE,
     OVERRIDES,
@@ -84,7 +84,14 @@ def validate_steps(spec: JobSpec) -> None:
 
 def steps_weight(spec: JobSpec) -> int:
     """Estimate the CPU cost of validating a job's steps, to decide on a worker thread."""
-    return sum(
+    patterns = {parameter.name: parameter.pattern for parameter in spec.env_vars.args}
+    matches = sum(
+        match_weight(pattern, len(condition.equals or condition.not_equals or ""))
+        for step in spec.steps
+        for condition in step.conditions
+        if (pattern := patterns.get(condition.parameter))
+    )
+    return matches + sum(
         len(spec.steps) + len(spec.requires) + len(step.requires) + len(step.inputs)
         for step in spec.steps
     )

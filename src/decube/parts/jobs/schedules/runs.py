@@ -174,7 +174,8 @@ class QueueSubmitter:
         """Return why an unfinished run makes no progress, or "" if it does."""
         try:
             run = await self._runs.get(run_id)
-            if run.spec.is_workflow and (step := self._stalled_step_of(run_id)):
+            may_proceed = run.spec.is_workflow and not awaits_decision(run)
+            if may_proceed and (step := self._stalled_step_of(run_id)):
                 run = await self._runs.get(step)
         except NotFound:
             return ""
@@ -185,7 +186,7 @@ class QueueSubmitter:
             return ""
         if status.state == "LOST" or awaits_decision(run):
             doubt = "is lost" if status.state == "LOST" else "is in doubt"
-            return f"run {run_id} {doubt}, and waits for a decision: {status.reason}"
+            return f"run {run.metadata.name} {doubt}, and waits for a decision: {status.reason}"
         # The delay before a retry is part of a run's progress.
         if status.state != "PENDING" or (status.attempt and not status.is_blocked):
             return ""
@@ -230,7 +231,7 @@ class QueueSubmitter:
             if not self._is_below(entry.view, workflow):
                 continue
             status = entry.view.status
-            if status.is_blocked or status.is_in_doubt or status.state == "LOST":
+            if status.is_blocked or status.state == "LOST":
                 return run_id_of(entry)
             if status.state == "PENDING" and not status.attempt:
                 waiting = waiting or run_id_of(entry)

@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from decube.kit.errors import DecubeError
     from decube.model.metadata import ResourceVersion
     from decube.objects.objects import Companions
+    from decube.parts.jobs.definitions.catalog import UnsetSecret
     from decube.parts.jobs.schedules.runs import ScheduledRun
     from decube.store.protocol import Store
 
@@ -86,7 +87,7 @@ class RunsInMemory:
         self.cancelled.append(run_id)
         self.ended.add(run_id)
 
-    async def unset_secrets(self, _job: str) -> Sequence[str]:
+    async def unset_secrets(self, _job: str) -> Sequence[UnsetSecret]:
         return ()
 
     async def stall_reason(self, _run_id: Name) -> str:

@@ -227,6 +227,15 @@ async def test_a_change_of_a_step_warns_about_its_scheduled_workflow(product: Pr
     assert await product.schedules.warnings_for(other) == []
 
 
+async def test_a_secret_of_a_rollback_step_is_no_obstacle(product: Product) -> None:
+    steps = (Step("a", command=("true",)), Step("undo", job="backup", when="failure"))
+    await product.jobs.create("release", JobSpec(steps=steps), {})
+    change = ScheduleChange(job="release", at="2026-01-01T13:00:00Z")
+    await product.schedules.create("hourly", change, ADA)
+    assert await change_variables(product, EnvVars((SecretName("KEY"),))) == []
+    assert (await launch_after(product)).missed_count == 0
+
+
 async def test_a_one_time_run_that_waits_for_a_secret_is_notified(product: Product) -> None:
     """Only a later time noticed a run that waits, and there was none."""
     change = ScheduleChange(job="backup", at="2026-01-01T13:00:00Z")
