@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import pytest
@@ -70,6 +71,20 @@ def compared(value: Any) -> Any:  # noqa: ANN401 - any JSON
     return [compared(element) for element in value] if isinstance(value, list) else value
 
 
+def send_and_await_cache(real: RealApiServer, request: Request) -> Any:  # noqa: ANN401 - a response
+    """Send a request, and wait until the real server's watch cache has its result.
+
+    Otherwise the next write first shows the stale object to webhooks, and is then repeated.
+    """
+    response = real.send(request)
+    if request.method in ("POST", "PATCH"):
+        version = response.item["metadata"]["resourceVersion"]
+        assert (
+            real.send(Request("GET", f"{DEPLOYMENTS}/web?resourceVersion={version}")).status == 200
+        )
+    return response
+
+
 async def test_webhooks_get_the_object_of_a_subresource(
     real: RealApiServer, webhooks: WebhookServer
 ) -> None:
@@ -102,7 +117,7 @@ async def test_webhooks_get_the_object_of_a_subresource(
         # The real server learns its configurations after a moment.
         while len(webhooks.received) < 2:
             real.send(PROBE)
-        for send in (real.send, own.send):
+        for send in (partial(send_and_await_cache, real), own.send):
             webhooks.received.clear()
             found = [send(request) for request in REQUESTS]
             responses.append([call if isinstance(call, tuple) else await call for call in found])

@@ -96,8 +96,9 @@ async def test_a_user_of_a_provider_signs_in_and_is_back_where_it_began(tmp_path
             stored = await page.evaluate("JSON.stringify(sessionStorage)")
             await page.get_by_role("button", name="Sign out").click()
             await page.get_by_text("Sign in to see this").wait_for()
-        assert "eyJ" not in stored, "the token of the provider stays on the server"
-        assert not [address for address in addresses if "eyJ" in address or "dcw_" in address]
+        jwt = r"eyJ[\w-]+\.eyJ"  # a random state can contain the first three characters
+        assert not re.search(jwt, stored), "the token of the provider stays on the server"
+        assert not [address for address in addresses if re.search(rf"{jwt}|\bdcw_", address)]
 
 
 async def test_failed_sign_ins_say_why(tmp_path: Path) -> None:
