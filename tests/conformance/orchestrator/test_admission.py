@@ -79,9 +79,8 @@ def send_and_await_cache(real: RealApiServer, request: Request) -> Any:  # noqa:
     response = real.send(request)
     if request.method in ("POST", "PATCH"):
         version = response.item["metadata"]["resourceVersion"]
-        assert (
-            real.send(Request("GET", f"{DEPLOYMENTS}/web?resourceVersion={version}")).status == 200
-        )
+        cached = real.send(Request("GET", f"{DEPLOYMENTS}/web?resourceVersion={version}"))
+        assert cached.status == 200
     return response
 
 
