@@ -80,16 +80,16 @@ def autoscaler_v2_to_v1(autoscaler: Object) -> Object:
     """Convert a HorizontalPodAutoscaler from `autoscaling/v2` to `autoscaling/v1`."""
     spec, status = {**autoscaler["spec"]}, {**autoscaler.get("status", {})}
     metrics, behavior = spec.pop("metrics", []), spec.pop("behavior", None)
-    other_metrics = [metric for metric in metrics if not _is_cpu_utilization(metric)]
+    other_metrics = [metric for metric in metrics if not _is_cpu_utilization(metric, "target")]
     if len(other_metrics) < len(metrics):
-        cpu = next(metric for metric in metrics if _is_cpu_utilization(metric))
+        cpu = next(metric for metric in metrics if _is_cpu_utilization(metric, "target"))
         target = cpu["resource"]["target"]["averageUtilization"]
         spec["targetCPUUtilizationPercentage"] = target
     current, conditions = status.pop("currentMetrics", []), status.pop("conditions", [])
     for metric in current:
-        resource = metric.get("resource") or {}
-        if resource.get("name") == "cpu" and "averageUtilization" in resource["current"]:
-            status["currentCPUUtilizationPercentage"] = resource["current"]["averageUtilization"]
+        if _is_cpu_utilization(metric, "current"):
+            usage = metric["resource"]["current"]
+            status["currentCPUUtilizationPercentage"] = usage["averageUtilization"]
     v2_values = (
         [_hpa_metric_to_v1(metric, "target") for metric in other_metrics],
         behavior and _capitalize_field_names(behavior),
@@ -117,7 +117,9 @@ def autoscaler_v1_to_v2(autoscaler: Object, old: Object | None = None) -> Object
     spec, stored = {**autoscaler["spec"]}, old or {"spec": {}}
     percent = spec.pop("targetCPUUtilizationPercentage", None)
     metrics = [
-        metric for metric in stored["spec"].get("metrics", ()) if not _is_cpu_utilization(metric)
+        metric
+        for metric in stored["spec"].get("metrics", ())
+        if not _is_cpu_utilization(metric, "target")
     ]
     if percent is not None or not metrics:
         target = {"type": "Utilization", "averageUtilization": percent or _DEFAULT_CPU_PERCENT}
@@ -145,18 +147,17 @@ def _with_cpu_utilization(current_metrics: list[Object], percent: int) -> list[O
     cpu = {"name": "cpu", "current": {"averageUtilization": percent}}
     others = []
     for metric in current_metrics:
-        resource = metric.get("resource") or {}
-        if resource.get("name") != "cpu" or "averageUtilization" not in resource["current"]:
+        if not _is_cpu_utilization(metric, "current"):
             others.append(metric)
-        elif resource["current"]["averageUtilization"] == percent:
+        elif metric["resource"]["current"]["averageUtilization"] == percent:
             return current_metrics
     return [*others, {"type": "Resource", "resource": cpu}]
 
 
-def _is_cpu_utilization(metric: Object) -> bool:
-    """Return whether a metric maps to `targetCPUUtilizationPercentage`."""
+def _is_cpu_utilization(metric: Object, side: str) -> bool:
+    """Return whether a metric's "target" or "current" `side` maps to a CPU percentage of `v1`."""
     resource = metric.get("resource") or {}
-    return resource.get("name") == "cpu" and "averageUtilization" in resource["target"]
+    return resource.get("name") == "cpu" and "averageUtilization" in resource[side]
 
 
 def _hpa_metric_to_v1(metric: Object, side: str) -> Object:
