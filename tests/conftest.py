@@ -11,6 +11,7 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "false"
 
 from typing import TYPE_CHECKING
 
+import grpc
 import httpcore2
 import pytest
 from tests.support.no_metadata import NO_METADATA
@@ -87,6 +88,17 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
     for report in terminalreporter.getreports("rerun"):
         terminalreporter.write_sep("_", f"{report.nodeid} ran again")
         terminalreporter.write_line(report.longreprtext)
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _grpc_threads() -> Iterator[None]:
+    """Start gRPC's threads in the network of the session, and keep them.
+
+    They make the connections of all channels. Started by a test in a network namespace, they would
+    stay there, and no later test of this process could reach a server.
+    """
+    with grpc.insecure_channel("unix:/nonexistent"):
+        yield
 
 
 @pytest.fixture
