@@ -11,7 +11,7 @@ from tests.integration.host_network.test_reconciler import until
 from tests.support.network.loopback_only import LoopbackOnly
 from tests.support.network.shell import shell
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.process.boot import read_boot_id
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
@@ -32,7 +32,7 @@ async def save_at_stop(rules: NftablesRulesFile, script: str) -> None:
 
 def test_only_missing_tables_of_this_boot_are_restored(tmp_path: Path) -> None:
     async def scenario() -> None:
-        problems, clock, never = NodeProblemTracker(), SystemClock(), asyncio.Event()
+        problems, clock, never = NodeProblemTracker(), ManualClock(), asyncio.Event()
         names = ("old", "intact", "absent")
         tables = {name: NftablesRulesFile(tmp_path, name, problems, clock) for name in names}
         for name, rules in tables.items():
@@ -44,9 +44,13 @@ def test_only_missing_tables_of_this_boot_are_restored(tmp_path: Path) -> None:
             asyncio.create_task(each.restore_rules_until_synced(never.wait()))
             for each in tables.values()
         ]
+        await until(lambda: clock.sleepers == len(tasks))
         for _ in range(2):  # The second round comes after all first ones.
-            await until(lambda: "from_absent" in shell("nft list ruleset"))
+            await clock.advance(1.0)
+            # The pause after a commit. A change during the commit could concern any table.
+            await until(lambda: clock.sleepers)
             listing = shell("nft list ruleset; nft delete table ip absent")
+            assert "from_absent" in listing
         await cancel_and_wait(*tasks)
         assert "from_old" not in listing
         assert "from_intact" not in listing
