@@ -29,6 +29,8 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     subresource: str = ""
     is_patch: bool = False
     """Whether the object is the result of a patch, other than a server-side apply."""
+    replaced_version: str | None = None
+    """For a PUT, the `resourceVersion` of its body, or "". Its update function only reads."""
     is_applied: bool = False
     """Whether this is a server-side apply, which has computed `managedFields` already."""
     is_forced: bool = False

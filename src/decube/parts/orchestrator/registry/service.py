@@ -15,12 +15,14 @@ from decube.kit.offload import offload
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import (
+    StatusError,
     bad_request,
     conflict,
     forbidden,
     not_found,
 )
 from decube.parts.orchestrator.model.kinds import (
+    LEASES,
     NAMESPACES,
     PRIORITY_CLASSES,
     RESOURCE_QUOTAS,
@@ -207,17 +209,59 @@ class Registry:
         After a concurrent write, `change` is called again with the latest object. The object that
         `change` returns must have the current `resourceVersion`, or none. Raises `StatusError`.
         """
-        return cast("ObjectT", await self._update_with_retries(kind, key, change, options))
+        if (cached := self._cached_row_to_replace(kind, key, options)) is not None:
+            return cast("ObjectT", await self._replace_cached_row(kind, cached, change, options))
+        store = store_with_version_conversion(self._store, kind, self._converter)
+        row = await read_stored_object(store, kind, *key)
+        return cast("ObjectT", await self._update_with_retries(store, kind, row, change, options))
 
-    async def _update_with_retries(
+    def _cached_row_to_replace(
+        self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
+    ) -> KeyValue | None:
+        """Return the version that a PUT names, if cached. That saves a round trip to etcd."""
+        # The cache lacks the conversions of custom resources, and the renewals of Leases.
+        if not options.replaced_version or kind.custom is not None or kind is LEASES:
+            return None
+        if self._listers is None:
+            return None
+        return self._listers.cached_row_of_version(kind, key, options.replaced_version)
+
+    async def _replace_cached_row(
         self,
         kind: ResourceKind,
-        key: ObjectKey,
+        row: KeyValue,
         change: Callable[[Any], Any],
         options: WriteOptions,
     ) -> Object:
-        store = store_with_version_conversion(self._store, kind, self._converter)
-        row = await read_stored_object(store, kind, *key)
+        """Update a row that may be stale. A write proves that it was not; all else needs a read."""
+        try:
+            updated = await self._update_with_retries(self._store, kind, row, change, options)
+        except StatusError:
+            await self._require_current(kind, row, change)
+            raise
+        if updated["metadata"]["resourceVersion"] == options.replaced_version:
+            await self._require_current(kind, row, change)
+        return updated
+
+    async def _require_current(
+        self, kind: ResourceKind, row: KeyValue, check: Callable[[Any], Any]
+    ) -> None:
+        """Raise the `StatusError` of a PUT whose object has changed or is gone, if it has."""
+        key = kind.parse_key(row.key)
+        current = await read_stored_object(self._store, kind, *key)
+        if current.mod_revision != row.mod_revision:
+            check(decode_stored_object(kind, current.value, current.mod_revision))
+            raise conflict(kind, key[1])
+
+    async def _update_with_retries(
+        self,
+        store: Store,
+        kind: ResourceKind,
+        row: KeyValue,
+        change: Callable[[Any], Any],
+        options: WriteOptions,
+    ) -> Object:
+        key = kind.parse_key(row.key)
         for attempt in range(_ATTEMPTS_MAX):
             old, new, weight = await _compute_updated_object(kind, row, change, options)
             expected_version = new["metadata"].pop("resourceVersion", "")
@@ -423,7 +467,9 @@ async def _compute_updated_object(
     """Decode and update a stored object. Return the old object, the new one and the CPU cost."""
     weight = await estimate_validation_cpu_cost(kind, row.value)
     old = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
-    live = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
+    live = old
+    if options.replaced_version is None:
+        live = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
     if options.patch_weight is None:
         changed = change(live)
     else:

@@ -158,6 +158,7 @@ class WriteHandler:
         kind = target.kind
         ensure_name_and_namespace_match_url(kind, obj, *target.key)
         metadata = obj["metadata"]
+        options.replaced_version = str(metadata.get("resourceVersion") or "")
 
         def new_object(stored: Object) -> Object:
             _check_update_preconditions(target, metadata, stored["metadata"])

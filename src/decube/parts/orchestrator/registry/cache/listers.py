@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.selection import IndexedFields
     from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
@@ -89,6 +90,13 @@ class ObjectLister:
             return entry.row
         result = await self._store.range(RangeRequest(range=KeyRange(key)))
         return require_readable_object(kind, result.kvs[0]) if result.kvs else None
+
+    def cached_row_of_version(
+        self, kind: ResourceKind, key: ObjectKey, version: str
+    ) -> KeyValue | None:
+        """Return a built-in object as stored, if the cache has it with this `resourceVersion`."""
+        entry = self._watch_caches.for_kind(kind).cache.get(kind.key(*key))
+        return entry.row if entry is not None and str(entry.row.mod_revision) == version else None
 
     async def get_storage_entry_after_own_writes(
         self, kind: ResourceKind, namespace: str, name: str
