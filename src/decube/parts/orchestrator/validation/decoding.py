@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
 
-_encode = msgspec.json.Encoder().encode
+_encode = msgspec.json.Encoder(order="deterministic").encode
 
 
 def decode_object_and_list_unknown_fields(
@@ -78,9 +78,11 @@ def _undecodable_object_error(kind: ResourceKind, detail: str) -> StatusError:
 
 
 def _fields_unchanged_by_update(sent: Object, stored: Object) -> Object:
-    """Return the top-level fields that an update leaves unchanged, compared as JSON."""
+    """Return the top-level fields that an update leaves unchanged."""
     return {
         name: value
         for name, value in sent.items()
-        if isinstance(value, dict) and name in stored and _encode(value) == _encode(stored[name])
+        if isinstance(value, dict)
+        and value == stored.get(name)
+        and _encode(value) == _encode(stored[name])  # For Python, `true` equals `1`.
     }

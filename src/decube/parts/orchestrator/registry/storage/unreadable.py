@@ -30,6 +30,9 @@ _POD_KEY_PREFIX: Final = containerless_pods.POD_KEY_PREFIX.encode()
 _ENCRYPTED_PREFIX: Final = b'{"encrypted":'
 _REASON_LENGTH_MAX: Final = 200
 _PATTERN_MISMATCH: Final = re.compile(r"Expected `str` matching regex '.*'")
+_REMEMBERED_ROWS_MAX: Final = 16_000
+_recently_readable: Final[set[int]] = set()
+"""Hashes of checked rows: the watch cache, the owner graph and the next write see the same one."""
 
 
 class _ContainerlessPodMetadata(msgspec.Struct):
@@ -79,6 +82,17 @@ def describe_object_at_key(kind: ResourceKind, key: bytes) -> str:
 
 def unreadable_reason(row: KeyValue) -> str:
     """Return why a stored value is not a valid object, or "" if it is. Never quotes the value."""
+    digest = hash((row.key, row.value))
+    if digest in _recently_readable:
+        return ""
+    if not (reason := _find_unreadable_reason(row)):
+        if len(_recently_readable) >= _REMEMBERED_ROWS_MAX:
+            _recently_readable.clear()
+        _recently_readable.add(digest)
+    return reason
+
+
+def _find_unreadable_reason(row: KeyValue) -> str:
     if row.value.startswith(_ENCRYPTED_PREFIX):
         return "it cannot be decrypted with the keys of this cluster"
     try:
