@@ -513,6 +513,20 @@ class DumpDecoder:
         """Return cluster, member and wall time of creation; None before the header is read."""
 
 @final
+class KubernetesCodec:
+    """Converts Kubernetes objects. Raises `ValueError`, and `KeyError` for an unknown kind."""
+
+    def __new__(cls, table: bytes) -> KubernetesCodec: ...
+    def object_to_json(self, content: bytes) -> bytes:
+        """Convert an object from protobuf to JSON."""
+
+    def object_to_protobuf(self, content: bytes) -> bytes:
+        """Convert an object or a list from JSON to protobuf."""
+
+    def watch_events_to_protobuf(self, content: bytes) -> bytes:
+        """Convert the JSON lines of a watch to protobuf frames."""
+
+@final
 class PartsDigest:
     """SHA-256 of a stream and of its parts, about as fast as one digest."""
 

@@ -17,6 +17,7 @@ mod front_end;
 mod gossip;
 mod inbox;
 mod installer;
+mod kubernetes_codec;
 mod listener;
 mod logs;
 mod notifier;
@@ -56,6 +57,8 @@ mod _native {
     use crate::gossip::PyGossip;
     #[pymodule_export]
     use crate::installer::PyDumpInstaller;
+    #[pymodule_export]
+    use crate::kubernetes_codec::PyKubernetesCodec;
     #[pymodule_export]
     use crate::listener::PyEtcdListener;
     #[pymodule_export]

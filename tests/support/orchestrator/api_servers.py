@@ -77,7 +77,7 @@ NEWER_FEATURE_FLAGS: Final = (
 
 
 class Request(NamedTuple):
-    """A request in the form that both servers get. `body` is sent as JSON."""
+    """A request in the form that both servers get. `body` is sent as JSON, unless it is bytes."""
 
     method: str
     path: str
@@ -100,6 +100,8 @@ class Request(NamedTuple):
     @property
     def content(self) -> bytes | None:
         """The body as bytes."""
+        if isinstance(self.body, bytes):
+            return self.body
         return None if self.body is None else json.dumps(self.body).encode()
 
 

@@ -23,6 +23,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     Response,
     encode_watch_error_event,
     error_response,
+    in_protobuf,
     warning_headers,
     with_warnings,
 )
@@ -32,6 +33,7 @@ from decube.parts.orchestrator.apiserver.http.websockets import (
 )
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE
 from decube.serving.open_streams import OpenStreams, Revocation
 from decube.serving.rest.streams import Drain, interruptible, until_stream_ends, wait_for_disconnect
 from decube.serving.rest.transport.connection import (
@@ -59,6 +61,7 @@ _OK, _INTERNAL = 200, 500
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
 _CHUNKED: Final = ((b"content-type", b"application/json"), (b"transfer-encoding", b"chunked"))
+_PROTOBUF_WATCH: Final = ((b"content-type", f"{MEDIA_TYPE};stream=watch".encode()), _CHUNKED[1])
 _FULL_STORE_HINT: Final = (
     "delete objects with kubectl, then run `decube kv compact --physical` and "
     "`decube kv alarm disarm`"
@@ -92,11 +95,12 @@ class KubernetesApi:
             if warnings := request.warnings:
                 response = with_warnings(response, warnings)
             if isinstance(response, Response):
+                audit.record_response(response)
+                if request.responds_in_protobuf:
+                    response = await in_protobuf(response)
                 request.release_seat()
-                headers = audit.record_response_and_build_headers(response)
-                await _send_response(
-                    response, [*headers, *request.flow_control_headers], scope, send
-                )
+                headers = [*response.headers, *audit.headers, *request.flow_control_headers]
+                await _send_response(response, headers, scope, send)
                 if request.target is not None:
                     self._metrics.record_request(request.target, response.status, started_s)
                 return
@@ -112,7 +116,7 @@ class KubernetesApi:
             if isinstance(response, ChunkedResponse) and response.is_endless:
                 await self._stream_watch_response(
                     request,
-                    response.content,
+                    response,
                     revocation,
                     wrap_send_for_websocket_watch(
                         request, audit.wrap_asgi_send_to_record_status(send)
@@ -150,26 +154,25 @@ class KubernetesApi:
         return error_response(failure)
 
     async def _stream_watch_response(
-        self, request: ApiRequest, lines: AsyncGenerator[bytes], revocation: Revocation, send: Send
+        self, request: ApiRequest, watch: ChunkedResponse, revocation: Revocation, send: Send
     ) -> None:
         """Stream watch events until disconnection, loss of access or server shutdown."""
-        headers = [*_CHUNKED, *warning_headers(request.warnings), *request.flow_control_headers]
+        framing = _PROTOBUF_WATCH if watch.is_protobuf else _CHUNKED
+        headers = [*framing, *warning_headers(request.warnings), *request.flow_control_headers]
         await send({"type": _START, "status": _OK, "headers": headers})
         try:
             with until_stream_ends(cast("RestScope", request.scope), self._drain, revocation):
-                async with aclosing(lines):
+                async with aclosing(watch.content) as lines:
                     async for line in lines:
                         if line:
                             await send({"type": _BODY, "body": line, "more_body": True})
                         del line  # An idle watch must not hold on to its last event.
         except Exception:  # noqa: BLE001 - the status has been sent
             _log.exception("a watch failed", path=request.path)
-        is_revoked_watch = revocation.done() and request.target is not None
-        last = (
-            encode_watch_error_event(_access_revoked_error(revocation.result()))
-            if is_revoked_watch
-            else b""
-        )
+        last = b""
+        if revocation.done() and request.target is not None:
+            error = _access_revoked_error(revocation.result())
+            last = encode_watch_error_event(error, is_protobuf=watch.is_protobuf)
         await send({"type": _BODY, "body": last})
 
 

@@ -61,12 +61,14 @@ class RequestAuditContext:
         self._status, self._body = _INTERNAL, b""
         self.reason = ""
 
-    def record_response_and_build_headers(self, response: Response) -> Headers:
-        """Record a complete response, and return its headers with `Audit-Id` added."""
-        if self._log is None:
-            return response.headers
+    @property
+    def headers(self) -> Headers:
+        """The `Audit-Id` header, if requests are audited."""
+        return [] if self._log is None else [(b"audit-id", self._id.encode())]
+
+    def record_response(self, response: Response) -> None:
+        """Record a complete response, while it is JSON."""
         self._status, self._body = response.status, response.body
-        return [*response.headers, (b"audit-id", self._id.encode())]
 
     def wrap_asgi_send_to_record_status(self, send: Send, *, is_long_running: bool = True) -> Send:
         """Wrap the ASGI `send` to record a streamed response's status code and add `Audit-Id`."""
@@ -76,7 +78,7 @@ class RequestAuditContext:
         def send_and_record_status(message: dict[str, Any]) -> Awaitable[None]:
             if message["type"] == "http.response.start":
                 self._status = message["status"]
-                message["headers"] = [*message["headers"], (b"audit-id", self._id.encode())]
+                message["headers"] = [*message["headers"], *self.headers]
                 if is_long_running:
                     self._write_audit_event("response-started")
             return send(message)

@@ -29,8 +29,7 @@ async def test_an_invalid_timeout_is_rejected_except_for_long_running_requests(a
     assert (await api.send(Request("GET", "/version?timeout=3m"))).status == 200
 
 
-async def test_a_client_that_asks_for_protobuf_gets_equivalent_json(api: OwnApi) -> None:
-    assert (await api.send(Request("GET", "/api/v1/namespaces", accept=PROTOBUF))).status == 200
+async def test_metadata_in_json_equals_what_protobuf_would_give(api: OwnApi) -> None:
     form = "as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"
     accept = f"{PROTOBUF};{form},application/json;{form}"
     listed = await api.send(Request("GET", "/api/v1/namespaces", accept=accept))

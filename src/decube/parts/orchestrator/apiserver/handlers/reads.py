@@ -25,6 +25,7 @@ from decube.parts.orchestrator.apiserver.tables.convertor import (
     stored_objects_to_table,
 )
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.cache.node_listing import open_list_iterator
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
@@ -65,6 +66,7 @@ if TYPE_CHECKING:
 _BOOKMARK_INTERVAL_S: Final = 60.0
 _DEFAULT_WATCH_TIMEOUT_S: Final = 1800
 _CHUNK_BYTES: Final = 256 * 1024
+_PROTOBUF_LIST_BYTES_MAX: Final = 8 * 1024 * 1024
 _UNREADABLE_WARNINGS_MAX: Final = 20
 _OWN_USER_AGENT: Final = "decube"
 """Released agents and commands read the `kind` of list items, for example to decode Secrets."""
@@ -182,9 +184,7 @@ class ReadHandler:
                 target.namespace, encoder.selection, revision
             )
         except StatusError as error:
-            return ChunkedResponse(
-                _single_chunk_stream(encode_watch_error_event(error)), is_endless=True
-            )
+            return encoder.response(_single_chunk_stream(encoder.encode_error(error)))
         request.cleanup_callbacks.callback(
             watch_cache.unsubscribe, target.namespace, encoder.selection, subscription
         )
@@ -198,30 +198,39 @@ class ReadHandler:
                 pending = await subscription.next_events(min(left_s, _BOOKMARK_INTERVAL_S))
                 if subscription.is_expired:
                     reason = "the changes were not read in time: list again"
-                    yield encode_watch_error_event(StatusError("Expired", reason))
+                    yield encoder.encode_error(StatusError("Expired", reason))
                     return
                 if not pending and query.get_bool("allowWatchBookmarks"):
                     yield encoder.encode_bookmark(watch_cache.revision)
                 while pending and not encoder.has_failed:
                     yield await encoder.encode_next_events(pending)
 
-        return ChunkedResponse(events(), is_endless=True)
+        return encoder.response(events())
 
 
 class _WatchEncoder:
-    """Encodes watch events as JSON lines: full objects, `Table`s or `PartialObjectMetadata`."""
+    """Encodes watch events: full objects as JSON or protobuf, and `Table`s or metadata as JSON."""
 
     def __init__(self, reads: ReadHandler, target: ResourceRequest, request: ApiRequest) -> None:
         self._reads = reads
         self._target = target
         self._query = request.query
         self._representation = representation_from_accept_header(request.header(b"accept"))
+        self._is_protobuf = request.responds_in_protobuf and self._representation == "object"
         self._sends_columns = True
         self.selection = _parse_selection_predicate(target, request.query)
         custom = target.kind.custom
         self._is_converted = custom is not None and custom.conversion is not None
         self.has_failed = False
         """Whether the watch has to end, because an object cannot be converted."""
+
+    def response(self, events: AsyncGenerator[bytes]) -> ChunkedResponse:
+        """Return the response that streams encoded events."""
+        return ChunkedResponse(events, is_endless=True, is_protobuf=self._is_protobuf)
+
+    def encode_error(self, error: StatusError) -> bytes:
+        """Return the event that ends a failed watch."""
+        return encode_watch_error_event(error, is_protobuf=self._is_protobuf)
 
     async def encode_initial_events(
         self, listing: ListIterator, rows: list[KeyValue]
@@ -235,13 +244,13 @@ class _WatchEncoder:
             yield self.encode_bookmark(listing.revision, is_initial_end=True)
 
     async def encode_next_events(self, pending: list[WatchEvent]) -> bytes:
-        """Remove up to one response chunk of watch events from `pending`, and return their JSON."""
+        """Remove up to one response chunk of watch events from `pending`, and encode them."""
         if self._is_converted:
             try:
                 return await self._encode_event_in_requested_version(pending.pop(0))
             except StatusError as error:
                 self.has_failed = True
-                return encode_watch_error_event(error)
+                return self.encode_error(error)
         lines: list[bytes] = []
         count = size = 0
         while count < len(pending) and size < _CHUNK_BYTES:
@@ -256,7 +265,7 @@ class _WatchEncoder:
         if not event_type:
             return b""
         if self._representation == "object":
-            return event.encode(event_type)
+            return event.encode(event_type, is_protobuf=self._is_protobuf)
         return self._encode_object_event(event_type, event.stored_object_for_event_type(event_type))
 
     async def _encode_event_in_requested_version(self, event: WatchEvent) -> bytes:
@@ -304,7 +313,11 @@ class _WatchEncoder:
             if not self._sends_columns:
                 obj["columnDefinitions"] = None
             self._sends_columns = False
-        return msgspec.json.encode({"type": event_type, "object": obj}) + b"\n"
+        return self._encode_event(event_type, obj)
+
+    def _encode_event(self, event_type: str, obj: object) -> bytes:
+        line = msgspec.json.encode({"type": event_type, "object": obj}) + b"\n"
+        return protobuf.watch_events_from_json(line) if self._is_protobuf else line
 
     def encode_bookmark(self, revision: int, *, is_initial_end: bool = False) -> bytes:
         metadata: dict[str, Any] = {"resourceVersion": str(revision), "creationTimestamp": None}
@@ -319,7 +332,7 @@ class _WatchEncoder:
             rows = [{"cells": [], "object": partial_object_metadata(obj)}] if is_initial_end else []
             obj = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata}
             obj |= {"columnDefinitions": None, "rows": rows}
-        return msgspec.json.encode({"type": "BOOKMARK", "object": obj}) + b"\n"
+        return self._encode_event("BOOKMARK", obj)
 
 
 async def _single_chunk_stream(line: bytes) -> AsyncGenerator[bytes]:
@@ -358,6 +371,8 @@ async def list_response(
     encoder = _ListEncoder(kind, request, now)
     rows = await listing.next_chunk()
     head, items = encoder.fields_except_items_and_metadata(), await encoder.encode_items(rows)
+    if request.responds_in_protobuf:
+        items = await _read_items_for_protobuf(listing, encoder, items)
     warnings = _unreadable_object_warnings(kind, listing.unreadable_object_reasons())
     if not listing.is_complete:
         return ChunkedResponse(
@@ -366,6 +381,17 @@ async def list_response(
     head["metadata"] = encoder.list_metadata(listing)
     body = b'%b,"%b":[%b]}' % (_encode_without_closing_brace(head), encoder.items_field, items)
     return add_warning_headers(Response(200, body), warnings)
+
+
+async def _read_items_for_protobuf(
+    listing: ListIterator, encoder: _ListEncoder, first: bytes
+) -> bytes:
+    """Read more items, because protobuf starts with its length. A huge list is streamed as JSON."""
+    chunks, size = [first], len(first)
+    while not listing.is_complete and size < _PROTOBUF_LIST_BYTES_MAX:
+        chunks.append(await encoder.encode_items(await listing.next_chunk()))
+        size += len(chunks[-1])
+    return b",".join(filter(None, chunks))
 
 
 def _unreadable_object_warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> list[str]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
@@ -18,13 +19,14 @@ if TYPE_CHECKING:
     from decube.kit.documents.yaml_parser import DuplicateKey
     from decube.parts.orchestrator.model.metadata import Object
 
-_PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
+_PROTOBUF: Final = protobuf.MEDIA_TYPE
 _JSON: Final = ("application/json", "", "*/*")
 _YAML: Final = "application/yaml"
 APPLY_PATCH: Final = "application/apply-patch+yaml"
 # How many bytes cost as much to decode as one JSON value, the unit of `kit.offload`.
 _PROTOBUF_BYTES: Final = 8
 _YAML_BYTES: Final = 8
+_ACCEPT_HEADERS_MAX: Final = 32
 Representation = Literal["object", "Table", "PartialObjectMetadata"]
 _ACCEPTED_JSON: Final = frozenset({"application/json", "application/*", "*/*", ""})
 
@@ -55,7 +57,7 @@ async def decode_body(content: bytes, content_type: str) -> DecodedRequestBody:
     try:
         if media_type == _PROTOBUF:
             weight = len(content) // _PROTOBUF_BYTES
-            return DecodedRequestBody(await offload(weight, protobuf.decode, content), [])
+            return DecodedRequestBody(await offload(weight, _decode_protobuf, content), [])
         if media_type in (_YAML, APPLY_PATCH):
             return await _decode_json_or_yaml_body(content)
         if media_type in _JSON or media_type.endswith("+json"):
@@ -80,6 +82,10 @@ def estimate_patch_cpu_cost(body: DecodedRequestBody) -> int:
         isinstance(operation, dict) and operation.get("op") == "copy" for operation in operations
     )
     return body.weight + LARGE * has_copy
+
+
+def _decode_protobuf(content: bytes) -> Any:  # noqa: ANN401 - any JSON
+    return decode_json(protobuf.object_to_json(content))[0]
 
 
 async def _decode_json_or_yaml_body(content: bytes) -> DecodedRequestBody:
@@ -124,6 +130,7 @@ def prefers_protobuf(accept: str) -> bool:
     return accept.startswith(_PROTOBUF)
 
 
+@lru_cache(_ACCEPT_HEADERS_MAX)
 def representation_from_accept_header(accept: str) -> Representation:
     """Choose from `Accept` between full objects, `Table` and metadata. Raises `StatusError`."""
     for media_range in accept.split(","):
@@ -139,7 +146,7 @@ def representation_from_accept_header(accept: str) -> Representation:
         if not requested:
             return "object"
     if accept.strip().lower() == _PROTOBUF:
-        return "object"  # client-go decodes by the response's content type, which is JSON.
+        return "object"  # For a kind without protobuf, client-go also decodes JSON.
     raise StatusError(
         "NotAcceptable",
         "only the following media types are accepted: application/json",

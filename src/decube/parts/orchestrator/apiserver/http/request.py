@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest, parse_query
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE
 from decube.serving.rest.transport.connection import requested_upgrade
 
 if TYPE_CHECKING:
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
     Receive = Callable[[], Awaitable[dict[str, Any]]]
 
 _BODY_BYTES_MAX: Final = 3 * 1024 * 1024
+_PROTOBUF_MEDIA_TYPES: Final = (MEDIA_TYPE.encode(), f"{MEDIA_TYPE};stream=watch".encode())
+_OPAQUE_SUBRESOURCES: Final = ("log", "proxy")
 _DEPRECATION_WARNINGS: Final = {
     "componentstatuses": "v1 ComponentStatus is deprecated in v1.19+",
     "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
@@ -88,6 +91,17 @@ class ApiRequest:
     def is_websocket(self) -> bool:
         """Whether the request is a WebSocket handshake."""
         return self.upgrade.lower() == "websocket"
+
+    @property
+    def responds_in_protobuf(self) -> bool:
+        """Whether the client prefers whole objects in protobuf, and its resource has that form."""
+        if self.target is None or self.target.kind.custom is not None or self.upgrade:
+            return False
+        preferred = self._headers_by_name.get(b"accept", b"").partition(b",")[0].strip()
+        return (
+            preferred in _PROTOBUF_MEDIA_TYPES
+            and self.target.subresource not in _OPAQUE_SUBRESOURCES
+        )
 
     def replace_headers(self, headers: Mapping[bytes, bytes]) -> None:
         """Set headers, replacing all their previous values."""

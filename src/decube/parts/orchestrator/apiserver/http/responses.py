@@ -6,7 +6,9 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
+from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.options import WARNINGS_MAX
 
 if TYPE_CHECKING:
@@ -17,6 +19,9 @@ if TYPE_CHECKING:
     Headers = list[tuple[bytes, bytes]]
 
 _JSON: Final = b"application/json"
+_PROTOBUF: Final = protobuf.MEDIA_TYPE.encode()
+_PROTOBUF_BYTES_PER_UNIT: Final = 500
+"""For `kit.offload`: the Rust core converts much faster than Python decodes."""
 _WARNINGS_CHARACTERS_MAX: Final = 4096
 _WARNING_CHARACTERS_MAX: Final = 256
 
@@ -44,6 +49,7 @@ class ChunkedResponse(NamedTuple):
     content: AsyncGenerator[bytes]
     is_endless: bool = False
     warnings: Sequence[str] = ()
+    is_protobuf: bool = False
 
 
 class HijackedResponse(NamedTuple):
@@ -57,6 +63,16 @@ def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - 
     return Response(status, msgspec.json.encode(value))
 
 
+async def in_protobuf(response: Response) -> Response:
+    """Return a JSON response in protobuf, or unchanged if its kind has no such encoding."""
+    (_, content_type), _, *headers = response.headers
+    if content_type != _JSON:
+        return response
+    weight = len(response.body) // _PROTOBUF_BYTES_PER_UNIT
+    body = await offload(weight, protobuf.object_from_json, response.body)
+    return response if body is None else Response(response.status, body, _PROTOBUF, headers)
+
+
 def error_response(error: StatusError) -> Response:
     """Return the `Status` response for an error, with `Retry-After` if the error has a delay."""
     response = json_response(error.status(), error.code)
@@ -65,9 +81,10 @@ def error_response(error: StatusError) -> Response:
     return response
 
 
-def encode_watch_error_event(error: StatusError) -> bytes:
+def encode_watch_error_event(error: StatusError, *, is_protobuf: bool = False) -> bytes:
     """Return the `ERROR` event that ends a failed watch."""
-    return msgspec.json.encode({"type": "ERROR", "object": error.status()}) + b"\n"
+    line = msgspec.json.encode({"type": "ERROR", "object": error.status()}) + b"\n"
+    return protobuf.watch_events_from_json(line) if is_protobuf else line
 
 
 def add_warning_headers(response: Response, warnings: Iterable[str]) -> Response:

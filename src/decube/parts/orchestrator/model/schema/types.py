@@ -50,10 +50,14 @@ class _ApiTypeCatalog(msgspec.Struct, frozen=True):
     types: dict[str, msgspec.Raw]
 
 
+def read_type_table() -> bytes:
+    """Return the content of `types.json`."""
+    return files(__package__).joinpath(_FILE).read_bytes()
+
+
 @cache
 def _load_api_type_catalog() -> _ApiTypeCatalog:
-    content = files(__package__).joinpath(_FILE).read_bytes()
-    table = msgspec.json.decode(content, type=_ApiTypeCatalog)
+    table = msgspec.json.decode(read_type_table(), type=_ApiTypeCatalog)
     # Copies, so that the whole file does not stay in memory.
     types = {name: raw.copy() for name, raw in table.types.items()}
     return _ApiTypeCatalog(table.kinds, table.atomic, types)

@@ -14,6 +14,7 @@ import msgspec
 from decube.kit.errors import Compacted
 from decube.objects.cache import Cache
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.cache.notifier import WatcherNotifier, WatcherWakeupQueue
 from decube.parts.orchestrator.registry.storage.rows import stored_object_to_response_json
 from decube.parts.orchestrator.registry.storage.selection import (
@@ -59,7 +60,7 @@ class WatchEvent:
         self.after = event.after
         self.size_bytes = event.size_bytes
         self._kind = kind
-        self._encoded: dict[str, bytes] = {}
+        self._encoded: dict[tuple[str, bool], bytes] = {}
 
     def event_type_for_selectors(self, selection: SelectionPredicate) -> str:
         """Return ADDED, MODIFIED or DELETED as a watch with these selectors sees it, or ""."""
@@ -78,15 +79,17 @@ class WatchEvent:
             raise ValueError(f"this change cannot be an event of the type {event_type}")
         return msgspec.structs.replace(entry.row, mod_revision=self.revision)
 
-    def encode(self, event_type: str) -> bytes:
-        """Return the event as a JSON line of a watch response."""
-        line = self._encoded.get(event_type)
+    def encode(self, event_type: str, *, is_protobuf: bool = False) -> bytes:
+        """Return the event as a JSON line or a protobuf frame of a watch response."""
+        line = self._encoded.get((event_type, is_protobuf))
         if line is None:
             entry = self.before if event_type == "DELETED" else self.after
             value = b"" if entry is None else entry.row.value
             item = stored_object_to_response_json(self._kind, value, self.revision)
             line = b'{"type":"%b","object":%b}\n' % (event_type.encode(), item)
-            self._encoded[event_type] = line
+            if is_protobuf:
+                line = protobuf.watch_events_from_json(line)
+            self._encoded[event_type, is_protobuf] = line
         return line
 
 

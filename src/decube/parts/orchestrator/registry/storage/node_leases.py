@@ -11,6 +11,7 @@ only in `renewTime` is neither decoded nor validated.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from hashlib import blake2b
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -18,6 +19,7 @@ import msgspec
 
 from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
+from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.model.schema.values import SCALAR_NORMALIZERS, JsonUnmarshalError
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.store.types import KeyRange, KeyValue, RangeRequest, RangeResult
@@ -37,6 +39,7 @@ _RENEW_TIME: Final = b'"renewTime":"'
 _IN_MEMORY_S: Final = 8.0
 """How long a non-leader keeps renewals only in memory: less than the renewal interval."""
 _NODES_MAX: Final = 100_000
+_LEASE_BYTES_MAX: Final = 16 * 1024
 _TIMESTAMP_BYTES: Final = len("2026-01-01T00:00:00.000000Z")
 _normalize_timestamp = SCALAR_NORMALIZERS["micro-time"]
 
@@ -204,7 +207,10 @@ class LeaseRenewalCache:
 def fingerprint_lease_renewal(
     content: bytes, content_type: str, options: WriteOptions
 ) -> LeaseRenewalFingerprint | None:
-    """Extract `renewTime` from a JSON body without decoding it; None for unusual formatting."""
+    """Extract `renewTime` from a body without decoding it; None for unusual formatting."""
+    if content_type == protobuf.MEDIA_TYPE and len(content) <= _LEASE_BYTES_MAX:
+        with suppress(ValueError, KeyError):
+            content = protobuf.object_to_json(content)
     start = content.find(_RENEW_TIME) + len(_RENEW_TIME)
     end = start + _TIMESTAMP_BYTES
     if start < len(_RENEW_TIME) or _RENEW_TIME in content[end:] or options.is_dry_run:
