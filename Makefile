@@ -16,7 +16,8 @@ PEERS      := tools/peers/bin/benchmark
 GO_FILES   := $(wildcard tools/peers/*/*.go)
 # Without separate modules, which tests build or a generator runs.
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
-  tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/%,$(GO_FILES))
+  tools/peers/tikv/% tools/peers/controller_runtime/% tools/peers/metrics_server/% \
+  tools/peers/kubesim/%,$(GO_FILES))
 TEST_PROGRAMS := promtool kubernetes newer-python peers store-under-test
 PYTHON_TEST_NEEDS := build venv web-tools $(TEST_PROGRAMS)
 # The data directory of `make up`.
@@ -115,7 +116,7 @@ $(VENV)/.collected: $(VENV)/.synced | build
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest --collect-only -qq >$@.log || { cat $@.log; exit 1; }
 	@mv $@.log $@
 
-test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
+test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-server tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/e2e.test tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner tools/peers/bin/kubesim kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
@@ -124,7 +125,7 @@ test-slow: build venv peers tools/peers/bin/prometheus tools/peers/bin/metrics-s
 store-under-test:
 	cargo build --workspace --locked --features decube-etcd-api/broken --example store_under_test
 
-bench: build venv peers kine redis tools/peers/bin/envtest-start ## compare with a real etcd; writes docs/benchmarks.md
+bench: build venv peers kine redis kubernetes tools/peers/bin/envtest-start tools/peers/bin/kubesim ## compare with etcd and Kubernetes; writes docs/benchmarks.md
 	$(UV) sync --frozen --no-install-project --inexact --group bench --python $(BIN)/python
 	$(BIN)/python -m tools.bench
 
@@ -358,6 +359,13 @@ tools/peers/bin/envtest-start: $(wildcard tools/peers/controller_runtime/*)
 	  go test -c -vet=off -ldflags="-s -w" -o ../bin/controller-runtime/ \
 	    sigs.k8s.io/controller-runtime/pkg/{cache,client,controller/controllerutil,envtest} && \
 	  go build -ldflags="-s -w" -o ../bin/envtest-start . && touch ../bin/envtest-start; fi
+
+# Nodes and clients on client-go, for `make bench` and `make test-slow` only.
+tools/peers/bin/kubesim: $(wildcard tools/peers/kubesim/*)
+	@if ! command -v go >/dev/null; then \
+	  echo "peers: go is not installed, so the orchestrator is not measured with client-go"; \
+	else cd tools/peers/kubesim && mkdir -p ../bin && \
+	  go build -ldflags="-s -w" -o ../bin/kubesim . && touch ../bin/kubesim; fi
 
 # For `make test-slow` only. The program is static, so it needs no environment.
 tools/peers/bin/prometheus:
