@@ -1,8 +1,8 @@
 """Run the benchmarks and write their page: `make bench`.
 
 Each section starts and stops its own servers. Rounds alternate between the servers, so that a slow
-minute of the machine affects both. A failed section appears on the page and in the exit code; the
-others are still measured.
+minute of the machine affects both. A failed section is not written and fails the run; the others
+are still measured.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ from typing import TYPE_CHECKING
 
 from tools.bench import (
     access,
+    aging,
     api,
+    clients,
     clusters,
     command_line,
     crowd,
@@ -35,6 +37,7 @@ from tools.bench import (
     processes,
     scale,
     service_proxy,
+    sizes,
     snapshots,
     start,
     store,
@@ -44,14 +47,15 @@ from tools.bench import (
     workflows,
 )
 from tools.bench import watches as watching
-from tools.bench.figures import Bench, Section
-from tools.bench.report import page
+from tools.bench.figures import Bench, Section, Sizes
+from tools.bench.report import page, part
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
 ROUNDS = 3
 SECTIONS: dict[str, Callable[[Bench], Section]] = {
+    "clients": clients.measure,
     "store": store.measure,
     "kubernetes": kubernetes.measure,
     "tikv": tikv.measure,
@@ -77,6 +81,8 @@ SECTIONS: dict[str, Callable[[Bench], Section]] = {
     "nodes": nodes.measure,
     "service_proxy": service_proxy.measure,
     "web_page": web_page.measure,
+    "sizes": sizes.measure,
+    "aging": aging.measure,
 }
 
 
@@ -84,7 +90,7 @@ def options() -> argparse.Namespace:
     """Read the command line."""
     parser = argparse.ArgumentParser(prog="python -m tools.bench", description=__doc__)
     parser.add_argument("--only", help=f"comma-separated sections: {', '.join(SECTIONS)}")
-    parser.add_argument("--quick", action="store_true", help="few operations and one round")
+    parser.add_argument("--quick", action="store_true", help="a twentieth of all sizes, one round")
     parser.add_argument("--rounds", type=int, default=ROUNDS)
     parser.add_argument(
         "--dir",
@@ -95,55 +101,62 @@ def options() -> argparse.Namespace:
     parser.add_argument(
         "--output",
         type=Path,
-        help="the page, whose other sections stay; a complete run writes docs/benchmarks.md",
+        help="the page, whose other sections --only keeps; docs/benchmarks.md unless --quick",
     )
+    for option, default, what in (
+        ("--aging-pods", Sizes.aging_pods, "aging: pods that come and go"),
+        ("--crds", Sizes.crds, "aging: the largest number of CRDs"),
+        ("--nodes", Sizes.nodes, "sizes: nodes of the large cluster"),
+        ("--pods", Sizes.pods, "sizes: pods of its last step"),
+    ):
+        parser.add_argument(option, type=int, default=default, help=f"{what} ({default:,})")
     chosen = parser.parse_args()
     chosen.sections = chosen.only.split(",") if chosen.only else list(SECTIONS)
     if unknown := set(chosen.sections) - set(SECTIONS):
         parser.error(f"no such section: {', '.join(sorted(unknown))}")
     if chosen.quick:
         chosen.rounds = 1
-    elif not chosen.only and chosen.output is None:
+    elif chosen.output is None:
         chosen.output = processes.ROOT / "docs" / "benchmarks.md"
     return chosen
 
 
-def measured(name: str, bench: Bench) -> tuple[Section, bool]:
-    """Measure a section; return it and whether it succeeded."""
+def measured(name: str, bench: Bench) -> Section | None:
+    """Measure a section; return None if it fails."""
     began_s = time.monotonic()
     print(f"{name}:", flush=True)
     try:
-        section, succeeded = SECTIONS[name](bench), True
-    except Exception as error:  # noqa: BLE001 - the root of a section; printed and counted
+        return SECTIONS[name](bench)
+    except Exception:  # noqa: BLE001 - the root of a section; printed and counted
         traceback.print_exc()
-        section, succeeded = Section(name, lines=[f"- not measured: {error}"]), False
-    print(f"{name}: took {time.monotonic() - began_s:.0f} s", flush=True)
-    return section, succeeded
+        return None
+    finally:
+        print(f"{name}: took {time.monotonic() - began_s:.0f} s", flush=True)
 
 
 def main() -> None:
-    """Measure all chosen sections; write the page after each, and print it at the end."""
+    """Measure all chosen sections; write the page after each, and print them at the end."""
     chosen = options()
     chosen.dir.mkdir(parents=True, exist_ok=True)
     file_system = processes.require_real_disk(chosen.dir)
     machine = f"{os.cpu_count()} cores, {platform.system()} {platform.machine()}, {file_system}"
-    text, all_succeeded = "", True
-    before = ""
-    if chosen.only and chosen.output and chosen.output.exists():
-        before = chosen.output.read_text()
-    with tempfile.TemporaryDirectory(dir=chosen.dir, prefix="bench-") as name:
-        bench = Bench(Path(name), chosen.rounds, chosen.quick)
-        sections: list[Section] = []
-        for chosen_name in chosen.sections:
-            section, succeeded = measured(chosen_name, bench)
+    chosen_sizes = Sizes(chosen.aging_pods, chosen.crds, chosen.nodes, chosen.pods)
+    sections, failed = [], []
+    with tempfile.TemporaryDirectory(dir=chosen.dir, prefix="bench-") as directory:
+        bench = Bench(Path(directory), chosen.rounds, chosen.quick, chosen_sizes)
+        for name in chosen.sections:
+            if (section := measured(name, bench)) is None:
+                failed.append(name)
+                continue
             sections.append(section)
-            all_succeeded &= succeeded
             # An interrupted run keeps its finished sections.
-            text = page(sections, machine, chosen.rounds, before)
             if chosen.output:
-                chosen.output.write_text(text)
-    print(text)
-    sys.exit(not all_succeeded)
+                keeps_others = chosen.only and chosen.output.exists()
+                before = chosen.output.read_text() if keeps_others else ""
+                chosen.output.write_text(page(sections, machine, chosen.rounds, before))
+    print("".join(map(part, sections)))
+    if failed:
+        sys.exit(f"bench: these sections failed: {', '.join(failed)}")
 
 
 if __name__ == "__main__":

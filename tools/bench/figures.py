@@ -8,9 +8,20 @@ from dataclasses import dataclass, field, fields
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
     from pathlib import Path
 
 MET, MISSED = "met", "**missed**"
+
+
+@dataclass(frozen=True)
+class Sizes:
+    """Sizes of the longest sections, which the command line can change."""
+
+    aging_pods: int = 1_000_000
+    crds: int = 1000
+    nodes: int = 5000
+    pods: int = 150_000
 
 
 @dataclass(frozen=True)
@@ -20,6 +31,7 @@ class Bench:
     directory: Path
     rounds: int
     quick: bool
+    sizes: Sizes = field(default_factory=Sizes)
 
     def sized(self, number: int) -> int:
         """Scale a number of operations or objects: a quick run uses a twentieth."""
@@ -102,6 +114,12 @@ def verdict(target: float | None, ratio: float, *, at_least: bool = False) -> st
     # Compare the printed value: a ratio shown as 2.50 meets 2.5.
     met = round(ratio, 2) >= target if at_least else round(ratio, 2) <= target
     return f"{'>=' if at_least else '<='} {target:g}x: {MET if met else MISSED}"
+
+
+def table(head: Sequence[str], rows: Iterable[Sequence[str]]) -> list[str]:
+    """Format the lines of a table."""
+    first, *others = (f"| {' | '.join(cells)} |" for cells in (head, *rows))
+    return [first, "|---" * len(head) + "|", *others]
 
 
 def latencies(sample: Sample) -> str:

@@ -16,20 +16,13 @@ from tools.bench.figures import MET, MISSED, Bench, Figure, Section
 from tools.bench.processes import cpu_s
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-    from contextlib import AbstractContextManager
-    from pathlib import Path
-
-    from tools.bench.planes import Plane
-
-    Start = Callable[[Path], AbstractContextManager[Plane]]
+    from tools.bench.planes import Plane, Start
 
 ABOUT = f"""\
 The real control plane is kube-apiserver, kube-controller-manager and kube-scheduler 1.34.3 on etcd
 3.7.1, with 5,000 requests in a second allowed instead of 20 or 50. DeCube runs on Python
 {python_version()}; the container image has 3.13. `decube simulate nodes` runs the nodes of both.
 All share the cores. CPU for each pod includes that of the nodes."""
-PEER = "Kubernetes 1.34.3"
 NODES, MANY_NODES = 1000, 5000
 CLIENTS = 32
 POD_CPU_MS_MAX = 5.4
@@ -203,4 +196,4 @@ def measure(bench: Bench) -> Section:
             f"(target: {MANY_NODES_RATIO}x: {MET if ratio >= MANY_NODES_RATIO else MISSED})"
         ),
     ]
-    return Section("Orchestrator", ABOUT, PEER, figures=figures, lines=lines)
+    return Section("Orchestrator", ABOUT, planes.KUBERNETES, figures=figures, lines=lines)

@@ -3,21 +3,31 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from tests.support.etcd_clusters.etcd_pid import etcd_of_manager
+from tests.support.replication.three_machines import free_peer_port
+
 from tools.bench.processes import cpu_s
 from tools.kubernetes_cluster import PROGRAMS, ControlPlane
-from tools.servers import DECUBE, NodeProcess
+from tools.servers import DECUBE, PEERS, NodeProcess
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
+    from contextlib import AbstractContextManager
 
+    Start = Callable[[Path], AbstractContextManager["Plane"]]
+
+KUBERNETES = "Kubernetes 1.34.3"
 KUBECTL = PROGRAMS / "kubectl"
+IDLE_PERCENT_MAX = 5.0
+IDLE_WAIT_S_MAX = 120
 
 
 @dataclass(frozen=True)
@@ -65,13 +75,31 @@ class Plane:
 
 
 @contextmanager
-def decube(directory: Path) -> Iterator[Plane]:
+def decube(directory: Path, **settings: str) -> Iterator[Plane]:
     """Run a new server with the orchestrator."""
     directory.mkdir(parents=True)
-    with NodeProcess(directory, DECUBE_ORCHESTRATOR_ADDRESS="127.0.0.1:0") as server:
+    with NodeProcess(directory, DECUBE_ORCHESTRATOR_ADDRESS="127.0.0.1:0", **settings) as server:
         server.command.append("--orchestrator")
         server.ensure_started()
         yield Plane(directory / "data" / "kubernetes" / "kubeconfig", [server.pid])
+
+
+@contextmanager
+def decube_on_etcd(directory: Path) -> Iterator[Plane]:
+    """Run a new server with the backend `cluster`, whose only member is its own etcd."""
+    manager = directory / "data" / "cluster" / "manager"
+    try:
+        with decube(
+            directory,
+            DECUBE_STORE_BACKEND="cluster",
+            DECUBE_NODE_PEER_ADDRESSES=f"127.0.0.1:{free_peer_port()}",
+            DECUBE_CLUSTER_ETCD_BINARY=str(PEERS / "server"),
+        ) as plane:
+            yield Plane(plane.kubeconfig, [*plane.pids, etcd_of_manager(manager)])
+    finally:
+        # etcd outlives a server that is killed.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            os.kill(etcd_of_manager(manager), signal.SIGKILL)
 
 
 @contextmanager
@@ -87,3 +115,9 @@ def share_of_a_core(plane: Plane, seconds: float) -> float:
     begun_s, before_s = time.monotonic(), plane.cpu_s()
     time.sleep(seconds)  # noqa: TID251 - measures other processes
     return 100 * (plane.cpu_s() - before_s) / (time.monotonic() - begun_s)
+
+
+def wait_until_idle(plane: Plane) -> None:
+    """Wait until a control plane has finished the work that requests left behind."""
+    if all(share_of_a_core(plane, 1) > IDLE_PERCENT_MAX for _ in range(IDLE_WAIT_S_MAX)):
+        raise TimeoutError(f"the control plane is still busy after {IDLE_WAIT_S_MAX} s")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import subprocess
 from contextlib import contextmanager
@@ -12,7 +13,7 @@ from tools.bench.figures import Sample
 from tools.bench.processes import PEERS, Server
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
 CLIENT_SECONDS_MAX = 900
 MICROSECONDS = 1e6
@@ -101,12 +102,28 @@ class Held:
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
         self._process = process
+        self.pid = process.pid
 
     def wait_for_output(self, word: str) -> None:
         """Wait for a line of its output."""
         line = self._process.stdout.readline() if self._process.stdout else ""
         if line.strip() != word:
             raise FailedError(f"a client printed {line!r} instead of {word!r}")
+
+    def request_result(self) -> None:
+        """Send it an empty line."""
+        print(file=self._process.stdin, flush=True)
+
+    def read_result(self) -> dict[str, Any]:
+        """Wait for a line of JSON."""
+        line = self._process.stdout.readline() if self._process.stdout else ""
+        if not line:
+            raise FailedError(f"{self._process.args!r} has no result: see its output above")
+        return dict(json.loads(line))
+
+    def kill(self) -> None:
+        """End it at once."""
+        self._process.kill()
 
     def end(self) -> dict[str, Any]:
         """Close its input; return its results, if any."""
@@ -118,10 +135,11 @@ class Held:
 
 
 @contextmanager
-def held(command: list[str]) -> Iterator[Held]:
+def held(command: list[str], variables: Mapping[str, str] | None = None) -> Iterator[Held]:
     """Run a client in the background until the block ends."""
     process = subprocess.Popen(
         [str(PEERS / command[0]), *command[1:]],
+        env={**os.environ, **(variables or {})},
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,

@@ -1,0 +1,110 @@
+"""The server's CPU time for one more CRD, as their number grows."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from typing import TYPE_CHECKING, Any
+
+from decube.client.kubernetes.client import KubernetesClient
+from decube.client.kubernetes.kubeconfig import load_client_config
+from decube.parts.orchestrator.model.conditions import is_condition_true
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from tools.bench import planes
+from tools.bench.figures import amount, table, verdict
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from tools.bench.figures import Bench
+    from tools.bench.planes import Plane
+
+COUNTS = (10, 200)
+"""Numbers of CRDs at which the cost is measured, before the largest of the run."""
+PER_GROUP, FIELDS = 10, 50
+RATIO_MAX = 1.1
+ESTABLISHED_S_MAX = 60.0
+ABOUT = f"""\
+On another server, CRDs of {FIELDS} fields accumulate, {PER_GROUP} in each API group. For each of
+the next {PER_GROUP}, kubectl applies it, waits until it is established, and applies an object of
+the new kind, for which it reads discovery and OpenAPI."""
+
+
+def measure(bench: Bench) -> dict[int, float]:
+    """Return the CPU time in milliseconds for one more CRD, by the number that exist."""
+    largest = max(bench.sized(bench.sizes.crds), COUNTS[0])
+    counts = [*(count for count in COUNTS if count + PER_GROUP < largest), largest]
+    cpu_ms, existing = {}, 0
+    with planes.decube(bench.directory / "crds") as plane:
+        for count in counts:
+            asyncio.run(_create(plane, range(existing, count - 1)))
+            # What the server builds at the first request is no cost of the next CRDs.
+            _apply(plane, count - 1)
+            planes.wait_until_idle(plane)
+            before_s, existing = plane.cpu_s(), count + PER_GROUP
+            for number in range(count, existing):
+                _apply(plane, number)
+            planes.wait_until_idle(plane)
+            cpu_ms[count] = 1000 * (plane.cpu_s() - before_s) / PER_GROUP
+            print(f"  with {count:,} CRDs: {cpu_ms[count]:.0f} ms", flush=True)
+    return cpu_ms
+
+
+def lines(cpu_ms: Mapping[int, float]) -> list[str]:
+    """Format the results."""
+    first, rows = min(cpu_ms), []
+    for count, used_ms in cpu_ms.items():
+        ratio = used_ms / cpu_ms[first]
+        compared = ("", "") if count == first else (f"**{ratio:.2f}x**", verdict(RATIO_MAX, ratio))
+        rows.append((f"{count:,}", amount(used_ms), *compared))
+    return [ABOUT, "", *table(("CRDs", "server CPU for one more, ms", "ratio", "target"), rows)]
+
+
+async def _create(plane: Plane, numbers: range) -> None:
+    api = KubernetesClient(load_client_config(plane.kubeconfig))
+    try:
+        for number in numbers:
+            crd = await api.call("POST", CUSTOM_RESOURCE_DEFINITIONS.path(""), _definition(number))
+            path = CUSTOM_RESOURCE_DEFINITIONS.path("", crd["metadata"]["name"])
+            async with asyncio.timeout(ESTABLISHED_S_MAX):
+                while not is_condition_true(crd.get("status", {}).get("conditions"), "Established"):
+                    await asyncio.sleep(0.01)
+                    crd = await api.call("GET", path)
+    finally:
+        api.close()
+
+
+def _apply(plane: Plane, number: int) -> None:
+    crd, file = _definition(number), plane.kubeconfig.with_name("manifest.json")
+    file.write_text(json.dumps(crd))
+    plane.kubectl("apply", f"--filename={file}")
+    plane.kubectl("wait", "--for=condition=Established", f"--filename={file}")
+    item = {
+        "apiVersion": f"{crd['spec']['group']}/v1",
+        "kind": crd["spec"]["names"]["kind"],
+        "metadata": {"name": "first"},
+        "spec": {"field0": "value"},
+    }
+    file.write_text(json.dumps(item))
+    plane.kubectl("apply", f"--filename={file}")
+
+
+def _definition(number: int) -> dict[str, Any]:
+    group, plural = f"addon{number // PER_GROUP}.example.com", f"widget{number}s"
+    fields = {
+        f"field{index}": {"type": "string", "description": f"Setting {index} of {plural}. " * 8}
+        for index in range(FIELDS)
+    }
+    schema = {"type": "object", "properties": {"spec": {"type": "object", "properties": fields}}}
+    version = {"name": "v1", "served": True, "storage": True, "schema": {"openAPIV3Schema": schema}}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.{group}"},
+        "spec": {
+            "group": group,
+            "scope": "Namespaced",
+            "names": {"kind": f"Widget{number}", "plural": plural},
+            "versions": [version],
+        },
+    }

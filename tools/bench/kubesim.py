@@ -1,0 +1,101 @@
+"""Runs `tools/peers/kubesim`: client-go nodes, and loads with the CPU time of all sides."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from dataclasses import dataclass
+from threading import Timer
+from typing import TYPE_CHECKING, Any
+
+from tools.bench.processes import cpu_s
+from tools.bench.programs import CLIENT_SECONDS_MAX, FailedError, Held, held
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+    from contextlib import AbstractContextManager
+
+    from tools.bench.planes import Plane
+
+PROGRAM = "kubesim"
+
+
+@dataclass(frozen=True)
+class Load:
+    """Result of a load. CPU times are for one operation.
+
+    That of the server includes the deletion of the objects, which follows the timed part. Those of
+    the clients and of the nodes cover only the timed part, whose rate they limit.
+    """
+
+    count: int
+    seconds: float
+    p50_ms: float
+    p99_ms: float
+    content_type: str
+    server_cpu_ms: float
+    clients_cpu_ms: float
+    nodes_cpu_ms: float
+
+    @property
+    def rate(self) -> float:
+        """Operations per second."""
+        return self.count / self.seconds
+
+
+@dataclass(frozen=True)
+class Cluster:
+    """A control plane with kubesim's nodes."""
+
+    plane: Plane
+    nodes: Held
+
+    def load(self, command: str, **flags: float | str) -> Load:
+        """Run a load until it has deleted its objects."""
+        before_s = self.plane.cpu_s()
+        with _started(self.plane, command, flags) as clients, _limited(clients):
+            clients.wait_for_output("ready")
+            clients_s, nodes_s = cpu_s(clients.pid), cpu_s(self.nodes.pid)
+            result = clients.read_result()
+            clients_s, nodes_s = cpu_s(clients.pid) - clients_s, cpu_s(self.nodes.pid) - nodes_s
+            clients.end()
+        if not result["count"]:
+            raise FailedError(f"kubesim {command} completed no operation")
+        each_ms = 1000 / result["count"]
+        return Load(
+            **result,
+            server_cpu_ms=(self.plane.cpu_s() - before_s) * each_ms,
+            clients_cpu_ms=clients_s * each_ms,
+            nodes_cpu_ms=nodes_s * each_ms,
+        )
+
+    def writes_of_nodes(self) -> dict[str, Any]:
+        """Return the nodes' writes since the previous call: `Writes` in kubesim's nodes.go."""
+        self.nodes.request_result()
+        return self.nodes.read_result()
+
+
+@contextmanager
+def cluster(plane: Plane, nodes: int) -> Iterator[Cluster]:
+    """Run nodes on a control plane."""
+    with _started(plane, "nodes", {"count": nodes}) as process:
+        with _limited(process):
+            process.wait_for_output("ready")
+        yield Cluster(plane, process)
+
+
+def _started(
+    plane: Plane, command: str, flags: Mapping[str, float | str]
+) -> AbstractContextManager[Held]:
+    options = [f"-{name}={value}" for name, value in flags.items()]
+    return held([PROGRAM, command, *options], {"KUBECONFIG": str(plane.kubeconfig)})
+
+
+@contextmanager
+def _limited(process: Held) -> Iterator[None]:
+    """Kill a client that takes too long, which ends the wait for its output."""
+    timer = Timer(CLIENT_SECONDS_MAX, process.kill)
+    timer.start()
+    try:
+        yield
+    finally:
+        timer.cancel()
