@@ -1,4 +1,4 @@
-"""The engine and its etcd listener, which only `decube.store.embedded` uses, and gossip.
+"""The engine and its etcd listener, which only `decube.store.embedded` uses; HTTP; and gossip.
 
 Every call releases the GIL while the engine works. Writes are queued with a ticket. Their results
 arrive through `Engine.take`, and `Engine.fileno` is readable when there are any.
@@ -15,6 +15,9 @@ from typing import Literal, Protocol, TypeAlias, final
 
 from decube._native_front_end import FrontEnd as FrontEnd
 from decube._native_gossip import Gossip as Gossip
+from decube._native_http import HttpExchange as HttpExchange
+from decube._native_http import HttpServer as HttpServer
+from decube._native_http import HttpTls as HttpTls
 from decube._native_listener import EtcdListenerOptions
 from decube._native_offline import OfflineRestore as OfflineRestore
 from decube._native_offline import import_etcd_file as import_etcd_file
@@ -28,6 +31,9 @@ __all__ = [
     "EtcdListener",
     "FrontEnd",
     "Gossip",
+    "HttpExchange",
+    "HttpServer",
+    "HttpTls",
     "LogQueue",
     "OfflineRestore",
     "PartsDigest",

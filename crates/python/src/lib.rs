@@ -15,6 +15,7 @@ mod engine;
 mod errors;
 mod front_end;
 mod gossip;
+mod http;
 mod inbox;
 mod installer;
 mod kubernetes_codec;
@@ -36,7 +37,7 @@ use pyo3::prelude::*;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The engine, its etcd listener, and gossip.
+/// The engine, its etcd listener, the HTTP server, and gossip.
 #[pymodule]
 mod _native {
     use pyo3::prelude::*;
@@ -55,6 +56,8 @@ mod _native {
     use crate::front_end::PyFrontEnd;
     #[pymodule_export]
     use crate::gossip::PyGossip;
+    #[pymodule_export]
+    use crate::http::{PyHttpExchange, PyHttpServer, PyHttpTls};
     #[pymodule_export]
     use crate::installer::PyDumpInstaller;
     #[pymodule_export]

@@ -5,6 +5,8 @@
 //! contents, so any way of replacing them works. An invalid pair is logged once and reported by
 //! [`TlsStatus`], and the previous pair stays in use. Open connections keep their certificate.
 //!
+//! [`ListenerTls`] is for HTTP listeners, whose owner reads the files itself.
+//!
 //! Versions: TLS 1.2 and 1.3. Key material is never logged or formatted.
 
 mod ca_bundle;
@@ -13,7 +15,9 @@ mod client_name;
 mod expiry;
 mod files;
 mod keys;
+mod lenient;
 mod listed;
+mod listener;
 mod options;
 mod reload;
 mod server;
@@ -21,6 +25,7 @@ mod socket;
 
 pub use client::ClientTls;
 pub use client_name::ClientName;
+pub use listener::{ListenerTls, TlsMaterial, UnsupportedKey};
 pub use options::{ClientAuth, TlsError, TlsFiles, UnknownClientAuth};
 pub use reload::TlsStatus;
 pub use server::{ServerLimits, ServerTls};

@@ -75,6 +75,8 @@ def read_certificates(settings: Settings, now: datetime) -> Certificates:
         try:
             if tls not in shared:
                 shared[tls] = ServerCertificate(tls, now)
+            if name == "rest":
+                shared[tls].http_tls()
             if name == "peer" or (name == "etcd" and settings.store.backend == "tikv"):
                 _validate_client_usage(shared[tls])
         except Invalid as error:

@@ -45,7 +45,7 @@ _SECRET: Final = re.compile(
     r"password|passwd|secret|authorization|private_key|(^|_)token$", re.IGNORECASE
 )
 # They log every start and request, which DeCube logs itself.
-_CHATTY: Final = ("uvicorn", "uvicorn.error", "asyncio", "grpc")
+_CHATTY: Final = ("asyncio", "grpc")
 _DEFAULT_ROTATION: Final = Rotation()
 _RUST_FIELDS_RESERVED: Final = frozenset({*_HEAD, "exc_info", "exception"})
 

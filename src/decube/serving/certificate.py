@@ -7,12 +7,15 @@ task calls `refresh`; listeners read `material` from any thread.
 
 from __future__ import annotations
 
-import os
-import ssl
+import threading
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+from decube import _native
 from decube.kit.crypto.certificates import (
     certificate_info,
     key_matches,
@@ -20,18 +23,16 @@ from decube.kit.crypto.certificates import (
     read_private_key,
 )
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.files import FileSignature, create_memfd, file_signature
+from decube.kit.files import FileSignature, file_signature
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube._native_http import TlsMaterial
     from decube.config.listeners import ClientAuth, ConfiguredFile, ListenerTls
     from decube.kit.crypto.certificates import CertificateInfo
 
-_VERIFY_MODES: Final = {
-    "none": ssl.CERT_NONE,
-    "request": ssl.CERT_OPTIONAL,
-    "require": ssl.CERT_REQUIRED,
-}
 _ZERO: Final = timedelta(0)
 
 # Inode, size and modification time of each file, which show that it changed.
@@ -50,7 +51,6 @@ class LoadedCertificate:
     ca_pem: bytes | None
     leaf: CertificateInfo
     not_after: datetime
-    context: ssl.SSLContext
 
 
 class ServerCertificate:
@@ -62,6 +62,23 @@ class ServerCertificate:
         self._loaded_signature = self._stat_certificate_files()
         self.material = load_certificate(tls, now)
         self._pending_signature: Signature | None = None
+        self._more_cas_pem = b""
+        self._lock = threading.Lock()
+        self._http_tls: _native.HttpTls | None = None
+
+    def http_tls(self) -> _native.HttpTls:
+        """Return the certificate for HTTP listeners, which follows reloads. Raises `Invalid`.
+
+        They support fewer kinds of keys than gRPC does, so only their use checks the kind.
+        """
+        with self._lock, self._unsupported_key_as_invalid():
+            if self._http_tls is None:
+                self._http_tls = _native.HttpTls.open(self._to_der(self.material))
+            return self._http_tls
+
+    def trust_clients_of(self, ca_pem: bytes) -> None:
+        """Let HTTP listeners accept the clients of another CA. Call it before they start."""
+        self._more_cas_pem += b"\n" + ca_pem
 
     @property
     def client_auth(self) -> ClientAuth:
@@ -87,7 +104,27 @@ class ServerCertificate:
     def reload(self, now: datetime) -> None:
         """Reload the files immediately, when both are known to be complete. Raises `Invalid`."""
         self._loaded_signature = self._stat_certificate_files()
-        self.material = load_certificate(self.tls, now)
+        material = load_certificate(self.tls, now)
+        with self._lock, self._unsupported_key_as_invalid():
+            if self._http_tls is not None:
+                self._http_tls.replace(self._to_der(material))
+            self.material = material
+
+    def _to_der(self, material: LoadedCertificate) -> TlsMaterial:
+        key = read_private_key(material.private_key_pem)
+        return (
+            _certificates_to_der(material.certificate_pem),
+            key.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()),
+            _certificates_to_der(material.ca_pem + self._more_cas_pem) if material.ca_pem else [],
+            self.client_auth,
+        )
+
+    @contextmanager
+    def _unsupported_key_as_invalid(self) -> Iterator[None]:
+        try:
+            yield
+        except ValueError as error:
+            raise _invalid_file_error(self.tls.private_key, str(error)) from error
 
     def _stat_certificate_files(self) -> Signature:
         return tuple(file_signature(file.path) for file in _certificate_paths(self.tls))
@@ -125,38 +162,11 @@ def load_certificate(tls: ListenerTls, now: datetime) -> LoadedCertificate:
         ca_pem=ca_pem,
         leaf=chain_info[0],
         not_after=min(info.not_after for info in chain_info),
-        context=_create_tls_context(tls, certificate_pem + b"\n" + private_key_pem, ca_pem),
     )
 
 
-def _create_tls_context(tls: ListenerTls, pair_pem: bytes, ca_pem: bytes | None) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.minimum_version = ssl.TLSVersion.TLSv1_2
-    context.options |= ssl.OP_NO_RENEGOTIATION
-    context.set_alpn_protocols(["http/1.1"])
-    try:
-        _load_certificate_and_key(context, pair_pem)
-    except ssl.SSLError as error:
-        reason = (error.reason or str(error)).lower().replace("_", " ")
-        raise _invalid_file_error(tls.certificate, f"OpenSSL rejects it: {reason}") from error
-    if ca_pem is not None:
-        context.verify_mode = _VERIFY_MODES[tls.client_auth]
-        context.load_verify_locations(cadata=ca_pem.decode("ascii", "ignore"))
-        # A resumed session is not verified again, although the client may have lost its trust.
-        context.num_tickets = 0
-        context.options |= ssl.OP_NO_TICKET
-    return context
-
-
-def _load_certificate_and_key(context: ssl.SSLContext, pair_pem: bytes) -> None:
-    """Load the validated certificate and key from memory: their files may have changed since."""
-    file = create_memfd("tls-pair")
-    try:
-        with os.fdopen(os.dup(file), "wb") as writer:
-            writer.write(pair_pem)
-        context.load_cert_chain(f"/proc/self/fd/{file}")
-    finally:
-        os.close(file)
+def _certificates_to_der(pem: bytes) -> list[bytes]:
+    return [certificate.public_bytes(Encoding.DER) for certificate in read_certificates(pem)]
 
 
 def _check_validity_period(file: ConfiguredFile, info: CertificateInfo, now: datetime) -> None:

@@ -117,9 +117,7 @@ async def wait_until_connections(api: RestApi, count: int) -> None:
 
 def _open_connections(api: RestApi) -> int:
     assert api.server._listener is not None
-    server = api.server._listener._server
-    assert server is not None
-    return len(server.server_state.connections)
+    return api.server._listener.connections
 
 
 async def test_connections_above_the_limit_get_a_503() -> None:
@@ -145,7 +143,7 @@ async def test_connections_above_the_limit_get_a_503() -> None:
         b"GET / HTTP/9.9\r\n\r\n",
         b"GET /health HTTP/1.1\r\nHost: localhost\r\nContent-Length: x\r\n\r\n",
         b"GET /health HTTP/1.1\r\nHost: localhost\r\nbad header\r\n\r\n",
-        POST_PODS + b"Content-Length: 5\r\nTransfer-Encoding: chunked\r\n\r\n0\r\n\r\n",
+        POST_PODS + b"Transfer-Encoding: chunked\r\n\r\nxyz\r\n\r\n",
     ],
 )
 async def test_malformed_http_gets_an_error_in_the_common_shape(api: RestApi, sent: bytes) -> None:

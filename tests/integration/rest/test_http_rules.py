@@ -102,15 +102,25 @@ async def test_unsupported_framing_is_rejected(api: RestApi) -> None:
 
 async def test_a_malformed_request_is_rejected_with_the_cause(api: RestApi) -> None:
     for sent, reason in (
-        (HEALTH + b"X: a\r\n b\r\n\r\n", "whitespace after header value"),
-        (POST + b"Content-Length: 2\r\nContent-Length: 2\r\n\r\n{}", "duplicate Content-Length"),
-        (POST + b"Content-Length: 2\r\nTransfer-Encoding: chunked\r\n\r\n", "Transfer-Encoding"),
+        (HEALTH + b"X: a\r\n b\r\n\r\n", "invalid HTTP header"),
+        (POST + b"Content-Length: 2\r\nContent-Length: 3\r\n\r\n{}", "content-length"),
+        (POST + b"Transfer-Encoding: gzip\r\n\r\n", "transfer-encoding"),
     ):
         async with connected(api) as client:
             await client.send(sent)
             status, error = await client.error()
             assert status == 400
             assert reason in error["message"]
+
+
+async def test_a_request_with_two_framings_is_the_last_of_its_connection(api: RestApi) -> None:
+    """A proxy may have used the length, so what follows the chunks is not a request."""
+    framings = b"Content-Length: 90\r\nTransfer-Encoding: chunked\r\n\r\n"
+    async with connected(api) as client:
+        await client.send(POST + JSON + framings + b'c\r\n{"name":"a"}\r\n0\r\n\r\n' + LAST)
+        status, fields, _ = await client.response()
+        assert (status, fields["connection"]) == (201, "close")
+        assert await client.rest() == b""
 
 
 async def test_an_upgrade_is_ignored(api: RestApi) -> None:
@@ -126,7 +136,7 @@ async def test_an_error_does_not_overtake_earlier_responses(api: RestApi) -> Non
     """The 400 for a malformed request was sent first, as if it belonged to the one before."""
     async with connected(api) as client:
         await client.send(HEALTH + b"\r\n" + b"garbage\r\n\r\n")
-        assert (await client.response())[0] == 200
+        assert [(await client.response())[0] for _ in range(2)] == [200, 400]
         assert await client.is_closed()
 
 

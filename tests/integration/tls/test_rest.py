@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from decube.config.listeners import ClientAuth
     from decube.serving.rest.server import RestServer
-    from decube.serving.rest.transport.tls import Handshakes
+    from decube.serving.rest.transport.listener import HttpListener
 
 # The tests create certificates later, so that this time must be in the future.
 NOW = datetime.now(UTC) + timedelta(hours=1)  # noqa: TID251 - OpenSSL uses the real clock
@@ -52,12 +52,9 @@ class Served:
         return self.server.address.port
 
     @property
-    def handshakes(self) -> Handshakes:
-        """The connections in a handshake."""
-        listener = self.server._listener
-        assert listener is not None
-        assert listener._handshakes is not None
-        return listener._handshakes
+    def listener(self) -> HttpListener:
+        assert self.server._listener is not None
+        return self.server._listener
 
     def context(self, client: Pair | None = None) -> ssl.SSLContext:
         """Return the TLS settings of a client."""
@@ -230,7 +227,7 @@ async def test_an_incomplete_handshake_times_out(tmp_path: Path, sent: bytes) ->
         writer.write(sent)
         async with asyncio.timeout(WAIT_S_MAX):
             assert await reader.read() == b""
-            while api.handshakes.running:  # noqa: ASYNC110 - the server has no event for it
+            while api.listener.handshakes:  # noqa: ASYNC110 - the server has no event for it
                 await asyncio.sleep(0.01)
         writer.transport.abort()
 
@@ -306,12 +303,9 @@ async def test_a_client_that_reads_nothing_is_disconnected(tmp_path: Path) -> No
     options = replace(OPTIONS, timeout_s=0.3)
     async with served(tmp_path, options=options) as api, api.connected() as client:
         await client.send(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n" * 20_000)
-        assert api.server._listener is not None
-        server = api.server._listener._server
-        assert server is not None
         client.reader._transport.pause_reading()  # type: ignore[attr-defined]
         async with asyncio.timeout(WAIT_S_MAX):
-            while server.server_state.connections:  # noqa: ASYNC110 - there is no event for it
+            while api.listener.connections:  # noqa: ASYNC110 - there is no event for it
                 await asyncio.sleep(0.01)
 
 

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 SERVER = ("decube.daemon", "decube.serving", "decube.parts", "decube.objects", "decube._native")
-NEVER = (*SERVER, "cyclopts", "rich", "litestar", "uvicorn", "uvloop", "structlog", "httpx2")
+NEVER = (*SERVER, "cyclopts", "rich", "litestar", "uvloop", "structlog", "httpx2")
 NOT_FOR_HTTP = (*NEVER, "grpc", "google.protobuf", "cryptography", "decube.config", "yaml")
 NOT_FOR_REST = (*NOT_FOR_HTTP, "asyncio", "msgspec")
 NOWHERE = "--address 127.0.0.1:1"

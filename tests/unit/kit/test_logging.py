@@ -93,7 +93,7 @@ def test_fields_with_secrets_are_masked(
 def test_the_level_applies_to_all_loggers(logged: Callable[[], list[dict[str, Any]]]) -> None:
     structlog.get_logger("decube.a").debug("no")
     logging.getLogger("library").debug("no")
-    logging.getLogger("uvicorn.error").info("Started server process")
+    logging.getLogger("asyncio").info("poll took 1 s")
     logs.forward_core_log_event(0, "debug", "rust", "no", {})
     assert logged() == []
 

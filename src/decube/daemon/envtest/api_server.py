@@ -63,8 +63,7 @@ async def serve_api(
     certificate = _load_certificate(flags)
     options = _control_plane_options(flags, certificate.material.ca_pem or b"")
     if options.is_controller_enabled(_CSR_SIGNER):
-        signer_pem = derive_ca(secret).certificate.decode()
-        certificate.material.context.load_verify_locations(cadata=signer_pem)
+        certificate.trust_clients_of(derive_ca(secret).certificate)
     settings = AccessSettings(authentication_file=flags.authentication_config)
     access = AccessControl(store, store, UnreadableRows(), settings, _reject_audit_log)
     drain = Drain()

@@ -1,7 +1,7 @@
 """A small HTTP server for health checks, the kubelet API and the API of an etcd cluster's manager.
 
-httptools parses the requests: it is a dependency already, and takes 0.2 MB of memory. uvicorn takes
-4 MB, a tenth of a manager's budget, and the standard library's server needs a thread per request.
+httptools parses the requests: it is a dependency already, and takes 0.2 MB of memory. The APIs'
+server needs the native core, and the standard library's a thread per request.
 """
 
 from __future__ import annotations

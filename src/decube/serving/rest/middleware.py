@@ -58,7 +58,7 @@ disable_created_metrics()  # type: ignore[no-untyped-call]
 
 
 class RestMiddleware:
-    """The ASGI application that uvicorn runs. It wraps the router and the mounted applications."""
+    """The ASGI application of the listener. It wraps the router and the mounted applications."""
 
     def __init__(
         self,
@@ -81,8 +81,8 @@ class RestMiddleware:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Serve one request."""
         if scope["method"] == "HEAD":
-            # Handled like GET. uvicorn's own scope still has HEAD, so that it omits the body. A
-            # watch ends where its stream would start.
+            # Handled like GET. The server omits the body. A watch ends where its stream would
+            # start.
             scope = {**scope, "method": "GET"}
             receive = _disconnected
         started_s = self._clock.monotonic_s()

@@ -15,8 +15,7 @@ from decube.serving.rest.middleware import RestMiddleware
 from decube.serving.rest.router import Router
 from decube.serving.rest.routing import RestRoutes, RestStreams
 from decube.serving.rest.streams import Drain
-from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
-from decube.serving.rest.transport.protocol import ConnectionLimits
+from decube.serving.rest.transport.listener import ConnectionLimits, HttpListener, ListenerOptions
 
 if TYPE_CHECKING:
     from decube.kit.net.addresses import Address
@@ -70,7 +69,6 @@ class RestServer:
             timeout_s=options.timeout_s,
             header_bytes_max=options.header_bytes_max,
             connections_max=options.connections_max,
-            new_request_id=self._dependencies.ids.request_id,
             streamed_suffixes=tuple(suffix for part in routes for suffix in part.streamed_suffixes),
         )
         return ListenerOptions(

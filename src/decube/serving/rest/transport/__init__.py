@@ -1,1 +1,1 @@
-"""HTTP/1.1 and TLS below ASGI: the listener, and the protocol of its connections."""
+"""The ASGI side of the HTTP server in `crates/http-server`: its listener and its requests."""

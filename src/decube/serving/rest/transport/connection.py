@@ -1,31 +1,31 @@
 """ASGI extensions that give an application access to its connection and to the peer's identity.
 
-`protocol` puts them into the scope of each request.
+The native server puts the peer's identity into the scope of each request, and `listener` adds the
+exchange. With HTTP/2, a request's connection is its stream.
 """
 
 from __future__ import annotations
 
-import asyncio
-import socket
-from typing import TYPE_CHECKING, Any, Final, cast
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from uvicorn.protocols.http.flow_control import FlowControl
+    from collections.abc import Callable, Iterable, Mapping
 
     from decube.serving.rest.asgi import Scope
-    from decube.serving.rest.transport.framing import HeaderList
+    from decube.serving.rest.transport.exchange import Exchange
 
-ABORT = "decube.abort"
-RESPOND = "decube.respond"
-TAKE_OVER = "decube.take_over"
-IS_CLOSING = "decube.is_closing"
-ON_DISCONNECT = "decube.on_disconnect"
-UPGRADE = "decube.upgrade"
-_CHUNKS_MAX = 64
+EXCHANGE: Final = "decube.exchange"
+_UPGRADE: Final = "decube.upgrade"
 _CERTIFICATE: Final = "decube.certificate"
 _IS_OWNER: Final = "decube.owner"
+
+
+class ReceivedBytes(Protocol):
+    """What a client sends on a hijacked connection. Reading pauses while nobody takes it."""
+
+    async def get(self) -> bytes:
+        """Return the next bytes, and b"" at their end."""
+        ...
 
 
 def abort_connection(scope: Scope) -> None:
@@ -33,77 +33,47 @@ def abort_connection(scope: Scope) -> None:
 
     The application then waits for the disconnect event and returns.
     """
-    extensions = cast("dict[str, Callable[[], None]]", scope.get("extensions") or {})
-    extensions[ABORT]()
+    exchange: Exchange = _asgi_extensions(scope)[EXCHANGE]
+    exchange.abort()
 
 
-def respond_in_one_write(scope: Scope, status: int, headers: HeaderList, body: bytes) -> bool:
-    """Send head and body with one write, if possible. `headers` include the length."""
-    extensions = cast("dict[str, Callable[..., bool]]", scope.get("extensions") or {})
-    send = extensions.get(RESPOND)
-    return send is not None and send(status, headers, body)
+def respond_in_one_write(
+    scope: Scope, status: int, headers: Iterable[tuple[bytes, bytes]], body: bytes
+) -> bool:
+    """Send head and body with one call, if possible. `headers` include the length."""
+    exchange: Exchange | None = _asgi_extensions(scope).get(EXCHANGE)
+    if exchange is None or exchange.is_started:
+        return False
+    exchange.respond(status, headers, body)
+    return True
 
 
 def is_disconnected(scope: Scope) -> bool:
     """Return whether the client has disconnected, so that it gets no response."""
-    extensions = cast("dict[str, Callable[[], bool]]", scope.get("extensions") or {})
-    is_closing = extensions.get(IS_CLOSING)
-    return is_closing is not None and is_closing()
+    exchange: Exchange | None = _asgi_extensions(scope).get(EXCHANGE)
+    return exchange is not None and exchange.is_disconnected
 
 
 def on_disconnect(scope: Scope, callback: Callable[[], None] | None) -> None:
     """Set the callback for the client's disconnect, or remove it with None."""
-    extensions = cast("dict[str, Callable[..., None]]", scope.get("extensions") or {})
-    if ON_DISCONNECT in extensions:
-        extensions[ON_DISCONNECT](callback)
+    exchange: Exchange | None = _asgi_extensions(scope).get(EXCHANGE)
+    if exchange is not None:
+        exchange.set_on_disconnect(callback)
 
 
 def requested_upgrade(scope: Scope) -> str:
     """Return the request's `Upgrade` header, such as `websocket`, or "". The headers lack it."""
-    protocol: str = _asgi_extensions(scope).get(UPGRADE, "")
+    protocol: str = _asgi_extensions(scope).get(_UPGRADE, "")
     return protocol
 
 
-def take_over_connection(scope: Scope) -> asyncio.Queue[bytes]:
-    """Hijack the connection for another protocol: the response is sent without framing.
+def take_over_connection(scope: Scope) -> ReceivedBytes:
+    """Return what the client sends after a 101, whose body is sent without framing.
 
-    Return what the client sends, and b"" at its end. The application ends with `abort_connection`.
+    The application ends with `abort_connection`. With HTTP/2, the client gets a 400 instead.
     """
-    extensions = cast("dict[str, Callable[[], asyncio.Queue[bytes]]]", scope["extensions"])
-    return extensions[TAKE_OVER]()
-
-
-class ReceiveQueue(asyncio.Queue[bytes]):
-    """The bytes received on a hijacked connection. Reading pauses while the queue is full."""
-
-    def __init__(self, flow: FlowControl) -> None:
-        super().__init__()
-        self._flow = flow
-
-    def put_nowait(self, item: bytes) -> None:
-        """Queue a chunk of received bytes."""
-        super().put_nowait(item)
-        if self.qsize() >= _CHUNKS_MAX:
-            self._flow.pause_reading()
-
-    async def get(self) -> bytes:
-        """Wait for the next chunk of received bytes."""
-        chunk = await super().get()
-        if self.qsize() < _CHUNKS_MAX // 2:
-            self._flow.resume_reading()
-        return chunk
-
-
-def peer_extensions(transport: asyncio.BaseTransport) -> dict[str, Any]:
-    """Return the peer's identity as extensions: its certificate, and whether it is the owner."""
-    identity: dict[str, Any] = {}
-    tls = transport.get_extra_info("ssl_object")
-    if tls is not None and (certificate := tls.getpeercert(binary_form=True)):
-        identity[_CERTIFICATE] = certificate
-    connection = transport.get_extra_info("socket")
-    if connection is not None and connection.family == socket.AF_UNIX:
-        identity[_IS_OWNER] = True
-    return identity
+    exchange: Exchange = _asgi_extensions(scope)[EXCHANGE]
+    return exchange
 
 
 def address_of(scope: Scope) -> str:

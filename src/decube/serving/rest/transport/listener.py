@@ -1,5 +1,8 @@
 """A listener for HTTP: it serves an ASGI application, and stops gracefully.
 
+A thread of the native core terminates TLS and HTTP, and enforces the limits. It wakes the event
+loop once for a batch of requests, and each of them gets a task here.
+
 The owner of the data directory can also use a Unix socket there, without TLS and with all
 permissions: also when access control locks everybody else out.
 """
@@ -8,35 +11,51 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import functools
 from dataclasses import dataclass
-from email.utils import format_datetime
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Final
 
 import structlog
-import uvicorn
-from uvicorn.server import ServerState
 
-from decube.kit.clock import SystemClock
+from decube import _native
 from decube.kit.errors import system_reason
 from decube.kit.net.addresses import Address
-from decube.kit.net.unix_sockets import KEEP_FILE, bind_private_socket
+from decube.kit.net.unix_sockets import bind_private_socket
 from decube.serving.listening import BACKLOG, listen_on
-from decube.serving.rest.transport.protocol import BoundedHttpProtocol, ConnectionLimits
-from decube.serving.rest.transport.tls import Handshakes, TlsProtocol
+from decube.serving.rest.transport.connection import EXCHANGE
+from decube.serving.rest.transport.exchange import Exchange, Flusher
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Awaitable, Callable, Iterator
+    from collections.abc import Awaitable, Callable
     from pathlib import Path
 
     from decube.serving.certificate import ServerCertificate
+    from decube.serving.rest.asgi import Scope
 
 KEEP_ALIVE_S: Final = 75.0
-_DATE_S: Final = 1.0
-"""How long the `Date` header is cached."""
-_CLOCK: Final = SystemClock()
+_STOP_S_MIN: Final = 1.0
+_CANCEL_S_MAX: Final = 1.0
+_FAILURE_BODY: Final = b"Internal Server Error"
+_FAILURE_HEADERS: Final = (
+    (b"content-type", b"text/plain; charset=utf-8"),
+    (b"content-length", b"%d" % len(_FAILURE_BODY)),
+    (b"connection", b"close"),
+)
 _log = structlog.get_logger("decube.api.rest")
+
+
+@dataclass(frozen=True, slots=True)
+class ConnectionLimits:
+    """The timeouts and limits of connections."""
+
+    timeout_s: float
+    """A request must arrive within this time (408), and a client must accept some bytes in it."""
+    header_bytes_max: int
+    """The size of a request's target and headers (431)."""
+    connections_max: int
+    """Open connections (503). As many again may be in their TLS handshake."""
+    streamed_suffixes: tuple[bytes, ...]
+    """For paths with these ends, `timeout_s` applies to each wait for more of the body."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,49 +80,32 @@ class HttpListener:
     def __init__(self, app: Callable[..., Awaitable[None]], options: ListenerOptions) -> None:
         self._app = app
         self._options = options
-        self._server: _UvicornServer | None = None
-        self._serving: asyncio.Task[None] | None = None
-        self._handshakes: Handshakes | None = None
-        if options.certificate is not None:
-            self._handshakes = Handshakes(
-                options.certificate, options.handshake_timeout_s, options.limits.connections_max
-            )
+        self._dispatcher: _Dispatcher | None = None
+
+    @property
+    def connections(self) -> int:
+        """The number of open connections."""
+        return self._dispatcher.server.connections() if self._dispatcher else 0
+
+    @property
+    def handshakes(self) -> int:
+        """The number of connections that are in their TLS handshake."""
+        return self._dispatcher.server.handshakes() if self._dispatcher else 0
 
     async def start(self) -> Address:
         """Listen and serve; return the actual address. Raises `OSError` if it is not available."""
         options = self._options
-        config = uvicorn.Config(
-            self._app,
-            http=self._protocol_factory(),
-            ws="none",
-            lifespan="off",
-            log_config=None,
-            access_log=False,
-            server_header=False,
-            proxy_headers=False,
-            timeout_keep_alive=int(options.keep_alive_s),
-            backlog=BACKLOG,
-        )
-        config.load()
-        listener = options.inherited_socket or listen_on(options.listen)
-        self._server = _UvicornServer(config, self._open_owner_socket())
-        self._serving = asyncio.create_task(self._server.serve([listener]), name="http-server")
-        await self._server.wait_until_started(self._serving)
-        return Address(options.listen.host, listener.getsockname()[1])
+        tls = options.certificate.http_tls() if options.certificate else None
+        with (
+            options.inherited_socket or listen_on(options.listen) as listener,
+            self._open_owner_socket() or contextlib.nullcontext() as owner,
+        ):
+            owner_descriptor = owner.fileno() if owner else None
+            server = _native.HttpServer.start(options, listener.fileno(), owner_descriptor, tls)
+            self._dispatcher = _Dispatcher(self._app, server)
+            return Address(options.listen.host, listener.getsockname()[1])
 
-    def _protocol_factory(self) -> type[asyncio.Protocol]:
-        """Return uvicorn's protocol factory."""
-        make_protocol = functools.partial(BoundedHttpProtocol, self._options.limits)
-        handshakes = self._handshakes
-        if handshakes is None:
-            return cast("type[asyncio.Protocol]", make_protocol)
-
-        def make_secure(**arguments: Any) -> TlsProtocol:  # noqa: ANN401 - uvicorn's own
-            return TlsProtocol(handshakes, functools.partial(make_protocol, **arguments))
-
-        return cast("type[asyncio.Protocol]", make_secure)
-
-    def _open_owner_socket(self) -> _OwnerListener | None:
+    def _open_owner_socket(self) -> socket.socket | None:
         """Open the owner's Unix socket, or log a warning if the file system has no sockets."""
         path = self._options.owner_socket
         if path is None:
@@ -114,93 +116,73 @@ class HttpListener:
             reason = system_reason(error)
             _log.warning("the owner's socket cannot be used", path=str(path), reason=reason)
             return None
-        make_protocol = functools.partial(BoundedHttpProtocol, self._options.limits)
-        return _OwnerListener(listener, make_protocol)
+        listener.listen(BACKLOG)
+        return listener
 
     async def stop(self, timeout_s: float) -> None:
         """Finish running requests for at most `timeout_s`, then close all connections."""
-        if self._server is None or self._serving is None:
+        dispatcher, self._dispatcher = self._dispatcher, None
+        if dispatcher is None:
             return
-        self._server.config.timeout_graceful_shutdown = max(1, round(timeout_s))
-        self._server.end()
-        with contextlib.suppress(TimeoutError):
-            await asyncio.wait_for(self._serving, timeout_s + 1.0)
-        self._server = self._serving = None
+        await dispatcher.stop(max(timeout_s, _STOP_S_MIN))
         if (path := self._options.owner_socket) is not None:
             path.unlink(missing_ok=True)
 
 
-class _OwnerListener(NamedTuple):
-    """A Unix socket, and the protocol of its connections."""
+class _Dispatcher:
+    """Runs the application for the requests of a server, and owns their tasks."""
 
-    socket: socket.socket
-    protocol: Callable[..., asyncio.Protocol]
+    def __init__(self, app: Callable[..., Awaitable[None]], server: _native.HttpServer) -> None:
+        self.server = server
+        self._app = app
+        self._flusher = Flusher(server)
+        self._running: dict[int, tuple[Exchange, asyncio.Task[None]]] = {}
+        self._drained = asyncio.Event()
+        self._loop = asyncio.get_running_loop()
+        self._loop.add_reader(server.fileno(), self._dispatch)
 
+    async def stop(self, timeout_s: float) -> None:
+        """Wait for connections and requests to end, and end them after `timeout_s`."""
+        self.server.drain()
+        try:
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout(timeout_s):
+                    await self._drained.wait()
+                    await self._wait_for_tasks(None)
+        finally:
+            self._loop.remove_reader(self.server.fileno())
+            self.server.close()
+            for exchange, task in self._running.values():
+                exchange.notify(is_disconnected=True)
+                task.cancel()
+        await self._wait_for_tasks(_CANCEL_S_MAX)
 
-class _UvicornServerState(ServerState):
-    """uvicorn's shared state, with a `Date` header that is computed lazily."""
+    async def _wait_for_tasks(self, timeout_s: float | None) -> None:
+        if self._running:
+            await asyncio.wait([task for _, task in self._running.values()], timeout=timeout_s)
 
-    def __init__(self) -> None:
-        super().__init__()
-        self._date_updated_s = float("-inf")
+    def _dispatch(self) -> None:
+        requests, changes, is_drained = self.server.take()
+        for number, scope, body, native in requests:
+            exchange = scope["extensions"][EXCHANGE] = Exchange(native, self._flusher, body)
+            task = self._loop.create_task(self._run(number, scope, exchange), name="http-request")
+            self._running[number] = exchange, task
+        for number, is_disconnected in changes:
+            if running := self._running.get(number):
+                running[0].notify(is_disconnected=is_disconnected)
+        if is_drained:
+            self._drained.set()
 
-    @property
-    def default_headers(self) -> list[tuple[bytes, bytes]]:
-        """The headers of all responses."""
-        now_s = _CLOCK.monotonic_s()
-        if now_s - self._date_updated_s >= _DATE_S:
-            self._date_updated_s = now_s
-            date = format_datetime(_CLOCK.now(), usegmt=True).encode()
-            self._headers = [(b"date", date)]
-        return self._headers
-
-    @default_headers.setter
-    def default_headers(self, headers: list[tuple[bytes, bytes]]) -> None:
-        self._headers = headers
-
-
-class _UvicornServer(uvicorn.Server):
-    """uvicorn's server without signal handlers, and without its timer of ten ticks a second."""
-
-    def __init__(self, config: uvicorn.Config, owner: _OwnerListener | None) -> None:
-        super().__init__(config)
-        self.server_state = _UvicornServerState()
-        self._owner = owner
-        self._listening = asyncio.Event()
-        self._should_stop = asyncio.Event()
-
-    def end(self) -> None:
-        """Make `serve` close the connections and return."""
-        self.should_exit = True
-        self._should_stop.set()
-
-    async def main_loop(self) -> None:
-        await self._should_stop.wait()
-
-    async def startup(self, sockets: list[socket.socket] | None = None) -> None:
-        await super().startup(sockets)
-        if self._owner is not None:
-            make_protocol = functools.partial(
-                self._owner.protocol,
-                config=self.config,
-                server_state=self.server_state,
-                app_state=self.lifespan.state,
-            )
-            loop = asyncio.get_running_loop()
-            server = await loop.create_unix_server(
-                make_protocol, sock=self._owner.socket, **KEEP_FILE
-            )
-            self.servers.append(server)  # uvicorn closes it with the others
-        self._listening.set()
-
-    async def wait_until_started(self, serving: asyncio.Task[None]) -> None:
-        """Wait until uvicorn listens. Raises its error if it fails to start."""
-        listening = asyncio.create_task(self._listening.wait())
-        await asyncio.wait({listening, serving}, return_when=asyncio.FIRST_COMPLETED)
-        if not listening.done():
-            listening.cancel()
-            await serving
-
-    @contextlib.contextmanager
-    def capture_signals(self) -> Iterator[None]:
-        yield
+    async def _run(self, number: int, scope: Scope, exchange: Exchange) -> None:
+        try:
+            await self._app(scope, exchange.receive, exchange.send)
+            if not (exchange.is_complete or exchange.is_disconnected):
+                _log.error("a request ended without a complete response", path=scope["path"])
+        except Exception:  # noqa: BLE001 - the root of the task
+            _log.exception("a request failed", path=scope["path"])
+        finally:
+            del self._running[number]
+            if not exchange.is_started:
+                exchange.respond(500, _FAILURE_HEADERS, _FAILURE_BODY)
+            elif not exchange.is_complete:
+                exchange.abort()

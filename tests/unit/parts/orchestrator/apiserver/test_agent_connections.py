@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -11,7 +12,7 @@ from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
     AgentConnection,
     relay_agent_response_to_client,
 )
-from decube.serving.rest.transport.connection import ABORT, TAKE_OVER
+from decube.serving.rest.transport.connection import EXCHANGE
 
 FRAMED = b"[200,[],true]\n\0\0\0\3one\0\0\0\4 two\0\0\0\0"
 
@@ -40,6 +41,9 @@ async def test_only_a_complete_body_is_ended(
         if "body" in message:
             sent.extend(message["body"] if message.get("more_body") else b"<end>")
 
-    scope = {"extensions": {TAKE_OVER: lambda: received, ABORT: lambda: sent.extend(b"<abort>")}}
+    exchange = SimpleNamespace(
+        get=received.get, abort=lambda: sent.extend(b"<abort>"), set_on_disconnect=lambda _: None
+    )
+    scope = {"extensions": {EXCHANGE: exchange}}
     await relay_agent_response_to_client(AgentConnection(scope, send), scope, send)
     assert sent == expected

@@ -6,9 +6,8 @@ from collections import Counter
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.serving.rest.transport.protocol import ConnectionLimits
+from decube.serving.rest.transport.listener import ConnectionLimits
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -64,6 +63,5 @@ CONNECTION_LIMITS: Final = ConnectionLimits(
     timeout_s=60.0,
     header_bytes_max=64 * 1024,
     connections_max=20_000,
-    new_request_id=RandomIds().request_id,
     streamed_suffixes=(),
 )

@@ -1,0 +1,291 @@
+//! One request and its response, shared by the application and the server's thread.
+//!
+//! It has a buffer for each direction. Chunks that are written before the other side looks become
+//! one. The application's calls take effect at the next [`crate::HttpServer::flush`].
+
+use std::mem;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Bytes;
+use http::Response;
+use parking_lot::Mutex;
+use tokio::sync::OwnedSemaphorePermit;
+
+use crate::head::Head;
+use crate::mailbox::{Event, Mailbox, Request};
+use crate::rejection::Rejection;
+
+/// A buffer of this size is full: its writer waits.
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// The application's handle of a request.
+pub struct Exchange {
+    id: u64,
+    mailbox: Arc<Mailbox>,
+    /// Taken before the locks of the mailbox.
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    inbound: Inbound,
+    outbound: Outbound,
+    /// Whether the application waits for [`Event::Changed`].
+    is_awaited: bool,
+    /// Whether the client is gone, or has got an error instead of the application's response.
+    is_closed: bool,
+    /// The task that serves the client.
+    waker: Option<Waker>,
+    /// Counts the request until the application ends it, which may be long after a reset.
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+#[derive(Default)]
+struct Inbound {
+    bytes: Vec<u8>,
+    is_complete: bool,
+    /// Whether the application has asked for the body.
+    is_wanted: bool,
+}
+
+#[derive(Default)]
+struct Outbound {
+    head: Option<Box<Response<()>>>,
+    bytes: Vec<u8>,
+    progress: Progress,
+    /// Whether the response needs no more bytes, as for HEAD.
+    is_discarded: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Progress {
+    #[default]
+    Unstarted,
+    Started,
+    Complete,
+    Aborted,
+}
+
+/// The next part of a response's body.
+pub(crate) enum Chunk {
+    More(Bytes),
+    Last(Bytes),
+    Aborted,
+}
+
+/// The application's side.
+impl Exchange {
+    /// Identifies it in [`Event::Changed`].
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Takes the received bytes, and tells whether the body is complete. After a 101 they are those
+    /// of the new protocol. If there are none, [`Event::Changed`] announces the next.
+    pub fn read(&self) -> (Vec<u8>, bool) {
+        let mut state = self.state.lock();
+        let bytes = mem::take(&mut state.inbound.bytes);
+        state.is_awaited |= bytes.is_empty();
+        if !mem::replace(&mut state.inbound.is_wanted, true) || bytes.len() >= BUFFER_BYTES {
+            self.wake_at_flush(&mut state);
+        }
+        (bytes, state.inbound.is_complete)
+    }
+
+    /// Starts the response.
+    pub fn start(&self, head: Response<()>) {
+        let mut state = self.state.lock();
+        if state.outbound.progress == Progress::Unstarted {
+            state.outbound.head = Some(Box::new(head));
+            state.outbound.progress = Progress::Started;
+            self.wake_at_flush(&mut state);
+        }
+    }
+
+    /// Appends to the body of the response. Returns whether the buffer is full.
+    pub fn write(&self, bytes: &[u8], is_last: bool) -> bool {
+        let mut state = self.state.lock();
+        if is_last {
+            state.permit = None;
+        }
+        if state.outbound.progress != Progress::Started {
+            return false;
+        }
+        if !state.outbound.is_discarded {
+            state.outbound.bytes.extend_from_slice(bytes);
+        }
+        if is_last {
+            state.outbound.progress = Progress::Complete;
+        }
+        self.wake_at_flush(&mut state);
+        state.outbound.bytes.len() >= BUFFER_BYTES
+    }
+
+    /// Whether the response's buffer is full. If so, [`Event::Changed`] announces room.
+    pub fn is_full(&self) -> bool {
+        let mut state = self.state.lock();
+        let is_full = state.outbound.bytes.len() >= BUFFER_BYTES;
+        state.is_awaited |= is_full;
+        is_full
+    }
+
+    /// Ends an incomplete response after the written bytes, so that the client sees the failure.
+    pub fn abort(&self) {
+        let mut state = self.state.lock();
+        state.permit = None;
+        if state.outbound.is_open() {
+            state.outbound.progress = Progress::Aborted;
+            self.wake_at_flush(&mut state);
+        }
+    }
+
+    fn wake_at_flush(&self, state: &mut State) {
+        if let Some(waker) = state.waker.take() {
+            self.mailbox.wake_at_flush(waker);
+        }
+    }
+}
+
+/// The server's side.
+impl Exchange {
+    pub(crate) fn new(
+        id: u64,
+        mailbox: Arc<Mailbox>,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Self {
+        Self { id, mailbox, state: Mutex::new(State { permit, ..State::default() }) }
+    }
+
+    /// Passes the request to the application.
+    pub(crate) fn dispatch(self: &Arc<Self>, head: Head) {
+        if self.mailbox.is_full() {
+            return self.fail(&Rejection::unavailable("too many requests: try again"));
+        }
+        let inbound = &mut self.state.lock().inbound;
+        let body = inbound.is_complete.then(|| mem::take(&mut inbound.bytes).into());
+        let request = Request { head, body, exchange: Arc::clone(self) };
+        self.mailbox.post(Event::Request(Box::new(request)));
+    }
+
+    /// Whether the application has asked for the body. The task is woken when it does.
+    pub(crate) fn is_body_wanted(&self, context: &Context<'_>) -> bool {
+        let mut state = self.state.lock();
+        state.register(context);
+        state.inbound.is_wanted
+    }
+
+    /// Whether it takes more received bytes. The task is woken when it does again.
+    pub(crate) fn has_room(&self, context: &Context<'_>) -> bool {
+        let mut state = self.state.lock();
+        state.register(context);
+        state.inbound.bytes.len() < BUFFER_BYTES
+    }
+
+    pub(crate) fn receive(&self, bytes: &[u8]) {
+        let mut state = self.state.lock();
+        state.inbound.bytes.extend_from_slice(bytes);
+        self.notify_if_awaited(&mut state);
+    }
+
+    pub(crate) fn complete_request(&self) {
+        let mut state = self.state.lock();
+        state.inbound.is_complete = true;
+        self.notify_if_awaited(&mut state);
+    }
+
+    /// Takes the head of the response. `None` if the application has aborted without one.
+    pub(crate) fn poll_head(&self, context: &Context<'_>) -> Poll<Option<Response<()>>> {
+        let mut state = self.state.lock();
+        if state.outbound.progress == Progress::Unstarted {
+            state.register(context);
+            return Poll::Pending;
+        }
+        Poll::Ready(state.outbound.head.take().map(|head| *head))
+    }
+
+    /// Takes everything that the application has written.
+    pub(crate) fn poll_chunk(&self, context: &Context<'_>) -> Poll<Chunk> {
+        let mut state = self.state.lock();
+        let bytes = Bytes::from(mem::take(&mut state.outbound.bytes));
+        if bytes.len() >= BUFFER_BYTES {
+            self.notify_if_awaited(&mut state);
+        }
+        match state.outbound.progress {
+            Progress::Complete => Poll::Ready(Chunk::Last(bytes)),
+            _ if !bytes.is_empty() => Poll::Ready(Chunk::More(bytes)),
+            Progress::Aborted => Poll::Ready(Chunk::Aborted),
+            Progress::Unstarted | Progress::Started => {
+                state.register(context);
+                Poll::Pending
+            }
+        }
+    }
+
+    /// Drops the rest of the response's body, without telling the application.
+    pub(crate) fn discard_body(&self) {
+        let mut state = self.state.lock();
+        state.outbound.is_discarded = true;
+        state.outbound.bytes = Vec::new();
+        self.notify_if_awaited(&mut state);
+    }
+
+    /// Responds with an error, or aborts the response if it has started.
+    pub(crate) fn fail(&self, rejection: &Rejection) {
+        let mut state = self.state.lock();
+        self.mark_closed(&mut state);
+        match state.outbound.progress {
+            Progress::Unstarted => state.outbound = Outbound::of(rejection),
+            Progress::Started => state.outbound.progress = Progress::Aborted,
+            Progress::Complete | Progress::Aborted => {}
+        }
+    }
+
+    /// Responds with an error instead of a head that was taken but cannot be sent.
+    pub(crate) fn replace_response(&self, rejection: &Rejection) {
+        let mut state = self.state.lock();
+        self.mark_closed(&mut state);
+        state.outbound = Outbound::of(rejection);
+    }
+
+    /// Ends it for the server. Received bytes stay readable.
+    pub(crate) fn close(&self) {
+        let mut state = self.state.lock();
+        self.mark_closed(&mut state);
+        state.outbound = Outbound { progress: Progress::Aborted, ..Outbound::default() };
+        state.waker = None;
+    }
+
+    fn mark_closed(&self, state: &mut State) {
+        if !mem::replace(&mut state.is_closed, true) && state.outbound.is_open() {
+            self.mailbox.post(Event::Changed { id: self.id, is_closed: true });
+        }
+    }
+
+    fn notify_if_awaited(&self, state: &mut State) {
+        if mem::take(&mut state.is_awaited) {
+            self.mailbox.post(Event::Changed { id: self.id, is_closed: false });
+        }
+    }
+}
+
+impl State {
+    fn register(&mut self, context: &Context<'_>) {
+        if !self.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
+            self.waker = Some(context.waker().clone());
+        }
+    }
+}
+
+impl Outbound {
+    fn of(rejection: &Rejection) -> Self {
+        let (head, bytes) = rejection.response().into_parts();
+        let head = Some(Box::new(Response::from_parts(head, ())));
+        Self { head, bytes, progress: Progress::Complete, is_discarded: false }
+    }
+
+    fn is_open(&self) -> bool {
+        matches!(self.progress, Progress::Unstarted | Progress::Started)
+    }
+}

@@ -1,0 +1,35 @@
+//! The sockets and limits of a server.
+
+use std::net::TcpListener;
+use std::os::unix::net::UnixListener;
+use std::sync::Arc;
+use std::time::Duration;
+
+use decube_tls::ListenerTls;
+
+/// What a server listens on.
+pub struct Options {
+    pub listener: TcpListener,
+    /// A second socket, which never has TLS.
+    pub unix_listener: Option<UnixListener>,
+    pub tls: Option<Arc<ListenerTls>>,
+    pub limits: Limits,
+}
+
+/// The limits of a server's connections.
+#[derive(Clone, Debug)]
+pub struct Limits {
+    /// A request must arrive completely within this time, or gets a 408. A client that accepts no
+    /// bytes of a response for this time loses it. Slow readers do not.
+    pub timeout: Duration,
+    /// For paths with these ends, `timeout` applies to each wait for more of the request's body.
+    pub streamed_suffixes: Vec<Vec<u8>>,
+    /// How long a connection stays open after its last response.
+    pub keep_alive: Duration,
+    /// From the start of a connection to the end of its TLS handshake.
+    pub handshake_timeout: Duration,
+    /// A request with a larger target and headers gets a 431.
+    pub header_bytes_max: usize,
+    /// Further connections get a 503. As many again may be in their handshake.
+    pub connections_max: usize,
+}

@@ -1,0 +1,185 @@
+//! The layers of a connection's socket: a deadline for writes below TLS, and a buffer above it.
+
+use std::cell::RefCell;
+use std::future::poll_fn;
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
+use tokio::time::{Instant, timeout};
+
+use crate::timer::Timer;
+
+/// Above this, writes wait for the client.
+const UNSENT_BYTES_MAX: usize = 64 << 10;
+
+/// How long a client may still send after an error.
+pub(crate) const LINGER_TIME: Duration = Duration::from_secs(1);
+
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + 'static {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Stream for S {}
+
+/// A socket that combines writes into one TLS record and one system call. Clones share it.
+///
+/// A write only appends to a buffer, and a flush does nothing, because h2 flushes after most frames.
+/// The connection's task calls [`Socket::poll_send`] after it has polled the protocol.
+#[derive(Clone)]
+pub(crate) struct Socket(Rc<RefCell<Buffered>>);
+
+struct Buffered {
+    stream: Box<dyn Stream>,
+    unsent: BytesMut,
+}
+
+impl Socket {
+    pub(crate) fn new(stream: impl Stream) -> Self {
+        Self(Rc::new(RefCell::new(Buffered { stream: Box::new(stream), unsent: BytesMut::new() })))
+    }
+
+    /// Appends to the buffer, whatever its size.
+    pub(crate) fn queue(&self, bytes: &[u8]) {
+        self.0.borrow_mut().unsent.extend_from_slice(bytes);
+    }
+
+    /// Sends the buffer; ready when it is empty.
+    pub(crate) fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Buffered { stream, unsent } = &mut *self.0.borrow_mut();
+        while !unsent.is_empty() {
+            match ready!(Pin::new(&mut *stream).poll_write(context, unsent))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => unsent.advance(written),
+            }
+        }
+        // An idle connection has no buffer.
+        *unsent = BytesMut::new();
+        Pin::new(stream).poll_flush(context)
+    }
+
+    /// Sends the buffer and closes. Until the client closes too, and at most for `linger`, its bytes
+    /// are discarded: unread ones would reset the connection, and the client would lose ours.
+    pub(crate) async fn close(mut self, linger: Duration) {
+        let sent = poll_fn(|context| self.poll_send(context)).await;
+        if sent.is_ok() && self.shutdown().await.is_ok() && !linger.is_zero() {
+            // The connection ends in any case.
+            let _ = timeout(linger, copy(&mut self, &mut sink())).await;
+        }
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0.borrow_mut().stream).poll_read(context, buffer)
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if self.0.borrow().unsent.len() >= UNSENT_BYTES_MAX {
+            ready!(self.poll_send(context))?;
+        }
+        let unsent = &mut self.0.borrow_mut().unsent;
+        let before = unsent.len();
+        for slice in slices {
+            let room = UNSENT_BYTES_MAX - unsent.len();
+            unsent.extend_from_slice(slice.get(..room).unwrap_or(slice));
+        }
+        Poll::Ready(Ok(unsent.len() - before))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_send(context))?;
+        Pin::new(&mut self.0.borrow_mut().stream).poll_shutdown(context)
+    }
+}
+
+/// A stream whose writes fail once the client has accepted nothing for a time.
+pub(crate) struct WriteDeadline<S> {
+    stream: S,
+    timeout: Duration,
+    stalled: Option<(Instant, Timer)>,
+}
+
+impl<S> WriteDeadline<S> {
+    pub(crate) fn new(stream: S, timeout: Duration) -> Self {
+        Self { stream, timeout, stalled: None }
+    }
+}
+
+impl<S: Stream> AsyncRead for WriteDeadline<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(context, buffer)
+    }
+}
+
+impl<S: Stream> AsyncWrite for WriteDeadline<S> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let Self { stream, timeout, stalled } = self.get_mut();
+        let written = Pin::new(stream).poll_write_vectored(context, slices);
+        if written.is_ready() {
+            *stalled = None;
+            return written;
+        }
+        let (since, timer) = stalled.get_or_insert_with(|| (Instant::now(), Timer::default()));
+        if timer.has_passed(*since + *timeout, context) {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        Poll::Pending
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(context)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(context)
+    }
+}

@@ -1,0 +1,56 @@
+//! One request's body and response.
+
+use std::fmt::Display;
+use std::sync::Arc;
+
+use decube_http_server::Exchange;
+use http::{HeaderName, HeaderValue, Response, StatusCode};
+use pyo3::exceptions::PyValueError;
+use pyo3::prelude::*;
+use pyo3::types::PyBytes;
+
+#[pyclass(name = "HttpExchange", module = "decube._native", frozen)]
+pub(crate) struct PyHttpExchange(pub(super) Arc<Exchange>);
+
+#[pymethods]
+impl PyHttpExchange {
+    fn read<'py>(&self, py: Python<'py>) -> (Bound<'py, PyBytes>, bool) {
+        let (bytes, is_complete) = self.0.read();
+        (PyBytes::new(py, &bytes), is_complete)
+    }
+
+    fn respond(&self, status: u16, headers: &Bound<'_, PyAny>, body: &[u8]) -> PyResult<()> {
+        self.start(status, headers)?;
+        self.0.write(body, true);
+        Ok(())
+    }
+
+    fn start(&self, status: u16, headers: &Bound<'_, PyAny>) -> PyResult<()> {
+        let mut head = Response::new(());
+        *head.status_mut() = StatusCode::from_u16(status).map_err(invalid)?;
+        for field in headers.try_iter()? {
+            let (name, value): (Bound<'_, PyBytes>, Bound<'_, PyBytes>) = field?.extract()?;
+            let name = HeaderName::from_bytes(name.as_bytes()).map_err(invalid)?;
+            let value = HeaderValue::from_bytes(value.as_bytes()).map_err(invalid)?;
+            head.headers_mut().try_append(name, value).map_err(invalid)?;
+        }
+        self.0.start(head);
+        Ok(())
+    }
+
+    fn write(&self, body: &[u8], is_last: bool) -> bool {
+        self.0.write(body, is_last)
+    }
+
+    fn is_full(&self) -> bool {
+        self.0.is_full()
+    }
+
+    fn abort(&self) {
+        self.0.abort();
+    }
+}
+
+fn invalid(error: impl Display) -> PyErr {
+    PyValueError::new_err(format!("cannot send the response: {error}"))
+}

@@ -1,0 +1,170 @@
+//! Verifies client certificates, including two forms that OpenSSL and Go accept and webpki does not.
+//!
+//! `openssl x509 -req` before OpenSSL 3.2 issues certificates of X.509 version 1, and
+//! `openssl req -x509 -CA` sets the CA flag. So webpki gets a copy of the client's certificate with
+//! version 3 and without basic constraints, and the issuer's signature is checked on the original.
+//! Every other rule, and the whole path to the CA, remains webpki's.
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
+};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
+    SignatureScheme,
+};
+use webpki::{EndEntityCert, KeyUsage};
+use x509_cert::der::{self, Any, Decode, Encode, Tagged};
+
+use crate::reload::provider;
+
+/// The field `version` with the value for version 3, in DER (RFC 5280, 4.1).
+const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
+/// The first byte of the field `extensions`.
+const EXTENSIONS_TAG: u8 = 0xa3;
+/// The object identifier 2.5.29.19, in DER.
+const BASIC_CONSTRAINTS: &[u8] = &[6, 3, 0x55, 0x1d, 0x13];
+
+#[derive(Debug)]
+pub(crate) struct LenientVerifier {
+    roots: RootCertStore,
+    is_mandatory: bool,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl LenientVerifier {
+    pub(crate) fn new(roots: RootCertStore, is_mandatory: bool) -> Self {
+        Self { roots, is_mandatory, algorithms: provider().signature_verification_algorithms }
+    }
+}
+
+impl ClientCertVerifier for LenientVerifier {
+    fn verify_client_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        let leaf = &Normalized::new(end_entity)?;
+        let on_original: Vec<_> =
+            self.algorithms.all.iter().map(|&algorithm| OnOriginal { algorithm, leaf }).collect();
+        let algorithms: Vec<_> = on_original.iter().map(|algorithm| algorithm as _).collect();
+        let (roots, usage) = (&self.roots.roots, KeyUsage::client_auth());
+        EndEntityCert::try_from(&leaf.certificate)
+            .map_err(|_| CertificateError::BadEncoding)?
+            .verify_for_usage(&algorithms, roots, intermediates, now, usage, None, None)
+            .map_err(|error| reason(&error))?;
+        Ok(ClientCertVerified::assertion())
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.is_mandatory
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let leaf = Normalized::new(certificate)?;
+        verify_tls12_signature(message, &leaf.certificate, signed, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let leaf = Normalized::new(certificate)?;
+        verify_tls13_signature(message, &leaf.certificate, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
+/// Selects the alert for the client.
+fn reason(error: &webpki::Error) -> CertificateError {
+    match error {
+        webpki::Error::CertExpired { .. } => CertificateError::Expired,
+        webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
+        webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
+        webpki::Error::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
+        _ => CertificateError::Other(rustls::OtherError(std::sync::Arc::new(error.clone()))),
+    }
+}
+
+/// A copy of a certificate with version 3 and without basic constraints.
+#[derive(Debug)]
+struct Normalized {
+    certificate: CertificateDer<'static>,
+    /// The signed part of the copy, and of the original.
+    contents: Vec<u8>,
+    original_contents: Vec<u8>,
+}
+
+impl Normalized {
+    fn new(original: &[u8]) -> Result<Self, CertificateError> {
+        Self::parse(original).map_err(|_| CertificateError::BadEncoding)
+    }
+
+    fn parse(original: &[u8]) -> der::Result<Self> {
+        let mut parts = Vec::<Any>::from_der(original)?;
+        let signed = parts.first_mut().ok_or(der::ErrorKind::Failed)?;
+        let original_contents = signed.to_der()?;
+        let mut fields = Vec::<Any>::from_der(&original_contents)?;
+        let version = Any::from_der(VERSION_3)?;
+        fields.retain(|field| field.tag() != version.tag());
+        fields.insert(0, version);
+        let is_extensions = |field: &mut Any| {
+            field.to_der().is_ok_and(|bytes| bytes.first() == Some(&EXTENSIONS_TAG))
+        };
+        if let Some(field) = fields.pop_if(is_extensions) {
+            let mut extensions = Vec::<Any>::from_der(field.value())?;
+            extensions.retain(|extension| !extension.value().starts_with(BASIC_CONSTRAINTS));
+            if !extensions.is_empty() {
+                fields.push(Any::new(field.tag(), extensions.to_der()?)?);
+            }
+        }
+        let contents = fields.to_der()?;
+        *signed = Any::from_der(&contents)?;
+        Ok(Self { certificate: parts.to_der()?.into(), contents, original_contents })
+    }
+}
+
+/// An algorithm that checks the original certificate when it is asked about the copy.
+#[derive(Debug)]
+struct OnOriginal<'a> {
+    algorithm: &'static dyn SignatureVerificationAlgorithm,
+    leaf: &'a Normalized,
+}
+
+impl SignatureVerificationAlgorithm for OnOriginal<'_> {
+    fn verify_signature(
+        &self,
+        public_key: &[u8],
+        message: &[u8],
+        signature: &[u8],
+    ) -> Result<(), InvalidSignature> {
+        let Normalized { contents, original_contents, .. } = self.leaf;
+        let message = if message == contents { original_contents } else { message };
+        self.algorithm.verify_signature(public_key, message, signature)
+    }
+
+    fn public_key_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.public_key_alg_id()
+    }
+
+    fn signature_alg_id(&self) -> AlgorithmIdentifier {
+        self.algorithm.signature_alg_id()
+    }
+}

@@ -1,0 +1,171 @@
+"""A request of the native server as ASGI's `receive` and `send`.
+
+The server's thread has the buffers. An exchange waits only when the request's is empty or the
+response's is full, and any change wakes all its waiters, which then look again.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from decube import _native
+    from decube.serving.rest.asgi import Message
+
+_START: Final = "http.response.start"
+_BODY: Final = "http.response.body"
+
+
+class Flusher:
+    """Wakes the server's thread for what exchanges have written: a system call for many writes."""
+
+    def __init__(self, server: _native.HttpServer) -> None:
+        self._server = server
+        self._loop = asyncio.get_running_loop()
+        self._is_scheduled = False
+        self._has_flushed = False
+
+    def flush_soon(self) -> None:
+        """Flush after the callbacks that are ready to run."""
+        if not self._is_scheduled:
+            self._is_scheduled = True
+            self._loop.call_soon(self._flush)
+
+    def flush_response(self) -> None:
+        """Flush the first response of a loop iteration at once, and the others together."""
+        if not self._has_flushed:
+            self._has_flushed = True
+            self._server.flush()
+            self.flush_soon()
+
+    def _flush(self) -> None:
+        self._is_scheduled = self._has_flushed = False
+        self._server.flush()
+
+
+class Exchange:
+    """One request and its response."""
+
+    __slots__ = (
+        "_body",
+        "_changed",
+        "_flusher",
+        "_has_request",
+        "_is_full",
+        "_native",
+        "_on_disconnect",
+        "is_complete",
+        "is_disconnected",
+        "is_started",
+    )
+
+    def __init__(self, native: _native.HttpExchange, flusher: Flusher, body: bytes | None) -> None:
+        """`body` is None if it is still arriving."""
+        self._native = native
+        self._flusher = flusher
+        self._body = body
+        self._has_request = False
+        self._is_full = False
+        self._changed: asyncio.Event | None = None
+        self._on_disconnect: Callable[[], None] | None = None
+        self.is_started = False
+        self.is_complete = False
+        self.is_disconnected = False
+
+    async def receive(self) -> Message:
+        """Return the next part of the body. After the last, wait for the end of the exchange."""
+        if (body := self._body) is not None:
+            self._body, self._has_request = None, True
+            return {"type": "http.request", "body": body, "more_body": False}
+        while not (self.is_disconnected or self.is_complete):
+            if not self._has_request:
+                body, self._has_request = self._read()
+                if body or self._has_request:
+                    return {
+                        "type": "http.request",
+                        "body": body,
+                        "more_body": not self._has_request,
+                    }
+            await self._wait_for_change()
+        return {"type": "http.disconnect"}
+
+    async def send(self, message: Message) -> None:
+        """Send a part of the response, once the client has accepted most of the earlier ones."""
+        while self._is_full and not self.is_disconnected and self._native.is_full():
+            await self._wait_for_change()
+        if self.is_disconnected:
+            return
+        if self.is_complete or message["type"] != (_BODY if self.is_started else _START):
+            raise RuntimeError(f"the ASGI message {message['type']} is out of order")
+        if not self.is_started:
+            self._native.start(message["status"], message.get("headers", ()))
+            self.is_started = True
+            self._flusher.flush_soon()
+        elif message.get("more_body"):
+            self._is_full = self._native.write(message.get("body", b""), is_last=False)
+            if self._is_full:
+                self._flusher.flush_response()
+            else:
+                self._flusher.flush_soon()
+        else:
+            self._native.write(message.get("body", b""), is_last=True)
+            self._complete()
+
+    def respond(self, status: int, headers: Iterable[tuple[bytes, bytes]], body: bytes) -> None:
+        """Send a complete response, without waiting."""
+        self._native.respond(status, headers, body)
+        self.is_started = True
+        self._complete()
+
+    async def get(self) -> bytes:
+        """Return the next bytes that the client sends after a 101, and b"" at their end."""
+        while not (received := self._read()[0]) and not self.is_disconnected:
+            await self._wait_for_change()
+        return received
+
+    def abort(self) -> None:
+        """End an incomplete response, so that the client sees the failure."""
+        self._native.abort()
+        self._flusher.flush_soon()
+        self.notify(is_disconnected=True)
+
+    def set_on_disconnect(self, callback: Callable[[], None] | None) -> None:
+        """Set the function that is called soon after the client is gone, or remove it."""
+        self._on_disconnect = callback
+        self._schedule_on_disconnect()
+
+    def notify(self, *, is_disconnected: bool) -> None:
+        """Wake the waiters after a change."""
+        if is_disconnected and not self.is_disconnected:
+            self.is_disconnected = True
+            self._schedule_on_disconnect()
+        if (changed := self._changed) is not None:
+            self._changed = None
+            changed.set()
+
+    def _read(self) -> tuple[bytes, bool]:
+        self._flusher.flush_soon()  # The server may have waited for room.
+        return self._native.read()
+
+    def _complete(self) -> None:
+        self.is_complete = True
+        self._flusher.flush_response()
+        if self._changed is not None:
+            self.notify(is_disconnected=False)
+
+    async def _wait_for_change(self) -> None:
+        if self._changed is None:
+            self._changed = asyncio.Event()
+        await self._changed.wait()
+
+    def _schedule_on_disconnect(self) -> None:
+        if self.is_disconnected and self._on_disconnect is not None:
+            asyncio.get_running_loop().call_soon(self._call_on_disconnect)
+
+    def _call_on_disconnect(self) -> None:
+        callback, self._on_disconnect = self._on_disconnect, None
+        if callback is not None:
+            callback()

@@ -1,0 +1,96 @@
+"""Certificates and keys as `openssl` makes them work for the server and for its clients."""
+
+from __future__ import annotations
+
+import subprocess
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.integration.tls.test_rest import NOW, served
+from tests.support.access.certificates import Pair, TestCa, listener_tls, replace_pair
+
+from decube.kit.errors import Invalid
+from decube.serving.certificate import ServerCertificate
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+P256 = "ecparam -genkey -name prime256v1"
+KEYS = [
+    P256,
+    "ecparam -genkey -name secp384r1",
+    "genrsa -traditional",
+    "genpkey -algorithm ed25519",
+]
+
+
+def openssl(directory: Path, arguments: str) -> None:
+    subprocess.run(["openssl", *arguments.split()], cwd=directory, check=True, capture_output=True)
+
+
+def issue(directory: Path, name: str, ca: Pair | None, key: str = P256, usage: str = "") -> Pair:
+    """Issue a certificate with the CA flag, or with `usage="plain"` one without extensions.
+
+    Before OpenSSL 3.2, the latter has X.509 version 1.
+    """
+    openssl(directory, f"{key} -out {name}.key")
+    request = f"req -new -key {name}.key -subj /CN={name}"
+    signer = f"-CA {ca.cert_file} -CAkey {ca.key_file}" if ca else ""
+    if usage == "plain":
+        openssl(directory, f"{request} -out {name}.csr")
+        openssl(directory, f"x509 -req -in {name}.csr {signer} -out {name}.crt")
+    else:
+        purpose = f"-addext extendedKeyUsage={usage}" if usage else ""
+        openssl(directory, f"{request} -x509 {signer} {purpose} -out {name}.crt")
+    return Pair(directory / f"{name}.crt", directory / f"{name}.key")
+
+
+@pytest.mark.parametrize("key", KEYS)
+async def test_usual_keys_work_on_both_sides(tmp_path: Path, key: str) -> None:
+    ca = issue(tmp_path, "root", None, key)
+    async with served(tmp_path, client_auth="require") as api:
+        tls = api.certificate.tls
+        pair = Pair(tls.certificate.path, tls.private_key.path)
+        replace_pair(pair, issue(tmp_path, "both", ca, key, "plain"))
+        api.ca.ca_file.write_bytes(ca.cert_file.read_bytes())
+        api.certificate.reload(NOW)
+        shown = ("--insecure", "--fail", "--cert", pair.cert_file, "--key", pair.key_file)
+        assert await api.curl(*shown) == 0
+        assert await api.curl(*shown, "--tls-max", "1.2") == 0
+
+
+async def test_unusual_client_certificates_are_still_verified(tmp_path: Path) -> None:
+    ca = issue(tmp_path, "root", None)
+    (tmp_path / "forged").mkdir()
+    forged_ca = issue(tmp_path / "forged", "root", None)
+    intermediate = issue(tmp_path, "intermediate", ca)
+    plain = issue(tmp_path, "plain", ca, usage="plain")
+
+    def issued_by(issuer: Pair, name: str) -> Pair:
+        pair = issue(tmp_path, name, issuer, usage="plain")
+        pair.cert_file.write_bytes(pair.cert_file.read_bytes() + issuer.cert_file.read_bytes())
+        return pair
+
+    async with served(tmp_path, client_auth="request") as api:
+        api.ca.ca_file.write_bytes(ca.cert_file.read_bytes())
+        api.certificate.reload(NOW)
+        for pair, is_accepted in (
+            (plain, True),
+            (intermediate, True),
+            (issued_by(intermediate, "indirect"), True),
+            (issued_by(plain, "by-a-client"), False),
+            (issue(tmp_path, "impostor", forged_ca, usage="plain"), False),
+            (issue(tmp_path, "for-servers", ca, usage="serverAuth"), False),
+        ):
+            shown = ("--cert", pair.cert_file, "--key", pair.key_file)
+            assert (await api.curl("--insecure", "--fail", *shown) == 0) == is_accepted, pair
+
+
+def test_an_unsupported_key_is_rejected_and_the_old_one_stays(tmp_path: Path) -> None:
+    pair = TestCa(tmp_path).issue("server")
+    certificate = ServerCertificate(listener_tls(pair), NOW)
+    certificate.http_tls()
+    replace_pair(pair, issue(tmp_path, "large", None, "ecparam -genkey -name secp521r1"))
+    with pytest.raises(Invalid, match=r"security\.key_file: .* supported are keys on the curves"):
+        certificate.reload(NOW)
+    assert certificate.material.leaf.subject == "CN=server"
