@@ -3,17 +3,23 @@
 //! webpki accepts every certificate in the list as a CA, also an expired one or one without
 //! the CA flag. A client whose own certificate is in the list could then issue certificates for
 //! others. Here a CA must be valid and have the CA flag, as in Go's TLS library, which etcd
-//! and its clients use.
+//! and its clients use. webpki also ignores the path length and purposes of these CAs, and the key
+//! usage of intermediate ones. A client with the CA flag could then issue certificates too.
 
 use std::fmt;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use rustls::RootCertStore;
 use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::{CertificateError, Error, RootCertStore};
 use x509_cert::certificate::{CertificateInner, Raw, Version};
 use x509_cert::der::Decode;
-use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
+use x509_cert::der::oid::ObjectIdentifier;
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage};
+
+const ANY_PURPOSE: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
+/// webpki builds paths of up to six.
+const INTERMEDIATES_MAX: usize = 8;
 
 /// Makes a verifier that trusts certificates issued by these CAs; `None` without any.
 type Make<V> = Box<dyn Fn(RootCertStore) -> Option<Arc<V>> + Send + Sync>;
@@ -22,7 +28,7 @@ type Make<V> = Box<dyn Fn(RootCertStore) -> Option<Arc<V>> + Send + Sync>;
 pub(crate) struct CaBundle<V: ?Sized> {
     all: Vec<CaCertificate>,
     make: Make<V>,
-    /// The verifier for all CAs, for the common case that all are valid.
+    /// The verifier for all CAs, for the common case that all are usable.
     of_all: Option<Arc<V>>,
 }
 
@@ -30,6 +36,24 @@ struct CaCertificate {
     certificate: CertificateDer<'static>,
     /// In seconds since the epoch.
     valid: RangeInclusive<u64>,
+    intermediates_max: Option<u8>,
+    purposes: Purposes,
+}
+
+/// The extended key usages of a certificate. Without any, it is for all purposes.
+pub(crate) struct Purposes(Option<ExtendedKeyUsage>);
+
+impl Purposes {
+    pub(crate) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
+        let certificate = CertificateInner::<Raw>::from_der(certificate).ok()?;
+        let extension = certificate.tbs_certificate().get_extension().ok()?;
+        Some(Self(extension.map(|(_, usages)| usages)))
+    }
+
+    pub(crate) fn allow(&self, purpose: ObjectIdentifier) -> bool {
+        let matches = |usage| [ANY_PURPOSE, purpose].contains(usage);
+        self.0.as_ref().is_none_or(|usages| usages.0.iter().any(matches))
+    }
 }
 
 impl<V: ?Sized> CaBundle<V> {
@@ -40,13 +64,37 @@ impl<V: ?Sized> CaBundle<V> {
         Self { all, make, of_all }
     }
 
-    /// The verifier for the CAs that are valid at this time.
-    pub(crate) fn at(&self, now: UnixTime) -> Option<Arc<V>> {
-        let is_valid = |ca: &&CaCertificate| ca.valid.contains(&now.as_secs());
-        if self.all.iter().all(|ca| is_valid(&ca)) {
-            return self.of_all.clone();
+    /// Calls `verify` with a verifier and the intermediate certificates that its CAs allow.
+    ///
+    /// Peers also send certificates that the path does not need, so shorter chains are tried first.
+    pub(crate) fn verify<T>(
+        &self,
+        intermediates: &[CertificateDer<'_>],
+        (purpose, now): (ObjectIdentifier, UnixTime),
+        verify: impl Fn(&V, &[CertificateDer<'_>]) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let issuers: Vec<_> = (intermediates.iter().take(INTERMEDIATES_MAX))
+            .filter_map(|der| Some(CaCertificate::read(der)?.certificate))
+            .collect();
+        let mut outcome = Err(CertificateError::UnknownIssuer.into());
+        for chain in (0..=issuers.len()).filter_map(|length| issuers.get(..length)) {
+            let is_usable = |ca: &&CaCertificate| {
+                ca.valid.contains(&now.as_secs())
+                    && ca.intermediates_max.is_none_or(|max| chain.len() <= max.into())
+                    && ca.purposes.allow(purpose)
+            };
+            let verifier = if self.all.iter().all(|ca| is_usable(&ca)) {
+                self.of_all.clone()
+            } else {
+                (self.make)(store(self.all.iter().filter(is_usable)))
+            };
+            let Some(verifier) = verifier else { break };
+            outcome = verify(&verifier, chain);
+            if outcome.is_ok() {
+                break;
+            }
         }
-        (self.make)(store(self.all.iter().filter(is_valid)))
+        outcome
     }
 }
 
@@ -58,19 +106,20 @@ impl<V: ?Sized> fmt::Debug for CaBundle<V> {
 
 impl CaCertificate {
     /// `None` if it may not issue certificates. Versions before 3 have no CA flag: they may.
-    fn read(der: &CertificateDer<'static>) -> Option<Self> {
+    fn read(der: &CertificateDer<'_>) -> Option<Self> {
         let read = CertificateInner::<Raw>::from_der(der).ok()?;
         let read = read.tbs_certificate();
-        let is_ca = match read.get_extension::<BasicConstraints>().ok()? {
-            Some((_, constraints)) => constraints.ca,
-            None => read.version() != Version::V3,
+        let (is_ca, intermediates_max) = match read.get_extension::<BasicConstraints>().ok()? {
+            Some((_, constraints)) => (constraints.ca, constraints.path_len_constraint),
+            None => (read.version() != Version::V3, None),
         };
         let usage = read.get_extension::<KeyUsage>().ok()?;
         let signs = usage.is_none_or(|(_, usage)| usage.key_cert_sign());
         let validity = read.validity();
         let valid = validity.not_before.to_unix_duration().as_secs()
             ..=validity.not_after.to_unix_duration().as_secs();
-        (is_ca && signs).then(|| Self { certificate: der.clone(), valid })
+        let (certificate, purposes) = (der.clone().into_owned(), Purposes::of(der)?);
+        (is_ca && signs).then_some(Self { certificate, valid, intermediates_max, purposes })
     }
 }
 

@@ -16,15 +16,11 @@ use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore,
     SignatureScheme,
 };
-use x509_cert::certificate::{CertificateInner, Raw};
-use x509_cert::der::Decode;
 use x509_cert::der::oid::ObjectIdentifier;
-use x509_cert::ext::pkix::ExtendedKeyUsage;
 
-use crate::ca_bundle::CaBundle;
+use crate::ca_bundle::{CaBundle, Purposes};
 
 /// The purposes of a certificate (RFC 5280, section 4.2.1.12).
-const ANYTHING: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
 const SERVER: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
 const CLIENT: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
 
@@ -48,18 +44,24 @@ impl<V: ?Sized> Listed<V> {
         Some(Self { certificates, other, cas })
     }
 
-    fn verifier_for(&self, shown: &CertificateDer<'_>, now: UnixTime) -> Result<Arc<V>, Error> {
+    fn verify<T>(
+        &self,
+        (shown, intermediates): (&CertificateDer<'_>, &[CertificateDer<'_>]),
+        purpose_and_time: (ObjectIdentifier, UnixTime),
+        verify: impl Fn(&V, &[CertificateDer<'_>]) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         if self.certificates.contains(shown) {
-            return Ok(Arc::clone(&self.other));
+            return verify(&self.other, intermediates);
         }
-        let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);
-        self.cas.at(now).ok_or(unknown)
+        self.cas.verify(intermediates, purpose_and_time, verify)
     }
 
     /// Whether a certificate in the list was rejected only because of its issuer or its CA flag.
     /// webpki checks dates and purposes first.
     fn holds(&self, shown: &CertificateDer<'_>, purpose: ObjectIdentifier, error: &Error) -> bool {
-        is_about_issuer(error) && self.certificates.contains(shown) && serves(shown, purpose)
+        is_about_issuer(error)
+            && self.certificates.contains(shown)
+            && Purposes::of(shown).is_some_and(|purposes| purposes.allow(purpose))
     }
 }
 
@@ -73,16 +75,6 @@ fn is_about_issuer(error: &Error) -> bool {
     }
 }
 
-/// Whether a certificate is for a purpose. One without purposes is for all.
-fn serves(certificate: &CertificateDer<'_>, purpose: ObjectIdentifier) -> bool {
-    let Ok(certificate) = CertificateInner::<Raw>::from_der(certificate) else { return false };
-    match certificate.tbs_certificate().get_extension::<ExtendedKeyUsage>() {
-        Ok(Some((_, usages))) => usages.0.iter().any(|usage| [ANYTHING, purpose].contains(usage)),
-        Ok(None) => true,
-        Err(_) => false,
-    }
-}
-
 impl ClientCertVerifier for Listed<dyn ClientCertVerifier> {
     fn verify_client_cert(
         &self,
@@ -90,8 +82,10 @@ impl ClientCertVerifier for Listed<dyn ClientCertVerifier> {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let verifier = self.verifier_for(end_entity, now)?;
-        verifier.verify_client_cert(end_entity, intermediates, now).or_else(|error| {
+        let result = self.verify((end_entity, intermediates), (CLIENT, now), |verifier, chain| {
+            verifier.verify_client_cert(end_entity, chain, now)
+        });
+        result.or_else(|error| {
             if self.holds(end_entity, CLIENT, &error) {
                 return Ok(ClientCertVerified::assertion());
             }
@@ -143,9 +137,9 @@ impl ServerCertVerifier for Listed<dyn ServerCertVerifier> {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let verifier = self.verifier_for(end_entity, now)?;
-        let result =
-            verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+        let result = self.verify((end_entity, intermediates), (SERVER, now), |verifier, chain| {
+            verifier.verify_server_cert(end_entity, chain, server_name, ocsp_response, now)
+        });
         result.or_else(|error| {
             if !self.holds(end_entity, SERVER, &error) {
                 return Err(error);

@@ -28,7 +28,15 @@ def openssl(directory: Path, arguments: str) -> None:
     subprocess.run(["openssl", *arguments.split()], cwd=directory, check=True, capture_output=True)
 
 
-def issue(directory: Path, name: str, ca: Pair | None, key: str = P256, usage: str = "") -> Pair:
+def issue(
+    directory: Path,
+    name: str,
+    ca: Pair | None,
+    key: str = P256,
+    usage: str = "",
+    *,
+    extension: str = "",
+) -> Pair:
     """Issue a certificate with the CA flag, or with `usage="plain"` one without extensions.
 
     Before OpenSSL 3.2, the latter has X.509 version 1.
@@ -40,8 +48,9 @@ def issue(directory: Path, name: str, ca: Pair | None, key: str = P256, usage: s
         openssl(directory, f"{request} -out {name}.csr")
         openssl(directory, f"x509 -req -in {name}.csr {signer} -out {name}.crt")
     else:
-        purpose = f"-addext extendedKeyUsage={usage}" if usage else ""
-        openssl(directory, f"{request} -x509 {signer} {purpose} -out {name}.crt")
+        extension = f"extendedKeyUsage={usage}" if usage else extension
+        added = f"-addext {extension}" if extension else ""
+        openssl(directory, f"{request} -x509 {signer} {added} -out {name}.crt")
     return Pair(directory / f"{name}.crt", directory / f"{name}.key")
 
 
@@ -84,6 +93,31 @@ async def test_unusual_client_certificates_are_still_verified(tmp_path: Path) ->
         ):
             shown = ("--cert", pair.cert_file, "--key", pair.key_file)
             assert (await api.curl("--insecure", "--fail", *shown) == 0) == is_accepted, pair
+
+
+@pytest.mark.parametrize(
+    ("of_root", "of_client", "is_accepted"),
+    [
+        ("basicConstraints=CA:true,pathlen:1", "keyUsage=keyCertSign", True),
+        ("basicConstraints=CA:true,pathlen:0", "keyUsage=keyCertSign", False),
+        ("basicConstraints=CA:true", "keyUsage=digitalSignature", False),
+        ("extendedKeyUsage=serverAuth", "keyUsage=keyCertSign", False),
+    ],
+)
+async def test_a_client_with_the_ca_flag_issues_only_what_its_ca_allows(
+    tmp_path: Path, of_root: str, of_client: str, is_accepted: bool
+) -> None:
+    """webpki ignores these constraints, so such a client could give itself any identity."""
+    ca = issue(tmp_path, "root", None, extension=of_root)
+    client = issue(tmp_path, "client", ca, extension=of_client)
+    admin = issue(tmp_path, "admin", client, usage="plain")
+    chain = (pair.cert_file.read_bytes() for pair in (admin, client, ca))
+    admin.cert_file.write_bytes(b"".join(chain))
+    async with served(tmp_path, client_auth="require") as api:
+        api.ca.ca_file.write_bytes(ca.cert_file.read_bytes())
+        api.certificate.reload(NOW)
+        shown = ("--cert", admin.cert_file, "--key", admin.key_file)
+        assert (await api.curl("--insecure", "--fail", *shown) == 0) == is_accepted
 
 
 def test_an_unsupported_key_is_rejected_and_the_old_one_stays(tmp_path: Path) -> None:
