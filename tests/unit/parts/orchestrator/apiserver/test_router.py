@@ -8,6 +8,9 @@ import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import embedded
 
+from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+from decube.parts.orchestrator.model.errors import StatusError
+
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
@@ -34,6 +37,17 @@ async def test_metadata_in_json_equals_what_protobuf_would_give(api: OwnApi) -> 
     accept = f"{PROTOBUF};{form},application/json;{form}"
     listed = await api.send(Request("GET", "/api/v1/namespaces", accept=accept))
     assert [list(item) for item in listed.item["items"]] == [["metadata"]]
+
+
+async def test_a_body_that_is_cut_off_is_not_an_empty_one() -> None:
+    """A cancelled DELETE ran without its `dryRun` and preconditions."""
+
+    async def disconnect() -> dict[str, str]:
+        return {"type": "http.disconnect"}
+
+    scope = {"method": "DELETE", "raw_path": b"/", "query_string": b"", "headers": []}
+    with pytest.raises(StatusError, match="ended before its body"):
+        await ApiRequest(scope, disconnect).read_body()
 
 
 async def test_a_missing_resource_is_not_found_for_a_user_who_may_use_it(api: OwnApi) -> None:

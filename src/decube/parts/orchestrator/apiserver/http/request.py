@@ -6,7 +6,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest, parse_query
-from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE
 from decube.serving.rest.transport.connection import requested_upgrade
 
@@ -144,10 +144,13 @@ class ApiRequest:
         return [deprecation, *of_write] if deprecation else of_write
 
     async def read_body(self) -> bytes:
-        """Read the whole body. Raises `StatusError` if it exceeds 3 MiB."""
+        """Read the whole body. Raises `StatusError` if it is cut off or exceeds 3 MiB."""
         content = bytearray()
         while True:
             message = await self._receive()
+            if message["type"] != "http.request":
+                # Without its body, a DELETE would lose `dryRun` and its preconditions.
+                raise bad_request("the request ended before its body")
             content += message.get("body", b"")
             if len(content) > _BODY_BYTES_MAX:
                 detail = f"the body has more than {_BODY_BYTES_MAX} bytes"
