@@ -34,8 +34,9 @@ const STREAMS_MAX: u32 = 250;
 const HANDLERS_MAX: usize = 4 * STREAMS_MAX as usize;
 
 /// Received bytes that the application has not asked for, of a stream and of a connection.
-const STREAM_WINDOW_BYTES: u32 = 256 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = 16 << 20;
+/// Queued requests must not use up the window that running ones need.
+const STREAM_WINDOW_BYTES: u32 = 128 << 10;
+const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX * STREAM_WINDOW_BYTES;
 
 /// Unsent bytes of a stream in h2.
 const SEND_BUFFER_BYTES: usize = 64 << 10;

@@ -58,6 +58,7 @@ if TYPE_CHECKING:
     Send = Callable[[dict[str, Any]], Awaitable[None]]
 
 _OK, _INTERNAL = 200, 500
+_SLICE_BYTES: Final = 128 * 1024
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
 _CHUNKED: Final = ((b"content-type", b"application/json"), (b"transfer-encoding", b"chunked"))
@@ -178,9 +179,15 @@ class KubernetesApi:
 
 async def _send_response(response: Response, headers: Headers, scope: Scope, send: Send) -> None:
     status, body = response.status, response.body
-    if not respond_in_one_write(cast("RestScope", scope), status, headers, body):
-        await send({"type": _START, "status": status, "headers": headers})
-        await send({"type": _BODY, "body": body})
+    if len(body) <= _SLICE_BYTES and respond_in_one_write(
+        cast("RestScope", scope), status, headers, body
+    ):
+        return
+    await send({"type": _START, "status": status, "headers": headers})
+    # `send` waits for a slow client, so the request counts against its user's limits until then.
+    for start in range(0, len(body), _SLICE_BYTES):
+        await send({"type": _BODY, "body": body[start : start + _SLICE_BYTES], "more_body": True})
+    await send({"type": _BODY, "body": b""})
 
 
 async def _send_streamed_response(
