@@ -58,8 +58,9 @@ def frame() -> Template:
 
 @functools.cache
 def style() -> str:
-    """Return the style sheet, which is inlined so that the page renders at once."""
-    return (PAGES / "style.css").read_text(encoding="utf-8")
+    """Return the style sheets, which are inlined so that the page renders at once."""
+    sheets = [PAGES / "style.css", *sorted(PAGES.glob("styles/*.css"))]
+    return "".join(sheet.read_text(encoding="utf-8") for sheet in sheets)
 
 
 @functools.cache
