@@ -1,0 +1,74 @@
+// Modal dialogs. The browser traps the focus in them, and closes them on Escape.
+import { html, useLayoutEffect, useRef, useState } from "../core/html.js";
+import { Problem } from "./basics.js";
+
+/**
+ * A dialog that is open while it is rendered. The focus starts at its element with `autofocus`.
+ * @param {{title: string, onClose: () => void, isWide?: boolean, children?: any}} props
+ */
+export function Dialog({ title, onClose, isWide, children }) {
+  const dialog = useRef(/** @type {HTMLDialogElement | null} */ (null));
+  useLayoutEffect(() => {
+    const element = /** @type {HTMLDialogElement} */ (dialog.current);
+    element.showModal();
+    // Only `close` returns the focus to the button that opened it.
+    return () => element.close();
+  }, []);
+  return html`<dialog ref=${dialog} class="modal ${isWide ? "wide" : ""}" aria-label=${title}
+    onClose=${onClose}><h2>${title}</h2>${children}</dialog>`;
+}
+
+/**
+ * A dialog that asks before an action. It closes when `onConfirm` succeeds, and shows its error
+ * otherwise. The focus starts at "Cancel", unless a child has `autofocus`.
+ * @param {object} props
+ * @param {string} props.title
+ * @param {string} props.action the label of the button
+ * @param {() => Promise<unknown>} props.onConfirm returns false to keep the dialog open
+ * @param {() => void} props.onClose
+ * @param {boolean} [props.isDestructive]
+ * @param {boolean} [props.isDisabled]
+ * @param {boolean} [props.isWide]
+ * @param {any} [props.children]
+ */
+export function Confirm({ title, action, onConfirm, onClose, children, ...options }) {
+  const { run, isRunning, failure } = useTask();
+  const submit = (event) => {
+    event.preventDefault();
+    void run(async () => (await onConfirm()) !== false && onClose());
+  };
+  return html`<${Dialog} title=${title} onClose=${onClose} isWide=${options.isWide}>
+    <form onSubmit=${submit}>
+      <div class="content">${children}</div>
+      ${failure && html`<${Problem} failure=${failure} />`}
+      <div class="buttons">
+        <button type="button" autofocus onClick=${onClose}>Cancel</button>
+        <button class=${options.isDestructive ? "danger" : "primary"} aria-busy=${isRunning}
+          disabled=${options.isDisabled}>${action}</button>
+      </div>
+    </form><//>`;
+}
+
+/**
+ * The state of a request that a button starts. `run` ignores calls while one is running, so the
+ * button needs no `disabled`, which would take the focus from it.
+ */
+export function useTask() {
+  const [state, setState] = useState({ isRunning: false, failure: /** @type {any} */ (null) });
+  const isRunning = useRef(false);
+  /** @param {() => Promise<unknown>} work */
+  const run = async (work) => {
+    if (isRunning.current) return;
+    isRunning.current = true;
+    setState({ isRunning: true, failure: null });
+    let failure = null;
+    try {
+      await work();
+    } catch (error) {
+      failure = error;
+    }
+    isRunning.current = false;
+    setState({ isRunning: false, failure });
+  };
+  return { run, ...state };
+}
