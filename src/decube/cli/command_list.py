@@ -63,6 +63,10 @@ _COMMANDS: Final = {
             "Forward local ports to a pod, until Ctrl-C.",
         ),
         "events": ("orchestrator.events", "Show the events of the last hour, the newest last."),
+        "history": (
+            "orchestrator.history",
+            "Show what changed in an object or a namespace, and revert it.",
+        ),
         "top": (
             "orchestrator.top",
             "Show the live state of a server: its store, unhealthy pods, nodes and failed runs.",

@@ -276,7 +276,8 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     """Version and size. `backend` is `etcd`, or `embedded-` with the engine.
 
     `program` has the name of the server and its version. `version` is etcd's for a remote DeCube.
-    Only a remote store sets `is_full`, while it has the alarm NOSPACE.
+    Only a remote store sets `is_full`, while it has the alarm NOSPACE. Without
+    `reports_progress`, as in old releases of etcd, `Watch.request_progress` has no effect.
     """
 
     backend: str
@@ -289,3 +290,4 @@ class StoreStatus(msgspec.Struct, frozen=True, kw_only=True):
     member_id: int
     term: int = 0
     is_full: bool = False
+    reports_progress: bool = True

@@ -1,7 +1,6 @@
 """`decube apply` and `decube diff`: server-side apply of manifests and jobs, and its dry run."""
 
 import difflib
-import sys
 from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 from urllib.parse import urlencode
 
@@ -16,6 +15,7 @@ from decube.cli.orchestrator.manifests import (
 )
 from decube.cli.orchestrator.options import Cluster, Session
 from decube.cli.parsing.declarations import App, Parameter
+from decube.cli.terminal.diffs import color_diff_line
 from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.kit.errors import Conflict, DecubeError, NotFound
@@ -32,7 +32,6 @@ DryRun = Annotated[
 ]
 diff_app = App(name="diff")
 DIFFERENT: Final = 1
-_COLORS: Final = {"+": "\x1b[32m", "-": "\x1b[31m", "@": "\x1b[36m"}
 
 
 @app.default
@@ -217,9 +216,4 @@ def _print_diff(reference: str, lines: list[str], output: str) -> None:
         print_line(reference)
     elif output == "table":
         for line in lines:
-            print_line(_color_diff_line(line))
-
-
-def _color_diff_line(line: str) -> str:
-    color = _COLORS.get(line[:1]) if sys.stdout.isatty() else None
-    return f"{color}{line}\x1b[0m" if color else line
+            print_line(color_diff_line(line))

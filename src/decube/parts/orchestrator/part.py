@@ -117,6 +117,7 @@ class KubernetesControlPlanePart(Part):
         )
         self._drain = drain
         router = self._new_api_router(guard, links, registrar)
+        self._revision_times = router.history.revision_times
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.servers = ApiServerDiscovery(store, self._clock)
@@ -182,6 +183,7 @@ class KubernetesControlPlanePart(Part):
             Task("kubernetes-webhook-connections", self._run_webhook_connection_pool),
             Task("kubernetes-servers", self.servers.run),
             Task("kubernetes-open-streams", self.api.streams.run),
+            Task("kubernetes-revision-times", self._revision_times.run),
             *self._manifest_tasks,
         )
 

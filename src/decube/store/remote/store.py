@@ -13,7 +13,7 @@ from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote.calls import REQUIRE_LEADER, RpcCaller, write_and_read_stream
 from decube.store.remote.codec import decode_range, decode_txn, encode_put, encode_range, encode_txn
 from decube.store.remote.connection import Connection
-from decube.store.remote.member import server_product_and_version
+from decube.store.remote.member import server_product_and_version, version_orders_watch_progress
 from decube.store.remote.watch import RemoteWatch
 from decube.store.types import (
     NO_LEASE,
@@ -244,6 +244,7 @@ class RemoteStore:
             member_id=response.header.member_id,
             term=response.header.raft_term,
             is_full=any("NOSPACE" in error for error in response.errors),
+            reports_progress=version_orders_watch_progress(response.version),
         )
 
     async def close(self) -> None:

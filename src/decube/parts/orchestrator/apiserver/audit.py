@@ -93,7 +93,7 @@ class RequestAuditContext:
         log, request = self._log, self._request
         if log is None:
             return
-        info = parse_request_info(request.method, request.path, request.query)
+        info = _audited_request_info(request)
         attributes = _audited_request_attributes(request, info)
         user = request.impersonator or request.user or ANONYMOUS
         is_allowed = self._status not in (_UNAUTHORIZED, _FORBIDDEN)
@@ -122,6 +122,21 @@ class RequestAuditContext:
                 response_body=self._body if has_response else b"",
             )
         )
+
+
+def _audited_request_info(request: ApiRequest) -> RequestInfo:
+    if (target := request.audited_target) is None:
+        return parse_request_info(request.method, request.path, request.query)
+    kind = target.kind
+    return RequestInfo(
+        target.verb,
+        kind.group,
+        kind.version,
+        kind.resource,
+        "",
+        target.scope_namespace,
+        target.name,
+    )
 
 
 def _audited_request_attributes(request: ApiRequest, info: RequestInfo) -> Attributes:

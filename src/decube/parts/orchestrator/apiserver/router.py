@@ -19,6 +19,7 @@ from decube.parts.orchestrator.apiserver.auth.signers import CERTIFICATES_GROUP
 from decube.parts.orchestrator.apiserver.flow_control.filter import FlowControlFilter
 from decube.parts.orchestrator.apiserver.handlers.deletes import DeleteHandler, EvictionHandler
 from decube.parts.orchestrator.apiserver.handlers.discovery import DiscoveryHandler
+from decube.parts.orchestrator.apiserver.handlers.history import HISTORY_PATH, HistoryHandler
 from decube.parts.orchestrator.apiserver.handlers.metrics import METRICS_PATHS, MetricsHandler
 from decube.parts.orchestrator.apiserver.handlers.node_join import JOIN_PATH, NodeJoinHandler
 from decube.parts.orchestrator.apiserver.handlers.probes import (
@@ -151,6 +152,16 @@ class Router:
         self._registry = registry
         self._huge_writes = asyncio.Semaphore(_HUGE_WRITES_MAX)
         self._writes = WriteHandler(registry, LeaseRenewalCache(store))
+        self.history = HistoryHandler(
+            store,
+            registry,
+            watch_caches,
+            listers=listers,
+            access=self.access,
+            writes=self._writes,
+            write_options=self._build_write_options,
+            clock=clock,
+        )
         self._deletions = DeleteHandler(store, registry, listers.converter, clock)
         self._scale = ScaleHandler(registry, clock)
         self._evictions = EvictionHandler(store, registry, clock)
@@ -165,6 +176,10 @@ class Router:
             return health_endpoint_response(request.path, request.query, self._readiness)
         if request.path.rstrip("/") == "/version":
             return await self._serve_version(request)
+        if request.path.startswith(HISTORY_PATH):
+            user = await self.access.authenticate_request(request)
+            await self._flow_control.admit(request, user)
+            return await self.history.handle(user, request)
         if request.path.startswith(JOIN_PATH):
             return await self._route_agent_or_join_request(request)
         user = await self.access.authenticate_request(request)

@@ -111,7 +111,7 @@ class WriteHandler:
         if is_apply:
             return await self._server_side_apply(target, body.as_json_object(), options)
         if target.verb == "create":
-            return await self._create_object(target, body.as_json_object(), options)
+            return await self._create_or_bind(target, body.as_json_object(), options)
         if target.verb == "update":
             return await self._update_object(target, body.as_json_object(), options)
         options.is_patch = True
@@ -127,7 +127,7 @@ class WriteHandler:
             await self._registry.update(target.kind, target.key, patch_object, options)
         )
 
-    async def _create_object(
+    async def _create_or_bind(
         self, target: ResourceRequest, obj: Object, options: WriteOptions
     ) -> Response:
         kind = target.kind
@@ -141,6 +141,13 @@ class WriteHandler:
                 (target.namespace, pod), cast("Binding", obj), options
             )
             return json_response({**success_status(), "code": _CREATED}, _CREATED)
+        return json_response(await self.create_object(target, obj, options), _CREATED)
+
+    async def create_object(
+        self, target: ResourceRequest, obj: Object, options: WriteOptions
+    ) -> Object:
+        """Create an object for an authorized request, and return it. Raises `StatusError`."""
+        kind = target.kind
         ensure_name_and_namespace_match_url(kind, obj, target.namespace or "default")
         if (
             kind.group_resource == "nodes"
@@ -148,9 +155,9 @@ class WriteHandler:
         ):
             obj = with_not_ready_taint(obj)
         options.created_name = str(obj["metadata"].get("name") or "")
-        created = await self._registry.create(kind, obj, options)
+        created: Object = await self._registry.create(kind, obj, options)
         options.created_name = name_of(created)
-        return json_response(created, _CREATED)
+        return created
 
     async def _update_object(
         self, target: ResourceRequest, obj: Object, options: WriteOptions
@@ -177,7 +184,7 @@ class WriteHandler:
                 raise
         options.authorize_create()
         metadata.pop("resourceVersion", None)
-        return await self._create_object(target, obj, options)
+        return await self._create_or_bind(target, obj, options)
 
     async def _server_side_apply(
         self, target: ResourceRequest, config: Object, options: WriteOptions

@@ -46,6 +46,8 @@ class ApiRequest:
         """The name of the object for the audit log, if the path lacks it."""
         self.target: ResourceRequest | None = None
         """The resource and verb, set after authentication. None for a non-resource URL."""
+        self.audited_target: ResourceRequest | None = None
+        """The object and verb for the audit log, if one of DeCube's own paths acts on an object."""
         self.flow_control_headers: tuple[tuple[bytes, bytes], ...] = ()
         """The response headers that name its FlowSchema and priority level."""
         self.seat_releaser: Callable[[], None] | None = None
@@ -132,15 +134,15 @@ class ApiRequest:
     @property
     def warnings(self) -> list[str]:
         """The messages for the `Warning` headers of the response, including an error response."""
+        of_write = [] if self.write_options is None else self.write_options.warnings
         if self.target is None:
-            return []
+            return of_write
         kind = self.target.kind
         deprecation = (
             _DEPRECATION_WARNINGS.get(kind.group_resource)
             if kind.custom is None
             else kind.custom.deprecation_warning
         )
-        of_write = [] if self.write_options is None else self.write_options.warnings
         return [deprecation, *of_write] if deprecation else of_write
 
     async def read_body(self) -> bytes:

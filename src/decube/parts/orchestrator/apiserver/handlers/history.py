@@ -1,0 +1,170 @@
+"""Serves timelines and reverts, at the path of an object after the prefix `/decube/v1/history`.
+
+    GET  /decube/v1/history/apis/apps/v1/namespaces/shop/deployments/web    its timeline
+    GET  /decube/v1/history/api/v1/namespaces/shop                          that of all in it
+    POST /decube/v1/history/apis/apps/v1/namespaces/shop/deployments/web    a revert
+
+Both need the verb `watch`, which in Kubernetes too reads earlier and deleted versions. A revert is
+then authorized, admitted and audited as the `update` or `create` that it is.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.parts.orchestrator.apiserver.http.request_info import (
+    QueryParameters,
+    ResourceRequest,
+    resolve_resource_request,
+)
+from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
+from decube.parts.orchestrator.history.entries import Filter
+from decube.parts.orchestrator.history.revert import Revert
+from decube.parts.orchestrator.history.revision_times import RevisionTimes
+from decube.parts.orchestrator.history.timeline import Source, TimelineQuery, read_timeline
+from decube.parts.orchestrator.history.types import RevertRequest
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.kinds import EVENTS, LEASES, NAMESPACES
+from decube.parts.orchestrator.registry.storage.versioned_store import store_with_version_conversion
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from decube.access.users import User
+    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+    from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.history.types import Timeline
+    from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
+    from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.parts.orchestrator.registry.service import Registry
+    from decube.store.protocol import Store
+
+HISTORY_PATH: Final = "/decube/v1/history/"
+_LIMIT_DEFAULT: Final = 20
+_LIMIT_MAX: Final = 500
+_READS_MAX: Final = 2
+_READ_TIMEOUT_S: Final = 30
+_NOISY_PREFIXES: Final = (EVENTS.key_prefix, LEASES.key_prefix)
+
+
+class HistoryHandler:
+    """Authorizes and serves the requests below `HISTORY_PATH`."""
+
+    def __init__(  # noqa: PLR0913 - one argument per dependency
+        self,
+        store: Store,
+        registry: Registry,
+        watch_caches: WatchCacheManager,
+        *,
+        listers: ObjectLister,
+        access: AccessControl,
+        writes: WriteHandler,
+        write_options: Callable[[ResourceRequest, ApiRequest, User], WriteOptions],
+        clock: Clock,
+    ) -> None:
+        self.revision_times = RevisionTimes(registry.current_store_revision, clock)
+        self._store = store
+        self._registry = registry
+        self._watch_caches = watch_caches
+        self._converter = listers.converter
+        self._access = access
+        self._writes = writes
+        self._write_options = write_options
+        self._reads = asyncio.Semaphore(_READS_MAX)
+
+    async def handle(self, user: User, request: ApiRequest) -> Response:
+        """Serve a request. Raises `StatusError`."""
+        if request.method not in ("GET", "POST"):
+            raise StatusError("MethodNotAllowed", "GET reads a timeline, and POST reverts")
+        target = await self._resolve_object(request)
+        if request.method == "GET":
+            request.audited_target = target
+            return json_response(await self._read(user, target, request.query))
+        return await self._revert(user, target, request)
+
+    async def _resolve_object(self, request: ApiRequest) -> ResourceRequest:
+        caches = self._watch_caches
+        # The cache may not have a CustomResourceDefinition that was just created.
+        await caches.definitions.wait_for_revision(await self._registry.current_store_revision())
+        path = request.path.removeprefix(HISTORY_PATH)
+        target = resolve_resource_request(caches.catalogue, "GET", path, QueryParameters())
+        if target is None or "watch" not in target.kind.verbs:
+            raise StatusError("NotFound", "this server does not store objects of this resource")
+        is_object = target.verb == "get" and not target.subresource
+        if not is_object or target.kind.is_namespaced != bool(target.namespace):
+            raise bad_request(f"{HISTORY_PATH} must be followed by the path of one object")
+        if "/" in target.namespace + target.name:
+            raise bad_request('a name may not contain "/"')
+        return target
+
+    async def _read(self, user: User, target: ResourceRequest, query: QueryParameters) -> Timeline:
+        is_namespace = target.kind is NAMESPACES
+        sources = [Source(target.kind, *target.key)]
+        sources += self._sources_in_namespace(target.name) if is_namespace else []
+        denials = {source: self._denial(user, source) for source in sources}
+        allowed = [source for source in sources if denials[source] is None]
+        if not allowed and (denial := denials[sources[0]]):
+            raise denial
+        shown = Filter(query.get_bool("status"), query.get_bool("dependents") or not is_namespace)
+        limit = min(query.get_int("limit") or _LIMIT_DEFAULT, _LIMIT_MAX)
+        page = TimelineQuery(allowed, shown, limit, query.get("continue", ""))
+        try:
+            async with asyncio.timeout(_READ_TIMEOUT_S), self._reads:
+                timeline = await read_timeline(self._store, self.revision_times, page)
+        except TimeoutError:
+            message = f"the store did not replay its history within {_READ_TIMEOUT_S} s: try again"
+            raise StatusError("Timeout", message) from None
+        forbidden = [source.kind.group_resource for source in sources if denials[source]]
+        return msgspec.structs.replace(timeline, forbidden_resources=sorted(forbidden))
+
+    def _sources_in_namespace(self, namespace: str) -> list[Source]:
+        """Return each stored kind once, in its preferred version."""
+        catalogue = self._watch_caches.catalogue
+        return [
+            Source(kind, namespace)
+            for kind in catalogue
+            if kind.is_namespaced
+            and "watch" in kind.verbs
+            and kind.key_prefix not in _NOISY_PREFIXES
+            and catalogue.find_by_storage_prefix(kind.key_prefix) is kind
+        ]
+
+    def _denial(self, user: User, source: Source) -> StatusError | None:
+        """Return why a user may not read the history of a source, None if they may."""
+        try:
+            self._access.authorize(
+                user, ResourceRequest(source.kind, "watch", source.namespace, source.name)
+            )
+        except StatusError as error:
+            return error
+        return None
+
+    async def _revert(self, user: User, target: ResourceRequest, request: ApiRequest) -> Response:
+        target = request.audited_target = target._replace(verb="update")
+        source = Source(target.kind, *target.key)
+        if denial := self._denial(user, source):
+            raise denial
+        try:
+            body = msgspec.json.decode(await request.read_body(), type=RevertRequest)
+        except (msgspec.DecodeError, UnicodeDecodeError) as error:
+            raise bad_request(f"the body is not a request to revert: {error}") from error
+        await self._watch_caches.wait_until_synced(target.kind)
+        store = store_with_version_conversion(self._store, target.kind, self._converter)
+        revert = Revert(store, self._registry, source, body)
+        if not await revert.is_deleted():
+            self._access.authorize(user, target)
+            return json_response(await revert.update(self._write_options(target, request, user)))
+        request.audited_target = target._replace(verb="create")
+        # As for any create, a rule with `resourceNames` does not allow it.
+        collection = target._replace(verb="create", name="")
+        self._access.authorize(user, collection)
+        options = self._write_options(collection, request, user)
+        create = partial(self._writes.create_object, collection, options=options)
+        return json_response(await revert.create(create))

@@ -1,0 +1,1 @@
+"""Timelines of objects from the store's revisions, and reverts (design note 0034)."""

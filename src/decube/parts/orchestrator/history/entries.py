@@ -1,0 +1,95 @@
+"""Turns two stored versions of an object into an entry of a timeline, unless it is noise.
+
+Custom resources are compared as they are stored, so a broken conversion webhook hides nothing.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.parts.orchestrator.history.attribution import attribute_write
+from decube.parts.orchestrator.history.changes import compared_fields, field_changes
+from decube.parts.orchestrator.history.types import Entry
+from decube.parts.orchestrator.model import kinds
+from decube.parts.orchestrator.model.metadata import controller_of, is_terminating, labels_of
+from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.history.types import EntryType
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.store.types import Event
+
+_DEPENDENT_KINDS: Final = (
+    kinds.CONTROLLER_REVISIONS,
+    kinds.ENDPOINT_SLICES,
+    kinds.JOBS,
+    kinds.PODS,
+    kinds.REPLICA_SETS,
+)
+
+
+class Filter(NamedTuple):
+    """What a timeline shows besides changes of the configuration."""
+
+    with_status: bool = False
+    with_dependents: bool = False
+    """Objects that a controller derives from others, such as the pods of a Deployment."""
+
+
+def entry_for_event(kind: ResourceKind, event: Event, shown: Filter) -> Entry | None:
+    """Describe a write; None if the filter hides it, or no compared field changed."""
+    rows = (event.previous, None if event.deleted else event.kv)
+    error = next((reason for row in rows if row and (reason := unreadable_reason(row))), "")
+    before, after = (
+        decode_stored_object(kind, row.value, row.mod_revision) if row and not error else None
+        for row in rows
+    )
+    obj = after or before
+    if obj is not None and not shown.with_dependents and _is_dependent(kind, obj):
+        return None
+    old, new = (
+        compared_fields(kind, side, with_status=shown.with_status) for side in (before, after)
+    )
+    if old == new and not error:
+        return None
+    changes, omitted_changes = field_changes(kind, old, new)
+    manager, time = attribute_write(kind, before, after)
+    namespace, name = kind.parse_key(event.kv.key)
+    return Entry(
+        revision=event.kv.mod_revision,
+        type=_entry_type(kind, event, before, after),
+        api_version=kind.api_version,
+        kind=kind.kind,
+        resource=kind.resource,
+        namespace=namespace,
+        name=name,
+        previous_revision=event.previous.mod_revision if event.previous else 0,
+        manager=manager,
+        time=time,
+        changes=changes,
+        omitted_changes=omitted_changes,
+        error=error and f"a version is unreadable: {error}",
+    )
+
+
+def _entry_type(
+    kind: ResourceKind, event: Event, before: Object | None, after: Object | None
+) -> EntryType:
+    if event.deleted:
+        return "Deleted"
+    if event.previous is None:
+        return "Created"
+    if before is None or after is None:
+        return "Updated"
+    if is_terminating(after) and not is_terminating(before):
+        return "Terminating"
+    is_status = compared_fields(kind, before) == compared_fields(kind, after)
+    return "StatusUpdated" if is_status else "Updated"
+
+
+def _is_dependent(kind: ResourceKind, obj: Object) -> bool:
+    if kind is kinds.ENDPOINTS:
+        return "endpoints.kubernetes.io/managed-by" in labels_of(obj)
+    return kind in _DEPENDENT_KINDS and controller_of(obj) is not None

@@ -1,0 +1,176 @@
+"""Reverts an object to the configuration of an earlier revision, with an ordinary write.
+
+The object keeps what its controllers maintain: status, finalizers, owners and assigned fields. A
+deleted object is created again, without what referred to its former uid.
+"""
+
+from __future__ import annotations
+
+from copy import deepcopy
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import Compacted
+from decube.parts.orchestrator.history.changes import (
+    compared_fields,
+    field_changes,
+    is_status_annotation,
+)
+from decube.parts.orchestrator.history.replay import oldest_readable_revision
+from decube.parts.orchestrator.history.types import RevertResult
+from decube.parts.orchestrator.model.errors import StatusError, conflict
+from decube.parts.orchestrator.model.kinds import JOBS
+from decube.parts.orchestrator.model.metadata import annotations_of, labels_of
+from decube.parts.orchestrator.model.volumes import BIND_COMPLETED, BOUND_BY_CONTROLLER
+from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
+from decube.store.types import RangeRequest, Revision
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.parts.orchestrator.history.timeline import Source
+    from decube.parts.orchestrator.history.types import RevertRequest
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.parts.orchestrator.registry.service import Registry
+    from decube.store.protocol import Store
+
+_ABSENT: Final = "0"
+_ASSIGNED_FIELDS: Final = {
+    "nodes": ("podCIDR", "podCIDRs", "providerID"),
+    "persistentvolumeclaims": ("volumeName", "storageClassName"),
+    "persistentvolumes": ("claimRef",),
+    "pods": ("nodeName", "ephemeralContainers"),
+}
+"""The fields of `spec` that are set after the creation, and that an update must not take back."""
+_JOB_UID_LABELS: Final = ("controller-uid", "batch.kubernetes.io/controller-uid")
+
+
+class Revert:
+    """One revert of one object. `store` must return it in the version of its kind."""
+
+    def __init__(
+        self, store: Store, registry: Registry, source: Source, request: RevertRequest
+    ) -> None:
+        self._store = store
+        self._registry = registry
+        self._source = source
+        self._kind = source.kind
+        self._request = request
+
+    async def is_deleted(self) -> bool:
+        """Return whether the object does not exist now, so that the revert must create it."""
+        request = RangeRequest(range=self._source.keys, count_only=True)
+        return not (await self._store.range(request)).count
+
+    async def update(self, options: WriteOptions) -> RevertResult:
+        """Revert the existing object. Raises `StatusError`."""
+        kind, version = self._kind, self._request.resource_version
+        earlier = await self._read_requested_revision()
+        expected = await self._read_revision(int(version)) if version else None
+        replaced: Object = {}
+
+        def revert(current: Object) -> Object:
+            nonlocal replaced
+            if version and not (expected and _has_same_configuration(kind, current, expected)):
+                raise self._conflict_error()
+            replaced = deepcopy(current)
+            return _with_configuration_of(kind, current, deepcopy(earlier))
+
+        key = (self._source.namespace, self._source.name)
+        updated = await self._registry.update(kind, key, revert, options)
+        return self._result(replaced, updated, updated["metadata"]["resourceVersion"])
+
+    async def create(self, create_object: Callable[[Object], Awaitable[Object]]) -> RevertResult:
+        """Create the deleted object again, with the given function. Raises `StatusError`."""
+        if self._request.resource_version not in ("", _ABSENT):
+            raise self._conflict_error()
+        earlier = await self._read_requested_revision()
+        created = await create_object(_as_new_object(self._kind, earlier))
+        return self._result(None, created, created["metadata"].get("resourceVersion") or _ABSENT)
+
+    def _result(self, before: Object | None, after: Object, version: str) -> RevertResult:
+        old, new = (compared_fields(self._kind, side) for side in (before, after))
+        changes, omitted = field_changes(self._kind, old, new)
+        return RevertResult(
+            resource_version=version,
+            is_created=before is None,
+            changes=changes,
+            omitted_changes=omitted,
+        )
+
+    def _conflict_error(self) -> StatusError:
+        reason = "the object has changed meanwhile; look at the difference again"
+        return conflict(self._kind, self._source.name, reason)
+
+    async def _read_requested_revision(self) -> Object:
+        revision = self._request.revision
+        if obj := await self._read_revision(revision):
+            return obj
+        raise StatusError(
+            "NotFound",
+            f'{self._kind.group_resource} "{self._source.name}" has no revision {revision} in the '
+            "retained history: choose one from its timeline, or the one before a deletion",
+        )
+
+    async def _read_revision(self, revision: int) -> Object | None:
+        """Return the version that a revision wrote; None if there is none, or not any more."""
+        current = await self._registry.current_store_revision()
+        if not 0 < revision <= current:
+            return None
+        # A compaction keeps the last version before it.
+        readable = max(revision, await oldest_readable_revision(self._store, current))
+        request = RangeRequest(range=self._source.keys, revision=Revision(readable))
+        try:
+            rows = (await self._store.range(request)).kvs
+        except Compacted:
+            return None
+        if not rows or rows[0].mod_revision != revision:
+            return None
+        value = require_readable_object(self._kind, rows[0]).value
+        obj: Object = decode_stored_object(self._kind, value, revision)
+        return obj
+
+
+def _has_same_configuration(kind: ResourceKind, left: Object, right: Object) -> bool:
+    is_same_object = left["metadata"].get("uid") == right["metadata"].get("uid")
+    return is_same_object and compared_fields(kind, left) == compared_fields(kind, right)
+
+
+def _with_configuration_of(kind: ResourceKind, current: Object, earlier: Object) -> Object:
+    """Return the update of `current` that reverts it to `earlier`."""
+    annotations = _annotations(earlier, of_status=False) | _annotations(current, of_status=True)
+    metadata = {**current["metadata"], "labels": labels_of(earlier), "annotations": annotations}
+    reverted = {**earlier, "metadata": metadata}
+    reverted.pop("status", None)
+    if "status" in current:
+        reverted["status"] = current["status"]
+    for name in _ASSIGNED_FIELDS.get(kind.group_resource, ()):
+        if name in current["spec"]:
+            reverted["spec"][name] = current["spec"][name]
+    return reverted
+
+
+def _as_new_object(kind: ResourceKind, earlier: Object) -> Object:
+    """Return what creates an object again. It has no owners, because they may be gone."""
+    annotations = _annotations(earlier, of_status=False)
+    # A claim that says that it is bound would be lost for good.
+    annotations.pop(BIND_COMPLETED, None)
+    annotations.pop(BOUND_BY_CONTROLLER, None)
+    metadata = {"name": earlier["metadata"]["name"], "labels": labels_of(earlier)}
+    obj = {**earlier, "metadata": {**metadata, "annotations": annotations}}
+    obj.pop("status", None)
+    if kind.group_resource == "pods":
+        obj["spec"].pop("ephemeralContainers", None)
+    if kind is JOBS and not obj["spec"].get("manualSelector"):
+        obj["spec"].pop("selector", None)
+        for name in _JOB_UID_LABELS:
+            labels_of(obj).pop(name, None)
+            labels_of(obj["spec"]["template"]).pop(name, None)
+    return obj
+
+
+def _annotations(obj: Object, *, of_status: bool) -> dict[str, str]:
+    annotations = annotations_of(obj).items()
+    return {name: value for name, value in annotations if is_status_annotation(name) == of_status}

@@ -1,0 +1,161 @@
+"""Reads the timeline of an object or a namespace, one page at a time, the newest entry first.
+
+A page ends when it is full or its budget is spent, and never inside a revision. Its token is the
+next window of `replay.py`, so any server can continue it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from msgspec.structs import replace
+
+from decube.kit.errors import Compacted
+from decube.kit.offload import estimate_json_cost, offload
+from decube.parts.orchestrator.history import replay
+from decube.parts.orchestrator.history.changes import differ_only_in_status
+from decube.parts.orchestrator.history.entries import Filter, entry_for_event
+from decube.parts.orchestrator.history.replay import HistoryReader, Window
+from decube.parts.orchestrator.history.types import Entry, Timeline
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.store.types import Event, KeyRange, RangeRequest, Revision
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.parts.orchestrator.history.revision_times import RevisionTimes
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.store.protocol import Store
+
+_PAGE_BYTES_MAX: Final = 4 * 1024 * 1024
+_WINDOWS_MAX: Final = 8
+_TOKEN: Final = re.compile(r"([1-9][0-9]{0,17})-([1-9][0-9]{0,17})")
+
+
+class Source(NamedTuple):
+    """One object, or without a name all objects of a kind in a namespace."""
+
+    kind: ResourceKind
+    namespace: str
+    name: str = ""
+
+    @property
+    def keys(self) -> KeyRange:
+        """The keys of the objects in the store."""
+        key = self.kind.key(self.namespace, self.name)
+        return KeyRange(key) if self.name else KeyRange.prefix(key)
+
+
+class TimelineQuery(NamedTuple):
+    """Asks for a page. The named objects among its sources end with their oldest known state."""
+
+    sources: Sequence[Source]
+    shown: Filter
+    limit: int
+    continue_token: str = ""
+
+
+async def read_timeline(store: Store, times: RevisionTimes, query: TimelineQuery) -> Timeline:
+    """Read one page of a timeline. Raises `StatusError`."""
+    try:
+        return await _Page(store, times, query).read()
+    except Compacted:
+        # A compaction or a restore has just moved the beginning of the history.
+        return await _Page(store, times, query).read()
+
+
+class _Page:
+    """Collects the entries of one page."""
+
+    def __init__(self, store: Store, times: RevisionTimes, query: TimelineQuery) -> None:
+        self._store = store
+        self._times = times
+        self._query = query
+        self._sources = sorted(query.sources, key=lambda source: source.keys.key)
+        self._entries: list[Entry] = []
+        self._size_bytes = 0
+
+    async def read(self) -> Timeline:
+        current = await self._times.sample()
+        window = _parse_token(self._query.continue_token, current)
+        oldest = await replay.oldest_readable_revision(self._store, current)
+        window = await self._add_windows(window, oldest)
+        has_more = window.last > oldest or not await self._add_oldest_states(oldest)
+        is_compacted = oldest > 1
+        return Timeline(
+            items=self._entries,
+            continue_token=f"{window.last}-{window.span}" if has_more else "",
+            compacted_revision=oldest if is_compacted else 0,
+            complete_since=self._times.bounds(oldest)[1] if is_compacted else "",
+        )
+
+    @property
+    def _is_full(self) -> bool:
+        return len(self._entries) >= self._query.limit or self._size_bytes >= _PAGE_BYTES_MAX
+
+    async def _add_windows(self, window: Window, oldest: int) -> Window:
+        """Add entries from a window backwards, and return the window of the next page."""
+        reader = HistoryReader(
+            self._store,
+            [source.keys for source in self._sources],
+            self._may_be_shown,
+            reports_progress=(await self._store.status()).reports_progress,
+        )
+        spent = 0
+        for _ in range(_WINDOWS_MAX):
+            if window.last <= oldest or spent >= replay.COST_MAX or self._is_full:
+                break
+            events, cost, next_window = await reader.replay(window, oldest)
+            for index, event in events:
+                if self._is_full and event.kv.mod_revision < self._entries[-1].revision:
+                    return window._replace(last=event.kv.mod_revision)
+                if entry := await self._describe(self._sources[index], event):
+                    self._entries.append(entry)
+            window, spent = next_window, spent + cost
+        return window
+
+    def _may_be_shown(self, event: Event) -> bool:
+        if self._query.shown.with_status or event.deleted or event.previous is None:
+            return True
+        return not differ_only_in_status(event.previous.value, event.kv.value)
+
+    async def _add_oldest_states(self, oldest: int) -> bool:
+        """Add the named objects as they were at a revision; False if the page has no room."""
+        for source in self._sources:
+            if not source.name:
+                continue
+            request = RangeRequest(range=source.keys, revision=Revision(oldest))
+            for row in (await self._store.range(request)).kvs:
+                if self._is_full:
+                    return False
+                if entry := await self._describe(source, Event(row)):
+                    self._entries.append(replace(entry, type="Oldest"))
+        return True
+
+    async def _describe(self, source: Source, event: Event) -> Entry | None:
+        await asyncio.sleep(0)  # A window can have thousands of events.
+        value = max(event.kv.value, event.previous.value if event.previous else b"", key=len)
+        entry = await offload(
+            estimate_json_cost(value), entry_for_event, source.kind, event, self._query.shown
+        )
+        if entry is None:
+            return None
+        self._size_bytes += len(value)
+        if entry.time:
+            return entry
+        not_before, not_after = self._times.bounds(entry.revision)
+        return replace(entry, not_before=not_before, not_after=not_after)
+
+
+def _parse_token(token: str, current: int) -> Window:
+    """Return the first window of a page. Raises `StatusError`."""
+    if not token:
+        return Window(current)
+    match = _TOKEN.fullmatch(token)
+    if match is None:
+        raise bad_request("the parameter continue is not the token of a timeline")
+    if int(match[1]) > current:
+        raise StatusError("Expired", "the continue token is from another store: start again")
+    return Window(int(match[1]), int(match[2]))

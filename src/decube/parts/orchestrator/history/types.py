@@ -1,0 +1,80 @@
+"""The requests and responses of the history API. Fields with their default value are omitted."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, Literal
+
+import msgspec
+
+EntryType = Literal["Created", "Updated", "StatusUpdated", "Terminating", "Deleted", "Oldest"]
+"""`Oldest` is the state of an object where the retained history begins."""
+
+
+class _Message(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    pass
+
+
+class FieldChange(_Message, frozen=True):
+    """A changed field, such as `spec.containers[web].image`. Hidden values are left out."""
+
+    path: str
+    operation: Literal["add", "replace", "remove"]
+    before: Any = msgspec.UNSET
+    after: Any = msgspec.UNSET
+    is_hidden: bool = False
+
+
+class Entry(_Message, frozen=True, kw_only=True):
+    """One write to an object."""
+
+    revision: int
+    type: EntryType
+    api_version: str
+    kind: str
+    resource: str
+    namespace: str = ""
+    name: str
+    previous_revision: int = 0
+    """The revision to revert to in order to undo this write and all later ones."""
+    manager: str = ""
+    time: str = ""
+    """The time that the object records for this write. Otherwise it may have bounds."""
+    not_before: str = ""
+    not_after: str = ""
+    changes: list[FieldChange]
+    omitted_changes: int = 0
+    error: str = ""
+    """Why the changes are unknown: this version or the previous one is unreadable."""
+
+
+class Timeline(_Message, frozen=True, kw_only=True):
+    """A page of entries, the newest first. It can be empty although there is a next one."""
+
+    items: list[Entry]
+    continue_token: str = msgspec.field(default="", name="continue")
+    compacted_revision: int = 0
+    """The store has discarded the changes up to this revision."""
+    complete_since: str = ""
+    """A time since which no change was discarded, if the server knows one."""
+    forbidden_resources: list[str] = []
+    """The resources that a namespace's timeline leaves out, because the user may not watch them."""
+
+
+class RevertRequest(_Message, frozen=True, forbid_unknown_fields=True):
+    """Asks to revert an object to a revision.
+
+    With `resource_version`, only the object's status may have changed since that version; "0"
+    requires that the object does not exist.
+    """
+
+    revision: Annotated[int, msgspec.Meta(ge=1, lt=2**63 - 1)]
+    resource_version: Annotated[str, msgspec.Meta(pattern=r"\A[0-9]{0,18}\Z")] = ""
+
+
+class RevertResult(_Message, frozen=True, kw_only=True):
+    """What a revert changed. After a dry run, `resource_version` is the one to confirm it with."""
+
+    resource_version: str
+    is_created: bool
+    changes: list[FieldChange]
+    omitted_changes: int = 0

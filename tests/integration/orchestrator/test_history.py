@@ -1,0 +1,87 @@
+"""Timelines and reverts on a real server, with `decube history` and kubectl."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+import pytest
+from tests.support.cli import Cli
+from tests.support.orchestrator.server import Orchestrator
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+PATH = "/decube/v1/history/api/v1/namespaces/default"
+AS_ANN = "--as=ann"
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
+    with Orchestrator(tmp_path_factory.mktemp("server")) as opened:
+        opened.ensure_started()
+        yield opened
+
+
+def decube(server: Orchestrator, *arguments: str, is_ok: bool = True) -> str:
+    environment = {"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)}
+    done = Cli(environment)(*arguments)
+    assert (done.returncode == 0) == is_ok, done.stderr
+    return done.stdout + done.stderr
+
+
+def entries(server: Orchestrator, path: str, *options: str) -> list[dict[str, Any]]:
+    return list(json.loads(server.kubectl("get", "--raw", path, *options))["items"])
+
+
+def test_a_change_is_shown_with_its_manager_and_reverted(server: Orchestrator) -> None:
+    server.kubectl("create", "deployment", "web", "--image=web:1")
+    server.kubectl("set", "image", "deployment/web", "web=web:2\x1b[2J")
+    text = decube(server, "history", "deploy/web")
+    assert "deployment/web changed  by kubectl-set, 20" in text
+    assert "containers[web].image:\n    - web:1\n    + web:2\\x1b[2J\n" in text
+    changed, created = json.loads(decube(server, "history", "deploy/web", "-o", "json"))["items"]
+    assert (changed["type"], created["manager"]) == ("Updated", "kubectl-create")
+
+    revert = ("history", "deploy/web", "--revert", str(created["revision"]))
+    assert "--yes is required" in decube(server, *revert, is_ok=False)
+    assert "web:2" in server.kubectl("get", "deployment/web", "-o", "json")
+    assert "reverted to revision" in decube(server, *revert, "--yes")
+    assert "web:2" not in server.kubectl("get", "deployment/web", "-o", "json")
+
+
+def test_a_deleted_secret_comes_back_and_its_values_are_never_shown(server: Orchestrator) -> None:
+    for value in ("hunter1", "hunter2"):
+        metadata = {"name": "db", "annotations": {"copy": value}}
+        secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata}
+        server.kubectl("apply", "-f-", given=json.dumps(secret | {"stringData": {"key": value}}))
+    server.kubectl("delete", "secret", "db")
+    deleted, changed, created = entries(server, f"{PATH}/secrets/db")
+    assert "manager" not in deleted
+    assert deleted["notBefore"] <= deleted["notAfter"]
+    assert {"path": "data.key", "operation": "replace", "isHidden": True} in changed["changes"]
+    shown = json.dumps(entries(server, PATH))
+    shown += decube(server, "history", "secret/db", "--revert", str(created["revision"]), "-y")
+    assert "hunter" not in shown
+    assert "aHVudGVy" not in shown
+    assert server.kubectl("get", "secret/db", "-o", "jsonpath={.data.key}") == "aHVudGVyMQ=="
+
+
+def test_history_needs_watch_and_a_revert_needs_update_and_a_current_version(
+    server: Orchestrator,
+) -> None:
+    path = f"{PATH}/configmaps/settings"
+    server.kubectl("create", "configmap", "settings", "--from-literal=a=1")
+    server.kubectl("label", "configmap", "settings", "b=2")
+    for verb, resource in (("get", "secrets"), ("watch", "configmaps")):
+        server.kubectl("create", "role", verb, f"--verb={verb}", f"--resource={resource}")
+        server.kubectl("create", "rolebinding", verb, f"--role={verb}", "--user=ann")
+    assert {entry["kind"] for entry in entries(server, PATH, AS_ANN)} == {"ConfigMap"}
+    denied = server.kubectl("get", "--raw", f"{PATH}/secrets/db", AS_ANN, is_ok=False)
+    assert 'cannot watch resource "secrets"' in denied
+
+    first = entries(server, path)[-1]["revision"]
+    stale = json.dumps({"revision": first, "resourceVersion": str(first)})
+    revert = ("create", "--raw", path, "-f-")
+    assert "cannot update" in server.kubectl(*revert, AS_ANN, given=stale, is_ok=False)
+    assert "has changed meanwhile" in server.kubectl(*revert, given=stale, is_ok=False)
