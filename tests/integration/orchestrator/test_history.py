@@ -58,7 +58,7 @@ def test_a_deleted_secret_comes_back_and_its_values_are_never_shown(server: Orch
     server.kubectl("delete", "secret", "db")
     deleted, changed, created = entries(server, f"{PATH}/secrets/db")
     assert "manager" not in deleted
-    assert deleted["notBefore"] <= deleted["notAfter"]
+    assert "time" in deleted or deleted["notBefore"] < deleted["notAfter"]
     assert {"path": "data.key", "operation": "replace", "isHidden": True} in changed["changes"]
     shown = json.dumps(entries(server, PATH))
     shown += decube(server, "history", "secret/db", "--revert", str(created["revision"]), "-y")
@@ -85,3 +85,15 @@ def test_history_needs_watch_and_a_revert_needs_update_and_a_current_version(
     revert = ("create", "--raw", path, "-f-")
     assert "cannot update" in server.kubectl(*revert, AS_ANN, given=stale, is_ok=False)
     assert "has changed meanwhile" in server.kubectl(*revert, given=stale, is_ok=False)
+
+
+def test_a_restore_begins_the_timeline_anew(server: Orchestrator) -> None:
+    server.kubectl("create", "configmap", "restored", "--from-literal=a=1")
+    decube(server, "snapshots", "create", "first")
+    server.kubectl("label", "configmap", "restored", "lost=yes")
+    decube(server, "snapshots", "restore", "first", "--yes")
+    server.kubectl("label", "configmap", "restored", "later=yes")
+    changed, oldest = entries(server, f"{PATH}/configmaps/restored")
+    assert (changed["previousRevision"], oldest["type"]) == (oldest["revision"], "Oldest")
+    decube(server, "history", "cm/restored", "--revert", str(oldest["revision"]), "--yes")
+    assert server.kubectl("get", "cm/restored", "-o", "jsonpath={.metadata.labels}") == ""

@@ -91,7 +91,6 @@ class _Page:
             complete_since=self._times.bounds(oldest)[1] if is_compacted else "",
         )
 
-    @property
     def _is_full(self) -> bool:
         return len(self._entries) >= self._query.limit or self._size_bytes >= _PAGE_BYTES_MAX
 
@@ -105,11 +104,11 @@ class _Page:
         )
         spent = 0
         for _ in range(_WINDOWS_MAX):
-            if window.last <= oldest or spent >= replay.COST_MAX or self._is_full:
+            if window.last <= oldest or spent >= replay.COST_MAX or self._is_full():
                 break
             events, cost, next_window = await reader.replay(window, oldest)
             for index, event in events:
-                if self._is_full and event.kv.mod_revision < self._entries[-1].revision:
+                if self._is_full() and event.kv.mod_revision < self._entries[-1].revision:
                     return window._replace(last=event.kv.mod_revision)
                 if entry := await self._describe(self._sources[index], event):
                     self._entries.append(entry)
@@ -128,7 +127,7 @@ class _Page:
                 continue
             request = RangeRequest(range=source.keys, revision=Revision(oldest))
             for row in (await self._store.range(request)).kvs:
-                if self._is_full:
+                if self._is_full():
                     return False
                 if entry := await self._describe(source, Event(row)):
                     self._entries.append(replace(entry, type="Oldest"))
@@ -146,6 +145,8 @@ class _Page:
         if entry.time:
             return entry
         not_before, not_after = self._times.bounds(entry.revision)
+        if not_before == not_after:
+            return replace(entry, time=not_after)
         return replace(entry, not_before=not_before, not_after=not_after)
 
 

@@ -38,7 +38,7 @@ class Entry(_Message, frozen=True, kw_only=True):
     """The revision to revert to in order to undo this write and all later ones."""
     manager: str = ""
     time: str = ""
-    """The time that the object records for this write. Otherwise it may have bounds."""
+    """The time of the write, if it is known to the second. Otherwise it may have bounds."""
     not_before: str = ""
     not_after: str = ""
     changes: list[FieldChange]
