@@ -162,3 +162,14 @@ def test_credentials_are_never_logged(ours: Audited) -> None:
         assert (entry["user"], entry["result"], bool(entry["name"])) == ("admin", "allowed", True)
         assert "planted" not in json.dumps(entry)
         assert entry["status"] == 404 or "response_body" not in entry
+
+
+def test_a_revert_is_logged_as_a_write_to_its_object_without_bodies(ours: Audited) -> None:
+    ours.entries_of(Call("POST", f"{CORE}/configmaps", {"metadata": {"name": "reverted"}}))
+    path = f"/decube/v1/history{CORE}/configmaps/reverted"
+    with response_of(ours.url + path, ours.token, "GET", None, {}) as response:
+        (created,) = json.loads(response.read())["items"]
+    (entry,) = ours.entries_of(Call("POST", path, {"revision": created["revision"]}))
+    assert (entry["verb"], entry["resource"], entry["name"]) == ("update", "configmaps", "reverted")
+    assert entry["status"] == 200
+    assert "changes" not in json.dumps(entry)
