@@ -7,6 +7,7 @@ import { setQuery, to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { toYaml } from "../core/yaml.js";
 import { Heading, Problem, Waiting } from "../show/basics.js";
+import { History } from "./history.js";
 import { plural } from "./objects.js";
 import { PodLog } from "./pod_log.js";
 import { Summary } from "./summary.js";
@@ -26,7 +27,7 @@ export function ObjectPage({ path: [group, resource, place, name], query }) {
 
 /** @typedef {import("../core/kubernetes.js").Kind} Kind */
 
-const TABS = { "": "Summary", yaml: "YAML", log: "Log", terminal: "Terminal" };
+const TABS = { "": "Summary", yaml: "YAML", history: "History", log: "Log", terminal: "Terminal" };
 
 /** @param {{kind: Kind, namespace: string, name: string, tab: string}} props */
 function Known({ kind, namespace, name, tab }) {
@@ -38,7 +39,7 @@ function Known({ kind, namespace, name, tab }) {
   const { object } = source;
   const isPod = kind.resource === "pods" && !kind.group;
   const place = ["kubernetes", kind.group || "core"];
-  const tabs = ["", "yaml", ...(isPod ? ["log", "terminal"] : [])];
+  const tabs = ["", "yaml", "history", ...(isPod ? ["log", "terminal"] : [])];
   return html`
     <nav class="path"><a href=${to([...place, kind.resource], { namespace })}>${plural(kind)}</a>
       ${namespace && html` in ${namespace}`}</nav>
@@ -60,6 +61,7 @@ function Known({ kind, namespace, name, tab }) {
           <p>This object has secret values. The audit log notes who reads them.</p>
           <button onClick=${() => setIsWhole(true)}>Show them</button></div>`
       }
+      ${tab === "history" && html`<${History} kind=${kind} object=${object ?? { metadata: { namespace, name } }} />`}
       ${object && tab === "log" && html`<${PodLog} pod=${object} />`}
       ${object && tab === "terminal" && html`<${Terminal} pod=${object} />`}
     <//>`;
