@@ -25,7 +25,11 @@ MARKUP = "<img src=x onerror=alert(1)>"
 JOB = {
     "name": "hello",
     "description": MARKUP,
-    "command": ["sh", "-c", r'printf "hello %s\n\033[31m<b>red</b>\n5%%\r100%%\a\n" "$name"'],
+    "command": [
+        "sh",
+        "-c",
+        r'printf "hello %s\n\033[31m<b>red</b>\n5%%\r100%%\a\342\200\256\r\n" "$name"',
+    ],
     "env_vars": {"args": [{"name": "name", "required": True, "description": MARKUP}]},
 }
 WORKFLOW = {
@@ -231,6 +235,31 @@ def test_a_phone_has_the_reason_of_an_event_next_to_its_age(
     assert page.get_by_role("columnheader").nth(1).inner_text() == "Reason"
 
 
+@pytest.mark.parametrize("width", [1280, 390])
+def test_the_list_of_events_shows_whole_messages(
+    server: Orchestrator, page: Page, width: int
+) -> None:
+    """They were cut after 20 characters, and on a phone they were off screen."""
+    page.set_viewport_size({"width": width, "height": 800})
+    page.goto(f"http://{server.rest_address}/#/kubernetes/core/events?q=Scaled")
+    assert page.get_by_role("cell", name="Scaled up replica set").first.evaluate(
+        "cell => cell.scrollWidth <= cell.clientWidth"
+        " && cell.getBoundingClientRect().right <= innerWidth"
+    )
+    assert accessibility_problems(page) == []
+
+
+def test_tabs_share_a_sign_in_and_a_sign_out(server: Orchestrator, own_page: Page) -> None:
+    """A new tab needed a new code."""
+    second = own_page.context.new_page()
+    second.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments")
+    second.get_by_role("link", name="web", exact=True).wait_for()
+    assert second.context.cookies() == []
+    assert second.evaluate("localStorage.length") == 0
+    second.get_by_role("button", name="Sign out").click()
+    own_page.get_by_role("link", name="Sign in").first.wait_for()
+
+
 def test_a_node_has_the_number_of_its_unfinished_pods(server: Orchestrator, page: Page) -> None:
     """A node with many finished pods looked like the busiest."""
     open_view(page, "Overview")
@@ -319,7 +348,8 @@ def test_a_job_starts_from_its_form_and_shows_its_log_as_text(page: Page) -> Non
     page.get_by_text(f"hello {MARKUP}").wait_for()
     page.get_by_text("SUCCEEDED").wait_for()
     page.get_by_role("button", name="Read again").wait_for()
-    assert page.get_by_role("log").inner_text().splitlines()[1:] == ["<b>red</b>", "100%␇"]
+    lines = page.get_by_role("log").inner_text().splitlines()
+    assert lines[1:] == ["<b>red</b>", "5%␍100%␇<U+202E>"]
 
 
 def test_the_form_of_a_job_sends_what_it_shows(server: Orchestrator, page: Page) -> None:

@@ -1,4 +1,8 @@
 // The token of this tab. It ends with the tab, and never appears in an address.
+//
+// A new tab gets it from the open ones. Their channel reaches only pages of the same scheme, host and
+// port. A cookie would also go to other ports and with forged requests, and localStorage would outlive
+// the last tab.
 import { useLayoutEffect, useState } from "./html.js";
 
 const NAME = "decube.token";
@@ -7,13 +11,29 @@ const NAME = "decube.token";
 const listeners = new Set();
 let changes = 0;
 
+/** Servers below different prefixes of one proxy have different sessions. */
+const otherTabs = new BroadcastChannel(`${NAME} ${new URL(".", document.baseURI).pathname}`);
+otherTabs.onmessage = ({ data: { isAsking, offered, ended } }) => {
+  const own = token();
+  if (isAsking && own) otherTabs.postMessage({ offered: own });
+  if (offered && !own) store(offered);
+  if (ended && ended === own) store("");
+};
+if (!token()) otherTabs.postMessage({ isAsking: true });
+
 /** @returns {string} "" without a session */
 export function token() {
   return sessionStorage.getItem(NAME) ?? "";
 }
 
-/** @param {string} text "" ends the session */
+/** Sign in, also in the tabs without a session. @param {string} text "" ends the session in all tabs */
 export function setToken(text) {
+  otherTabs.postMessage(text ? { offered: text } : { ended: token() });
+  store(text);
+}
+
+/** @param {string} text */
+function store(text) {
   if (text) sessionStorage.setItem(NAME, text);
   else sessionStorage.removeItem(NAME);
   changes += 1;

@@ -2,6 +2,7 @@
 import { html } from "../core/html.js";
 import { to } from "../core/router.js";
 import { State } from "./basics.js";
+import { visible } from "./text.js";
 import { Age, secondsOf } from "./time.js";
 
 const STATES = ["Status", "Phase", "Conditions", "Type", "Reason"];
@@ -54,6 +55,9 @@ export function columnOf({ name, priority }, index) {
   const value = (row) => row.cells[index] ?? "";
   if (name === "Restarts") return { name, isExtra, value, cell: (row) => restarts(row, index) };
   if (name === "Object") return { name, isExtra, value, cell: (row) => about(row, index) };
+  if (name === "Message") {
+    return { name, isExtra, isProse: true, value, cell: (row) => visible(textOf(row, index)) };
+  }
   if (!STATES.includes(name)) return { name, isExtra, value };
   const isState = name !== "Type";
   return { name, isExtra, isState, value, cell: (row) => html`<${State}>${row.cells[index]}<//>` };

@@ -3,25 +3,18 @@
 import { Failure, request } from "../core/api.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../core/html.js";
 import { Problem } from "./basics.js";
+import { visible } from "./text.js";
 
 const LINES_MAX = 5_000;
 /** Progress bars write one line without an end. */
 const LINE_LENGTH_MAX = 16_384;
 const DRAW_MS = 100;
-const CONTROL_PICTURES = 0x2400;
+const ESCAPE = "\u001b";
+const COLOURS = new RegExp(`${ESCAPE}\\[[0-9;]*[mK]`, "g");
 
-/**
- * Return a line without colours, with the last state of a progress bar, and with visible control characters.
- * @param {string} line
- */
+/** Return a line without colours, and with visible control characters. @param {string} line */
 function readable(line) {
-  if (!/\p{Cc}/u.test(line)) return line;
-  const last = line.split("\r").findLast(Boolean) ?? "";
-  return last
-    .replace(/[^\P{Cc}\t]/gu, (character) =>
-      character < " " ? String.fromCharCode(CONTROL_PICTURES + character.charCodeAt(0)) : "\ufffd",
-    )
-    .replace(/␛\[[0-9;]*[mK]/g, "");
+  return visible(line.replace(COLOURS, "").replace(/\r$/, ""));
 }
 
 /** @param {{path: string, name: string}} props `path` responds with text, possibly without an end */

@@ -9,15 +9,16 @@ const ROW_PX = 34;
 const MORE_ROWS = 8;
 
 /**
- * @param {{
- *   columns: import("./table.js").Column<any>[],
- *   rows: any[],
- *   keyOf: (row: any) => string,
- *   linkOf?: (row: any) => string,
- *   sortName: string,
- *   isDown: boolean,
- * }} props
+ * @typedef {object} RowsProps
+ * @property {import("./table.js").Column<any>[]} columns
+ * @property {any[]} rows
+ * @property {(row: any) => string} keyOf
+ * @property {(row: any) => string} [linkOf]
+ * @property {string} sortName
+ * @property {boolean} isDown
  */
+
+/** @param {RowsProps} props */
 export function Rows({ columns, rows, keyOf, linkOf, sortName, isDown }) {
   const box = useRef(/** @type {HTMLDivElement | null} */ (null));
   const [first, setFirst] = useState(0);
@@ -89,7 +90,7 @@ function cell(column, row, width, href) {
 }
 
 /** @param {{columns: any[], sortName: string, isDown: boolean}} props */
-function Head({ columns, sortName, isDown }) {
+export function Head({ columns, sortName, isDown }) {
   const mark = isDown ? " ↓" : " ↑";
   return html`<thead role="rowgroup"><tr role="row">${columns.map(
     ({ name }) => html`

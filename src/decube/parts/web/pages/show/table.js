@@ -5,6 +5,7 @@ import { isNarrow, State } from "./basics.js";
 import { Ordering } from "./order.js";
 import { Rows } from "./rows.js";
 import { Age } from "./time.js";
+import { WrappedRows } from "./wrapped_rows.js";
 
 const HIDDEN = "decube.hidden.";
 const NOTHING = "There is nothing here yet.";
@@ -18,6 +19,7 @@ const NOTHING = "There is nothing here yet.";
  * @property {(row: T) => any} [cell] what is shown, if it is not the value
  * @property {number} [width] in characters, if the text does not give it
  * @property {boolean} [isState] next to the name on narrow screens
+ * @property {boolean} [isProse] has sentences, which wrap instead of being cut
  * @property {boolean} [isExtra] hidden at first
  */
 
@@ -50,6 +52,7 @@ export function DataTable(props) {
     () => ordering.apply(rows, columns, { search, column: sortName, isDown }),
     [rows, columns, search, sortName, isDown],
   );
+  const Layout = isNarrow() || shown.some((column) => column.isProse) ? WrappedRows : Rows;
   /** @param {string} column */
   const toggle = (column) => {
     const next = hidden.includes(column)
@@ -78,13 +81,13 @@ export function DataTable(props) {
     ${
       found.length === 0
         ? html`<div class="note">${rows.length ? "No row matches the filter." : empty}</div>`
-        : html`<${Rows} columns=${shown} rows=${found} keyOf=${keyOf} linkOf=${linkOf}
+        : html`<${Layout} columns=${shown} rows=${found} keyOf=${keyOf} linkOf=${linkOf}
             sortName=${sortName} isDown=${isDown} />`
     }
   `;
 }
 
-/** On a phone only the first columns are visible. @template T @param {Column<T>[]} columns */
+/** On a phone the state follows the name. @template T @param {Column<T>[]} columns */
 function inOrder(columns) {
   if (!isNarrow()) return columns;
   const rankOf = (column) => (column.isState ? 0 : column.name === "Namespace" ? 2 : 1);

@@ -82,6 +82,6 @@ export function SignIn({ query }) {
             spellcheck="false" /></label>
         <button class=${known.length ? "" : "primary"} disabled=${isBusy}>Sign in</button>
       </form>
-      <p class="soft">The page then acts for you, for 12 hours or until you close this tab.</p>
+      <p class="soft">The page then acts for you, for 12 hours or until you close its last tab.</p>
     </div>`;
 }
