@@ -276,6 +276,28 @@ def test_a_node_has_the_number_of_its_unfinished_pods(server: Orchestrator, page
     server.kubectl("delete", "pod", "finished")
 
 
+def test_summaries_have_the_essentials(server: Orchestrator, page: Page) -> None:
+    spec = {
+        "nodeName": "simulated-1",
+        "initContainers": [{"name": "a", "image": "a", "resources": {"requests": {"cpu": "750m"}}}],
+    }
+    server.kubectl("run", "sized", "--image=a", f"--overrides={json.dumps({'spec': spec})}")
+    server.kubectl("create", "configmap", "notes", f"--from-literal=text={MARKUP}")
+    server.kubectl("expose", "deployment", "web", "--name=front", "--port=80")
+    for view, region, text in (
+        ("core/nodes/-/simulated-1", "", "Requested: 0.75 of"),
+        ("apps/deployments/default/web", "Revisions", "web:1"),
+        ("core/services/default/front", "Endpoints", "web-"),
+        ("core/configmaps/default/notes", "Data", MARKUP),
+        ("core/namespaces/-/default", "", "Status"),
+    ):
+        page.goto(f"http://{server.rest_address}/#/kubernetes/{view}")
+        within = page.get_by_role("region", name=region) if region else page
+        within.get_by_text(text).first.wait_for()
+        assert accessibility_problems(page) == [], view
+    server.kubectl("delete", "pod/sized", "configmap/notes", "service/front")
+
+
 def test_a_service_has_its_type_selector_and_ports(server: Orchestrator, page: Page) -> None:
     """Only its address was there."""
     server.kubectl("create", "service", "nodeport", "web", "--tcp=80:8080", "--node-port=30080")

@@ -51,7 +51,7 @@ function Known({ kind, namespace, name, tab }) {
           onClick=${() => setQuery({ tab: tabName })}>${TABS[tabName]}</button>`,
       )}</div>
       ${!object && html`<div class="note">It was deleted.</div>`}
-      ${object && tab === "" && html`<${Summary} object=${object} />`}
+      ${object && tab === "" && html`<${Summary} kind=${kind} object=${object} />`}
       ${object && tab === "yaml" && isWhole && html`<${Yaml} kind=${kind} object=${object} />`}
       ${
         object &&

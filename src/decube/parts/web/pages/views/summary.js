@@ -10,14 +10,36 @@ import { Events } from "./events.js";
 import { ObjectTable } from "./objects.js";
 import { reasonsOf } from "./pod_health.js";
 import { Related } from "./related.js";
-import { Service } from "./service.js";
+import { Node } from "./summaries/node.js";
+import { PrinterColumns } from "./summaries/printer_columns.js";
+import { Service } from "./summaries/service.js";
+import { Claim, ConfigMap } from "./summaries/storage.js";
+import { Workload } from "./summaries/workload.js";
 
 const NODES_PATH = ["kubernetes", "core", "nodes", "-"];
 /** Conditions that are good while they are false. */
-const GOOD_IF_FALSE = /Pressure$|Unavailable$|Failure$|^Failed$|^Terminating$|^Suspended$/;
+const GOOD_IF_FALSE =
+  /Pressure$|Unavailable$|Failure$|^Failed$|^Terminating$|^(Suspended|Degraded|Stalled|Reconciling)$/;
 
-/** @param {{object: any}} props */
-export function Summary({ object }) {
+/** What matters about each kind, by group and resource. Other kinds show their printer columns. */
+const ESSENTIALS = {
+  "/configmaps": ConfigMap,
+  "/nodes": Node,
+  "/persistentvolumeclaims": Claim,
+  "/pods": () => null,
+  "/secrets": () => null,
+  "/services": Service,
+  "apps/daemonsets": Workload,
+  "apps/deployments": Workload,
+  "apps/replicasets": Workload,
+  "apps/statefulsets": Workload,
+  "batch/cronjobs": Workload,
+  "batch/jobs": Workload,
+};
+
+/** @param {{kind: import("../core/kubernetes.js").Kind, object: any}} props */
+export function Summary({ kind: type, object }) {
+  const Essentials = ESSENTIALS[`${type.group}/${type.resource}`] ?? PrinterColumns;
   const { metadata, status = {}, spec = {}, kind } = object;
   const hasTrouble = kind === "Pod" && reasonsOf(object).length > 0;
   const isReady = (status.readyReplicas ?? 0) >= spec.replicas;
@@ -35,7 +57,7 @@ export function Summary({ object }) {
         "Node",
         spec.nodeName && html`<a href=${to([...NODES_PATH, spec.nodeName])}>${spec.nodeName}</a>`,
       ],
-      ["Address", status.podIP ?? spec.clusterIP],
+      ["Address", status.podIP],
       [
         "Replicas",
         spec.replicas !== undefined &&
@@ -44,7 +66,7 @@ export function Summary({ object }) {
       ],
       ["Labels", metadata.labels && html`<${Pairs} of=${metadata.labels} />`],
     ].filter(([, value]) => value)} />
-    ${kind === "Service" && html`<${Service} spec=${spec} />`}
+    <${Essentials} kind=${type} object=${object} />
     ${status.containerStatuses && html`<${Containers} all=${status.containerStatuses} />`}
     <${Related} object=${object} />
     ${status.conditions?.length > 0 && html`<${Conditions} all=${status.conditions} />`}

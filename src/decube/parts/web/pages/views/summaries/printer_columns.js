@@ -1,0 +1,17 @@
+// The columns that `kubectl get` shows for an object, also those of a custom resource.
+import { html } from "../../core/html.js";
+import { table } from "../../core/kubernetes.js";
+import { useSource } from "../../core/source.js";
+import { DescriptionList } from "../../show/basics.js";
+
+const SHOWN_ELSEWHERE = ["Name", "Age", "Created At"];
+
+/** @param {{kind: import("../../core/kubernetes.js").Kind, object: any}} props */
+export function PrinterColumns({ kind, object: { metadata } }) {
+  const source = useSource(table(kind, metadata.namespace, "", `metadata.name=${metadata.name}`));
+  const [row] = source.list;
+  if (!row) return null;
+  return html`<${DescriptionList} entries=${source.columns
+    .filter(({ name }) => !SHOWN_ELSEWHERE.includes(name))
+    .map(({ name }) => [name, source.cell(row, name)])} />`;
+}

@@ -1,0 +1,56 @@
+// The images and the revisions of a workload.
+import { html } from "../../core/html.js";
+import { commonKind } from "../../core/kubernetes.js";
+import { selectorText, useObjects } from "../../core/object_list.js";
+import { Pairs, Waiting } from "../../show/basics.js";
+import { SmallTable } from "../../show/small_table.js";
+import { Age } from "../../show/time.js";
+import { isOwned } from "../related.js";
+import { linkTo } from "./links.js";
+
+const REPLICA_SETS = commonKind("replicasets", "ReplicaSet", "apps");
+const CONTROLLER_REVISIONS = commonKind("controllerrevisions", "ControllerRevision", "apps");
+const REVISIONS = {
+  Deployment: REPLICA_SETS,
+  StatefulSet: CONTROLLER_REVISIONS,
+  DaemonSet: CONTROLLER_REVISIONS,
+};
+
+/** @param {{object: any}} props */
+export function Workload({ object }) {
+  const { template } = object.spec.jobTemplate?.spec ?? object.spec;
+  const rows = containersOf(template).map(({ name, image, resources = {} }) => ({
+    Name: name,
+    Image: image,
+    Requests: resources.requests && html`<${Pairs} of=${resources.requests} />`,
+    Limits: resources.limits && html`<${Pairs} of=${resources.limits} />`,
+  }));
+  return html`<${SmallTable} title="Containers" rows=${rows} />
+    ${object.kind in REVISIONS && html`<${Revisions} object=${object} />`}`;
+}
+
+/** @param {{object: any}} props */
+function Revisions({ object: { kind, metadata, spec } }) {
+  const { resource } = REVISIONS[kind];
+  const labelSelector = selectorText(spec.selector);
+  const source = useObjects(REVISIONS[kind], metadata.namespace, { labelSelector });
+  const rows = source.items
+    .filter((item) => isOwned(item, [metadata.uid]))
+    .map(({ metadata: { name, annotations = {}, creationTimestamp }, ...item }) => ({
+      Revision: item.revision ?? Number(annotations["deployment.kubernetes.io/revision"] ?? 0),
+      Images: containersOf((item.data ?? item).spec?.template)
+        .map(({ image }) => image)
+        .join(", "),
+      Ready: item.spec && `${item.status?.readyReplicas ?? 0}/${item.spec.replicas}`,
+      Age: html`<${Age} of=${creationTimestamp} />`,
+      Name: linkTo(`apps/${resource}`, name, metadata.namespace),
+      Cause: annotations["kubernetes.io/change-cause"],
+    }))
+    .sort((a, b) => b.Revision - a.Revision);
+  return html`<${Waiting} source=${source}><${SmallTable} title="Revisions" rows=${rows} /><//>`;
+}
+
+/** @param {any} template of pods @returns {any[]} */
+function containersOf(template) {
+  return [...(template?.spec?.initContainers ?? []), ...(template?.spec?.containers ?? [])];
+}
