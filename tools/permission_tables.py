@@ -33,6 +33,7 @@ from decube.parts.leases.part import LeasesPart
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.node_registry.rest import NodeRegistryRoutes
 from decube.parts.pods.part import PodsPart
+from decube.parts.problems.part import ProblemsPart
 from decube.parts.replication.part import ReplicationPart
 from decube.parts.snapshots.dependencies import ServerRole
 from decube.parts.snapshots.part import SnapshotsPart
@@ -233,6 +234,7 @@ def parts(*, optional: bool = False) -> tuple[Part, ...]:
             else []
         ),
         EtcdClustersPart(_NOTHING),
+        ProblemsPart((), (), control),
         WebPart(_NOTHING, _NOTHING, control),
     )
 

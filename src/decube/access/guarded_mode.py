@@ -61,7 +61,12 @@ _OPEN_PERMISSIONS: Final = frozenset(
 )
 _IDENTIFIED: Final = frozenset(
     # Only known users change pods with containers; see `parts.pods`.
-    {("", "pods"), (GROUP, "keys"), ("authentication.k8s.io", "selfsubjectreviews")}
+    {
+        ("", "pods"),
+        (GROUP, "keys"),
+        (GROUP, "problems"),
+        ("authentication.k8s.io", "selfsubjectreviews"),
+    }
 )
 _GRANTABLE: Final = frozenset(
     {Permission("list", "nodes", ""), Permission("update", "nodes/status", "")}

@@ -25,6 +25,7 @@ from decube.daemon.api.part import NodePart
 from decube.daemon.health.server import HealthSocket
 from decube.daemon.keyring import open_keyring
 from decube.daemon.metrics import node_metrics
+from decube.daemon.problems.server import server_problem_sources
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
 from decube.daemon.recovery.server import ServerRecovery, open_recovery
 from decube.election.election import Candidate
@@ -50,6 +51,7 @@ from decube.parts.maintenance.part import MaintenancePart
 from decube.parts.pods.part import PodsPart
 from decube.parts.pods.real_pods import RealPods
 from decube.parts.pods.service import PODS
+from decube.parts.problems.part import ProblemsPart
 from decube.parts.replication.part import ReplicationPart
 from decube.parts.snapshots.dependencies import ServerRole, allow_restore
 from decube.parts.snapshots.part import SnapshotsPart
@@ -155,6 +157,8 @@ async def open_application(
         parts += await web_parts(
             node, backend, WebDependencies(store, metrics, access), web_sessions
         )
+        sources = server_problem_sources(node, backend.statistics, data_directory)
+        parts += (ProblemsPart(sources, parts, access),)
         await listeners.open_rest(parts, metrics, access, mode, web_sessions)
     if settings.api.grpc.enabled:
         await asyncio.to_thread(importlib.import_module, "decube.serving.grpc.server")

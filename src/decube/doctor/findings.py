@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from decube.doctor.target import Target
+    from decube.model.problems import Problem
 
 Severity = Literal["ok", "skipped", "warning", "error"]
 _NAMES_MAX: Final = 5
@@ -63,6 +64,11 @@ def run_checks(checks: Iterable[Check], target: Target, timeout_s: float) -> lis
             results.append(Result("warning", f"the check did not end in {timeout_s:g} s", remedy))
         findings += [Finding(check.name, *result) for result in results]
     return findings
+
+
+def result_of(problem: Problem) -> Result:
+    """Convert a problem that a rule of the server has found."""
+    return Result(problem.severity, problem.message, problem.next_step)
 
 
 def ok_unless(problems: Iterable[Result], message: str) -> Iterator[Result]:

@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
+
+FULL_STORE_STEP: Final = (
+    "delete data, or raise etcd.quota_backend_bytes; `decube kv --help` lists how to compact and "
+    "to clear the alarm"
+)
 
 
 class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -12,6 +17,8 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     `resource` is the plural name in the object's API, and `group` its API group if Kubernetes' API
     serves it. `reason` is a short CamelCase word, like that of a condition. `since` is RFC 3339.
+    `title` is a better label than a `name` that is only an id. `source` is the area of the server
+    that reports it, such as `runs` or `snapshots`.
     """
 
     kind: str
@@ -24,3 +31,18 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     message: str
     next_step: str = ""
     since: str = ""
+    title: str = ""
+    source: str = ""
+
+
+class ProblemList(msgspec.Struct, frozen=True, kw_only=True):
+    """The first problems that a user may see, errors before warnings.
+
+    `errors` and `warnings` count all that match, also those beyond the limit. `hidden_sources` are
+    the areas of which this user may see nothing.
+    """
+
+    problems: list[Problem]
+    errors: int
+    warnings: int
+    hidden_sources: list[str]

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from grpc.aio import ServicerContext
 
     from decube.access.permissions import Permission
+    from decube.serving.problem_source import ProblemSource
     from decube.serving.rest.routing import RestRoutes, RestStreams
 
     Call = Callable[[Any], Awaitable[Any]]
@@ -99,6 +100,10 @@ class Part:
 
     def background_tasks(self) -> Sequence[Task]:
         """Return the background tasks, which start when all listeners are open."""
+        return ()
+
+    def problem_sources(self) -> Sequence[ProblemSource]:
+        """Return what this feature contributes to `GET /api/v1/problems`."""
         return ()
 
     async def wait_until_ready(self) -> None:

@@ -122,6 +122,8 @@ _SIGNED_TOKENS: Final = (
     _rule(("create",), DECUBE, "signedtokens"),
     _rule(("get",), DECUBE, "signedtokens/verify"),
 )
+_PROBLEMS: Final = _rule(("list",), DECUBE, "problems")
+"""The response has only the problems of objects that the user may read."""
 _HEALTH_URLS: Final = ("/healthz", "/livez", "/readyz", "/version", "/version/")
 _ISSUER_URLS: Final = (
     *("/.well-known/openid-configuration", "/.well-known/openid-configuration/"),
@@ -170,7 +172,9 @@ BUILT_IN_ROLES: Final = (
     ClusterRole(built_in_metadata("decube:aggregate-to-admin", "admin"), rules=_DECUBE_ADMIN),
     ClusterRole(built_in_metadata("decube:aggregate-to-edit", "edit"), rules=_DECUBE_EDIT),
     ClusterRole(built_in_metadata("decube:aggregate-to-view", "view"), rules=_DECUBE_VIEW),
-    ClusterRole(built_in_metadata("system:basic-user"), rules=(*_REVIEWS, *_SIGNED_TOKENS)),
+    ClusterRole(
+        built_in_metadata("system:basic-user"), rules=(*_REVIEWS, *_SIGNED_TOKENS, _PROBLEMS)
+    ),
     ClusterRole(
         built_in_metadata("system:discovery"),
         rules=(Rule(("get",), non_resource_urls=(*_API_URLS, *_HEALTH_URLS)),),

@@ -6,31 +6,29 @@ from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
 from decube.daemon.growth.registry import THIRD_NEEDED
+from decube.daemon.problems.server import find_quota_problems
 from decube.doctor.checks.secret import KEYRING_PROBLEM
-from decube.doctor.findings import Check, Result, count_of, join_names, ok_unless
+from decube.doctor.findings import Check, Result, count_of, join_names, ok_unless, result_of
 from decube.doctor.metrics import read_gauges
 from decube.installation.components import list_components, list_nodes
 from decube.installation.services import is_server_waiting
 from decube.installation.versions import SKEW_POLICY, may_be_mixed, parse_version
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.version import product_version
+from decube.model.problems import FULL_STORE_STEP
+from decube.parts.etcd_clusters.problems import find_cluster_problems
+from decube.parts.etcd_clusters.types import KnownCluster
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.version import decube_version_from_kubelet_version
+from decube.parts.replication.problems import find_replication_problems
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.doctor.target import Target
-    from decube.model.replication import ReplicationState
     from decube.parts.etcd_clusters.types import ClusterStatus
     from decube.parts.orchestrator.model.api import Node
 
-_QUOTA_WARNING_FRACTION: Final = 0.8
-_LAG_S_MAX: Final = 30
-_SPACE_REMEDY: Final = (
-    "delete data, or raise etcd.quota_backend_bytes; `decube kv --help` lists how to compact and "
-    "to clear the alarm"
-)
 _PROBLEM_CONDITIONS: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes")
 
 
@@ -41,7 +39,9 @@ def check_server(target: Target) -> Iterator[Result]:
     if target.health is None:
         yield _explain_missing_server(target)
     elif "NOSPACE" in target.health:
-        yield Result("error", "the store is full and rejects writes (alarm NOSPACE)", _SPACE_REMEDY)
+        yield Result(
+            "error", "the store is full and rejects writes (alarm NOSPACE)", FULL_STORE_STEP
+        )
     elif KEYRING_PROBLEM in target.health:
         yield Result("error", target.health, "see the finding of secret/store")
     elif _is_waiting(target) or target.health == THIRD_NEEDED:
@@ -83,53 +83,19 @@ def check_store(target: Target) -> Iterator[Result]:
     if not _is_waiting(target) and (cluster := _reachable_cluster(target)) is not None:
         spare = f"{cluster.tolerates} may fail" if cluster.tolerates else "none may fail"
         fine = f"the quorum is there: of {count_of(cluster.size, 'member')}, {spare}"
-        yield from ok_unless(_find_cluster_problems(cluster), fine)
+        problems = find_cluster_problems(KnownCluster(status=cluster))
+        yield from ok_unless(map(result_of, problems), fine)
     if target.api is None:
         return
     if (replication := target.api.replication()).role != "none":
+        problems = find_replication_problems(replication, target.api.info()["node_id"])
         fine = f"this {replication.role} is in sync with its peers"
-        yield from ok_unless(_find_replication_problems(replication), fine)
+        yield from ok_unless(map(result_of, problems), fine)
     gauges = read_gauges(target.api)
     if quota := gauges.get("decube_store_quota_bytes"):
-        used = gauges.get("decube_store_db_size_bytes", 0) / quota
-        message = f"the store uses {used:.0%} of its quota"
-        is_low = used >= _QUOTA_WARNING_FRACTION
-        yield Result("warning", message, _SPACE_REMEDY) if is_low else Result("ok", message)
-
-
-def _find_cluster_problems(cluster: ClusterStatus) -> Iterator[Result]:
-    details = "`decube cluster status` shows all members"
-    if not cluster.healthy:
-        remedy = f"start the other servers; {details}, and docs/howto/cluster.md what else to do"
-        if any(machine.alarms for machine in cluster.machines):
-            remedy = _SPACE_REMEDY
-        yield Result("error", f"the store accepts no writes: {cluster.reason}", remedy)
-    for machine in cluster.machines:
-        if not machine.healthy and machine.role != "spare" and machine.reason != cluster.reason:
-            risk = ", and no other may fail" if cluster.healthy and not cluster.tolerates else ""
-            message = f"the member {machine.name} is down{risk}: {machine.reason}"
-            yield Result("warning", message, f"run `decube doctor` on {machine.name}")
-    if cluster.waits_for:
-        yield Result("warning", f"the cluster waits: {cluster.waits_for}", details)
-    if cluster.paused:
-        message = f"automatic repairs are paused: {cluster.paused}"
-        yield Result("warning", message, "decube cluster resume")
-
-
-def _find_replication_problems(state: ReplicationState) -> Iterator[Result]:
-    remedy = "`decube replication status` shows all peers; see docs/howto/replication.md"
-    if state.conflict:
-        yield Result("error", state.conflict, remedy)
-    if not state.has_copy:
-        yield Result("warning", f"this standby could not take over: {state.missing}", remedy)
-    if state.role == "standby" and not (state.primary and state.primary.connected):
-        yield Result("error", "this standby is not connected to a primary", remedy)
-    for peer in state.peers if state.role == "primary" else ():
-        name = peer.node_id or peer.address
-        if not peer.connected:
-            yield Result("warning", f"the standby {name} is not connected", remedy)
-        elif peer.lag_seconds > _LAG_S_MAX:
-            yield Result("warning", f"the standby {name} lags by {peer.lag_seconds:.0f} s", remedy)
+        size = gauges.get("decube_store_db_size_bytes", 0)
+        fine = f"the store uses {size / quota:.0%} of its quota"
+        yield from ok_unless(map(result_of, find_quota_problems(size, quota)), fine)
 
 
 def check_nodes(target: Target) -> Iterator[Result]:

@@ -4,11 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.access.permissions import Permission
 from decube.parts.etcd_clusters.api.rest import ClusterRoutes
+from decube.parts.etcd_clusters.problems import find_cluster_problems
 from decube.serving.part import Part
+from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.model.problems import Problem
     from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache
 
 
@@ -21,3 +27,12 @@ class EtcdClustersPart(Part):
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the REST route that lists clusters."""
         return RestRoutes(ClusterRoutes(self._clusters))
+
+    def problem_sources(self) -> Sequence[ProblemSource]:
+        """Return the source `clusters`."""
+        permission = Permission("list", "clusters")
+        return (ProblemSource(name="clusters", find=self._find_problems, permission=permission),)
+
+    async def _find_problems(self) -> list[Problem]:
+        clusters = await self._clusters.statuses()
+        return [problem for cluster in clusters for problem in find_cluster_problems(cluster)]

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
+from decube.access.permissions import Permission
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.objects.objects import Objects
@@ -35,6 +36,7 @@ from decube.parts.jobs.metrics.automation import AutomationMetrics
 from decube.parts.jobs.metrics.queues import QueueMetrics
 from decube.parts.jobs.metrics.transitions import TransitionMetrics
 from decube.parts.jobs.notifications.sender import LazyDelivery, NotificationSender
+from decube.parts.jobs.problems import JobProblems
 from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
 from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
 from decube.parts.jobs.runs.dispatch.sessions import ExecutorSessions
@@ -53,6 +55,7 @@ from decube.parts.jobs.triggers.types import TRIGGERS
 from decube.parts.jobs.workflows.audit import audit_timeouts
 from decube.parts.jobs.workflows.service import WorkflowService
 from decube.serving.part import GrpcCall, Part, Task
+from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.routing import RestRoutes, RestStreams
 
@@ -211,6 +214,15 @@ class JobsPart(Part):
             Task("schedules", self._timer.run),
             Task("notifications", self._sender.run),
             Task("trigger-deliveries", self._deliveries.run),
+        )
+
+    def problem_sources(self) -> tuple[ProblemSource, ...]:
+        """Return the sources `schedules` and `runs`."""
+        problems = JobProblems(self.services, self._storage, self._clock)
+        admits = self.services.access.admits
+        return tuple(
+            ProblemSource(name=name, find=find, permission=Permission("list", name), admits=admits)
+            for name, find in (("schedules", problems.of_schedules), ("runs", problems.of_runs))
         )
 
     async def close(self) -> None:

@@ -7,15 +7,18 @@ from typing import TYPE_CHECKING
 from decube.access.permissions import PUBLIC, Permission, Verb
 from decube.parts.replication.api.rest import ReplicationRoutes
 from decube.parts.replication.metrics import ReplicationMetrics
+from decube.parts.replication.problems import find_replication_problems
 from decube.parts.replication.service import Roles
 from decube.serving.part import GrpcCall, Part, Task
+from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from prometheus_client import CollectorRegistry
 
+    from decube.model.problems import Problem
     from decube.parts.replication.membership import Membership
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.part import Call
@@ -60,6 +63,18 @@ class ReplicationPart(Part):
                 run=replication.replicate_state, permission=PUBLIC, gets_context=True
             ),
         }
+
+    def problem_sources(self) -> Sequence[ProblemSource]:
+        """Return the source `replication`, if this server has a role."""
+        if (membership := self._membership) is None:
+            return ()
+
+        async def find() -> Iterator[Problem]:
+            server = self._node.node_info().node_id
+            return find_replication_problems(membership.current_state(), server)
+
+        permission = Permission("get", "replication")
+        return (ProblemSource(name="replication", find=find, permission=permission),)
 
     def background_tasks(self) -> Sequence[Task]:
         """Return the task that forwards to the current primary."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import structlog
 
@@ -11,14 +11,22 @@ from decube.archives.chunks import ChunkFormat
 from decube.archives.location.distributed import DistributedLocation
 from decube.archives.settings import identity_matches_recipients
 from decube.config.local_files import SNAPSHOTS_REMEDY
+from decube.kit.clock import SystemClock
 from decube.kit.version import product_version
 from decube.parts.snapshots.api.rest import STREAMED_SUFFIX, SnapshotRoutes, refine_schemas
 from decube.parts.snapshots.dependencies import ServerRole, SnapshotDependencies, SnapshotOptions
 from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
 from decube.parts.snapshots.metrics import SnapshotMetrics
+from decube.parts.snapshots.problems import (
+    RECENT_COUNT,
+    BackupState,
+    find_failed_backup,
+    find_old_backup,
+)
 from decube.parts.snapshots.service import Snapshots
 from decube.parts.snapshots.tasks.schedule import SchedulePlan, SnapshotSchedule
 from decube.serving.part import GrpcCall, Part, Task
+from decube.serving.problem_source import ProblemSource
 from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
@@ -28,9 +36,12 @@ if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry
 
     from decube.config.sections.snapshot import SnapshotSettings
+    from decube.model.problems import Problem
     from decube.serving.part import Call
     from decube.store.protocol import Store
 
+_PROBLEMS_INTERVAL_S: Final = 10.0
+"""Buckets charge for each listing."""
 _log = structlog.get_logger("decube.snapshots")
 
 
@@ -51,11 +62,14 @@ class SnapshotsPart(Part):
         self._store = store
         self._settings = settings
         self._role = role
+        self._clock = SystemClock()
+        self._started_s = self._clock.monotonic_s()
         location, recipients = open_configured_location(settings, data_directory)
         # The data directory is locked by this process.
         self._is_exclusive = not settings.location and role.peers is None
         if role.peers is not None and not settings.location:
             location = DistributedLocation(location, role.peers)
+        self._is_shared = "://" in settings.location or isinstance(location, DistributedLocation)
         index = SnapshotIndex(location)
         if isinstance(location, DistributedLocation):
             index.absence_hint = (
@@ -121,6 +135,27 @@ class SnapshotsPart(Part):
         )
         schedule = SnapshotSchedule(self._service, self._store, plan, self._role.is_leader)
         return (Task("snapshots", schedule.run),)
+
+    def problem_sources(self) -> Sequence[ProblemSource]:
+        """Return the source `snapshots`."""
+        source = ProblemSource(
+            name="snapshots",
+            find=self._find_problems,
+            permission=Permission("list", "snapshots"),
+            interval_s=_PROBLEMS_INTERVAL_S,
+        )
+        return (source,)
+
+    async def _find_problems(self) -> list[Problem]:
+        snapshots = (await self._service.list(RECENT_COUNT)).snapshots
+        uptime_s = self._clock.monotonic_s() - self._started_s
+        state = BackupState(snapshots, None, uptime_s, self._clock.now())
+        problems = [*find_failed_backup(state)]
+        # Only the leader takes snapshots, so a directory of another server need not have any.
+        if self._settings.enabled and (self._is_shared or self._role.is_leader()):
+            state = state._replace(revision=(await self._store.status()).revision)
+            problems += find_old_backup(state, self._settings)
+        return problems
 
     async def close(self) -> None:
         """Cancel the snapshot that is being created, and fail the requests that wait for it."""

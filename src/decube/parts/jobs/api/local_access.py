@@ -69,6 +69,10 @@ class LocalAccess:
             caller.user = OWNER
         return caller.user
 
+    def admits(self, user: User) -> bool:
+        """Return whether a user that another route has identified would pass `user_of`."""
+        return self._guard.is_on or (user == OWNER and not self._exposure)
+
     def authorize_runs(self, user: User) -> None:
         """Check that a user may create runs, for what acts on their behalf. Raises `Denied`."""
         if self._guard.is_on:

@@ -1,0 +1,93 @@
+"""The problems of the server itself: its store, its leader, its parts and its certificates."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from decube.access.permissions import Permission
+from decube.kit.clock import SystemClock
+from decube.model.problems import FULL_STORE_STEP, Problem
+from decube.serving.problem_source import ProblemSource
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+    from pathlib import Path
+
+    from decube.config.settings import Settings
+    from decube.daemon.node_state import NodeState
+    from decube.serving.node_info import NodeInfoSource
+
+_QUOTA_WARNING_FRACTION: Final = 0.8
+_CERTIFICATES_INTERVAL_S: Final = 30.0
+_LOG_STEP: Final = "fix what it names; the server's log has the details"
+_PERMISSION: Final = Permission("get", "nodeinfo")
+
+
+def server_problem_sources(
+    node: NodeState, statistics: Callable[[], Mapping[str, int]] | None, data_directory: Path
+) -> list[ProblemSource]:
+    """Return the sources `server` and `certificates`. Only an embedded store has `statistics`."""
+
+    async def find_own() -> list[Problem]:
+        problems = [*find_server_problems(node)]
+        if statistics is not None and not node.stopped() and not node.alarm():
+            quota_bytes = node.settings.etcd.quota_backend_bytes
+            problems += find_quota_problems(statistics()["db_size_bytes"], quota_bytes)
+        return problems
+
+    return [
+        ProblemSource(name="server", find=find_own, permission=_PERMISSION),
+        ProblemSource(
+            name="certificates",
+            find=partial(asyncio.to_thread, _inspect_certificates, node.settings, data_directory),
+            permission=_PERMISSION,
+            interval_s=_CERTIFICATES_INTERVAL_S,
+        ),
+    ]
+
+
+def find_server_problems(server: NodeInfoSource) -> Iterator[Problem]:
+    """Yield what `/health` reports, and a missing leader."""
+    node = server.node_info()
+    problem = partial(Problem, kind="Server", resource="nodeinfo", name=node.node_id)
+    if stopped := server.stopped():
+        yield problem(severity="error", reason="Unhealthy", message=stopped, next_step=_LOG_STEP)
+    if alarm := server.alarm():
+        message = f"the store is full and rejects writes (alarm {alarm})"
+        yield problem(severity="error", reason="Alarm", message=message, next_step=FULL_STORE_STEP)
+    if degraded := server.degraded():
+        yield problem(severity="warning", reason="Degraded", message=degraded, next_step=_LOG_STEP)
+    if node.role == "none" and not node.is_leader and not node.leader_addr:
+        yield problem(
+            severity="warning",
+            reason="NoLeader",
+            message="this server knows no leader, which runs controllers, schedules and snapshots",
+            next_step="an election takes seconds; if this stays, check the store's quorum",
+        )
+
+
+def find_quota_problems(size_bytes: float, quota_bytes: float) -> Iterator[Problem]:
+    """Yield a warning if the store is nearly full. A quota of 0 is no limit."""
+    if quota_bytes and (used := size_bytes / quota_bytes) >= _QUOTA_WARNING_FRACTION:
+        yield Problem(
+            kind="Store",
+            resource="keys",
+            name="quota",
+            severity="warning",
+            reason="NearlyFull",
+            message=f"the store uses {used:.0%} of its quota",
+            next_step=FULL_STORE_STEP,
+        )
+
+
+def _inspect_certificates(settings: Settings, data_directory: Path) -> list[Problem]:
+    from decube.daemon.problems.certificates import (  # noqa: PLC0415 - X.509 is slow to import
+        CertificateInspection,
+    )
+
+    inspection = CertificateInspection(SystemClock().now())
+    inspection.add_issued(data_directory)
+    inspection.add_configured(settings)
+    return inspection.problems

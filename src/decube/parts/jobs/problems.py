@@ -1,0 +1,188 @@
+"""The problems of jobs: missed schedules, failed runs, and runs that cannot continue.
+
+Everything is read from the store or from caches that each server has, so all servers agree. Runs
+of one job with the same trouble are one problem.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from datetime import datetime, timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from decube.model.problems import Problem
+from decube.model.run_states import FAILED_RUN_STATES
+from decube.model.timestamps import rfc3339
+from decube.parts.jobs.runs.dispatch.matching import (
+    no_executor_reason,
+    offered_labels,
+    required_labels,
+)
+from decube.parts.jobs.runs.history import RunQuery
+from decube.parts.jobs.runs.states import awaits_decision
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+    from decube.kit.clock import Clock
+    from decube.parts.jobs.api.services import JobServices
+    from decube.parts.jobs.runs.storage import RunStorage
+    from decube.parts.jobs.runs.types import Run
+    from decube.parts.jobs.schedules.types import Schedule
+    from decube.store.types import KeyValue
+
+_RECENT: Final = timedelta(days=1)
+_PENDING_GRACE: Final = timedelta(minutes=1)
+"""Executors reconnect within this time after a restart."""
+_FAILED_PAGES_MAX: Final = 10
+_FAILURE_REASONS: Final = {"FAILED": "Failed", "TIMED_OUT": "TimedOut", "LOST": "Lost"}
+
+
+class JobProblems:
+    """Reads schedules and runs, and applies the rules below to them."""
+
+    def __init__(self, services: JobServices, storage: RunStorage, clock: Clock) -> None:
+        self._services = services
+        self._storage = storage
+        self._clock = clock
+
+    async def of_schedules(self) -> list[Problem]:
+        """Return the problems of all schedules."""
+        page = await self._services.schedules.list()
+        problems = [*find_missed_schedules(page.items, self._clock.now())]
+        while page.continue_token:
+            page = await self._services.schedules.list(continue_token=page.continue_token)
+            problems += find_missed_schedules(page.items, self._clock.now())
+        return problems
+
+    async def of_runs(self) -> list[Problem]:
+        """Return the problems of unfinished runs, and of those that failed within a day."""
+        dispatcher, now = self._services.dispatcher, self._clock.now()
+        failed = [run for state in FAILED_RUN_STATES for run in await self._recent_runs(state, now)]
+        failed = await self._without_missed_times(failed)
+        await dispatcher.runs.wait_until_loaded()
+        await dispatcher.sessions.cache.wait_until_loaded()
+        executors = [offered_labels(entry.view) for entry in dispatcher.sessions.cache.entries()]
+        waiting = (find_waiting_run(run, executors, now) for run in self._unfinished_candidates())
+        return [*filter(None, waiting), *find_failed_runs(failed, now)]
+
+    async def _without_missed_times(self, runs: list[Run]) -> list[Run]:
+        """Leave out the runs that record the missed times of a schedule which is a problem too."""
+        if not any(run.spec.schedule and not run.status.started_at for run in runs):
+            return runs
+        reported = {problem.name for problem in await self.of_schedules()}
+        return [run for run in runs if run.status.started_at or run.spec.schedule not in reported]
+
+    async def _recent_runs(self, state: str, now: datetime) -> list[Run]:
+        """Return the newest runs in a state, up to the first page that ends with an old one."""
+        runs: list[Run] = []
+        before = ""
+        for _ in range(_FAILED_PAGES_MAX):
+            page = await self._services.history.list(RunQuery(state=state, before=before))
+            runs += page.runs
+            before = page.before
+            if not before or not page.runs or not _is_recent(runs[-1].status.finished_at, now):
+                break
+        return runs
+
+    def _unfinished_candidates(self) -> Iterator[Run]:
+        """Decode the runs that may be stuck. Of similar pending ones, the oldest stands for all."""
+        rows: dict[object, KeyValue] = {}
+        for entry in self._services.dispatcher.runs.entries():
+            spec, status = entry.view.spec, entry.view.status
+            key: object
+            if status.is_in_doubt or (spec.is_workflow and status.state == "RUNNING"):
+                key = entry.row.key
+            elif status.state == "PENDING" and not spec.is_workflow:
+                key = (spec.job, spec.executor, status.is_blocked, *spec.task.requires.items())
+            else:
+                continue
+            if key not in rows or entry.row.key < rows[key].key:
+                rows[key] = entry.row
+        return filter(None, map(self._storage.decode_or_report, rows.values()))
+
+
+def find_missed_schedules(schedules: Iterable[Schedule], now: datetime) -> Iterator[Problem]:
+    """Yield an error if a schedule missed its last time, a warning for another one within a day."""
+    for schedule in schedules:
+        name, status = schedule.metadata.name, schedule.status
+        missed = status.last_missed_time
+        is_last = missed == status.last_time
+        if missed and not schedule.spec.paused and (is_last or _is_recent(missed, now)):
+            yield Problem(
+                kind="Schedule",
+                resource="schedules",
+                name=name,
+                severity="error" if is_last else "warning",
+                reason="Missed",
+                message=f"{status.missed_count} missed, most recently: {status.last_missed_reason}",
+                next_step=f"`decube jobs schedule describe {name}` shows its times",
+                since=missed,
+            )
+
+
+def find_failed_runs(runs: Iterable[Run], now: datetime) -> Iterator[Problem]:
+    """Yield the latest failure of each job within a day, with the number of the others."""
+    by_job: dict[str, list[Run]] = defaultdict(list)
+    for run in runs:
+        # A workflow stands for its steps.
+        is_covered = run.spec.parent or awaits_decision(run)
+        if not is_covered and _is_recent(run.status.finished_at, now):
+            by_job[run.spec.job].append(run)
+    for failed in by_job.values():
+        run = max(failed, key=lambda candidate: candidate.status.finished_at)
+        status = run.status
+        code = "unknown" if status.exit_code is None else status.exit_code
+        others = f"; {len(failed) - 1} more failed within a day" if len(failed) > 1 else ""
+        yield _problem_of(run)(
+            severity="error",
+            reason=_FAILURE_REASONS[status.state],
+            message=(status.reason or f"exit code {code}") + others,
+            next_step=f"`decube jobs logs {run.metadata.name}` shows its output",
+            since=_in_seconds(status.finished_at),
+        )
+
+
+def find_waiting_run(
+    run: Run, executors: Sequence[Mapping[str, str]], now: datetime
+) -> Problem | None:
+    """Return why an unfinished run waits for a person or a machine. `executors` are labels."""
+    spec, status = run.spec, run.status
+    warning = partial(
+        _problem_of(run),
+        severity="warning",
+        next_step=f"`decube jobs status {run.metadata.name}` shows what it needs",
+    )
+    if awaits_decision(run):
+        return warning(reason="InDoubt", message=status.reason)
+    if status.state == "PENDING":
+        created = run.metadata.creation_timestamp
+        if status.is_blocked:
+            return warning(reason="Blocked", message=status.reason, since=created)
+        required = required_labels(spec.task.requires, spec.executor, spec.features)
+        cause = no_executor_reason(required, executors)
+        is_stuck = cause and now - datetime.fromisoformat(created) > _PENDING_GRACE
+        return warning(reason="NoExecutor", message=cause, since=created) if is_stuck else None
+    for step in status.steps:
+        waits = partial(warning, message=f"step {step.name} {step.reason}")
+        if step.state == "AWAITING_APPROVAL":
+            return waits(reason="AwaitingApproval", since=_in_seconds(step.started_at))
+        if step.state == "WAITING" and step.waiting_since:
+            return waits(reason="AwaitingMachines", since=_in_seconds(step.waiting_since))
+    # What remains as the reason of a running workflow is an error of the engine.
+    is_stalled = spec.is_workflow and status.reason
+    return warning(reason="Stalled", message=status.reason) if is_stalled else None
+
+
+def _problem_of(run: Run) -> partial[Problem]:
+    return partial(Problem, kind="Run", resource="runs", name=run.metadata.name, title=run.spec.job)
+
+
+def _is_recent(timestamp: str, now: datetime) -> bool:
+    """Return whether a time is within the last day. A lost run that is unfinished has none."""
+    return not timestamp or now - datetime.fromisoformat(timestamp) < _RECENT
+
+
+def _in_seconds(timestamp: str) -> str:
+    return timestamp and rfc3339(datetime.fromisoformat(timestamp))

@@ -1,0 +1,1 @@
+"""Collects the problems of all parts of a server."""

@@ -1,0 +1,34 @@
+"""The part that serves the problems of the server and of all other parts."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.kit.clock import SystemClock
+from decube.parts.problems.api.rest import ProblemRoutes
+from decube.parts.problems.service import Problems
+from decube.serving.part import Part
+from decube.serving.rest.routing import RestRoutes, RestStreams
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable
+
+    from decube.access.guard import Guard
+    from decube.serving.problem_source import ProblemSource
+
+
+class ProblemsPart(Part):
+    """Serves `/api/v1/problems`."""
+
+    def __init__(self, own: Iterable[ProblemSource], parts: Iterable[Part], guard: Guard) -> None:
+        """`own` are the sources of the server itself, whose problems come first."""
+        sources = [*own, *(source for part in parts for source in part.problem_sources())]
+        self._service = Problems(sources, guard, SystemClock())
+
+    def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
+        """Return the route that lists problems."""
+        return RestRoutes(ProblemRoutes(self._service))
+
+    async def close(self) -> None:
+        """Cancel the running evaluations."""
+        await self._service.close()

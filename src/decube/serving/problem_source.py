@@ -1,0 +1,29 @@
+"""How a part contributes to `GET /api/v1/problems`."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Iterable
+
+    from decube.access.permissions import Permission
+    from decube.access.users import User
+    from decube.model.problems import Problem
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProblemSource:
+    """Finds the problems of one area, such as `snapshots`. All requests share each result.
+
+    `find` only reads, works on every server whether it leads or not, and raises if it cannot tell.
+    It is called at most once in `interval_s`, and only while somebody asks. A user needs
+    `permission` to see the result, and must pass `admits` while access control is off.
+    """
+
+    name: str
+    find: Callable[[], Awaitable[Iterable[Problem]]]
+    permission: Permission
+    admits: Callable[[User], bool] = lambda _user: True
+    interval_s: float = 1.0
