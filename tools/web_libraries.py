@@ -13,6 +13,7 @@ import base64
 import hashlib
 import io
 import os
+import re
 import sys
 import tarfile
 import urllib.request
@@ -32,6 +33,16 @@ class Library(NamedTuple):
     version: str
     digest: str
     files: dict[str, str]
+
+
+def _stem(package: str) -> str:
+    """Return the name of a package's files without their suffix: `codemirror-view`."""
+    return package.removeprefix("@").replace("/", "-")
+
+
+def _single_module(name: str, version: str, digest: str, module: str = "dist/index.js") -> Library:
+    files = {module: f"{_stem(name)}.js", "LICENSE": f"{_stem(name)}.LICENSE"}
+    return Library(name, version, digest, files)
 
 
 LIBRARIES: Final = (
@@ -71,6 +82,101 @@ LIBRARIES: Final = (
         "TQwDdQGtwwDt+2cgKDLn0IRaSxYu1tSUjgKarSDkUM0ZNiSRXFpjxEsvc/Zgc5kq5omJ+V0a8/kIM2WD3sMOYg==",
         {"lib/xterm.mjs": "xterm.js", "css/xterm.css": "xterm.css", "LICENSE": "xterm.LICENSE"},
     ),
+    # The parser of the YAML editor, loaded for the first edit.
+    _single_module(
+        "js-yaml",
+        "5.6.1",
+        "4JvNA7WykflevZVCbqF7eXF6rlAf6MJnjaHtglP4ZL5IILblKtqDvlrQPoGZ9UayRXn+C8SRMCMj7YV7YJlPrw==",
+        "dist/browser/js-yaml.esm.min.mjs",
+    ),
+    # CodeMirror, the editor, and all that it imports. Loaded when YAML is shown.
+    _single_module(
+        "@codemirror/commands",
+        "6.11.2",
+        "NbH6Q9lmcXvf9s5/mMJIwL2Hjl2NEdsN/dDlezGnaFOQgNZ59dT7ndKUf21/PIjJacD/Ti2Ifi4TsBkO6WHvsg==",
+    ),
+    _single_module(
+        "@codemirror/lang-yaml",
+        "6.1.3",
+        "AZ8DJBuXGVHybpBQhmZtgew5//4hv3tdkXnr3vDmOUMJRuB6vn/uuwtmTOTlqEaQFg3hQSVeA90NmvIQyUV6FQ==",
+    ),
+    _single_module(
+        "@codemirror/language",
+        "6.13.1",
+        "zfvU2r3TyylQLMj/te+5CnQ0rSqZi8B1oTCBbQkagcLW4Xc6imab6qN+pEJhsuNOLaJqiRyBXp9UhWA1DhVvDw==",
+    ),
+    _single_module(
+        "@codemirror/lint",
+        "6.9.8",
+        "qNvtcE73xUto/D1RvtgSRI4A1Hg8ekxlvtZpjHpdpisLBnhyu82EUEJMEgaxkjuQCA8vqnrylENWKOsEDCOHcw==",
+    ),
+    _single_module(
+        "@codemirror/search",
+        "6.7.3",
+        "pD3bONMUhzkg4+cTpk3mkh3UAveJbZ5fhqPlRhYsP7mgBPEGhyy+8aUvy7Nggsc8MlZMkS1SKGzC7iFGh4YkUw==",
+    ),
+    _single_module(
+        "@codemirror/state",
+        "6.7.6",
+        "kAz+AncRtKuIknedxT1bq4XwXv4UowhbkHU1myPrtVb/jZtImWuV5BXzv5vK6i3kYACsdiZiQKFQQ5Mq7elW8w==",
+    ),
+    _single_module(
+        "@codemirror/streamparser",
+        "6.0.0",
+        "JTFPF6xrfjt0mnfGPgzcLiMwYmvIyNaoizp8BYzv8FE8KrT6GBGDZ190rtt+O7Wke3gG/MFHyiY9YGNeimof4w==",
+    ),
+    _single_module(
+        "@codemirror/view",
+        "6.44.3",
+        "mPhbIjcKO7ZM87ewSWnpQzatJgteDP9MQ8SFUtn0rluXiCPPot18Cu1PNlcrg+Ckt0+1uO2L0/2HqTC0eboi+g==",
+    ),
+    _single_module(
+        "@lezer/common",
+        "1.5.7",
+        "3+3PN+M/3xSjrlQz8/wBPOl+JYGJ+G37ZszHfnhphFwj41qPUPxsz4WEic3ZyVpL23rX1qefaGqz0lA7jGUqwg==",
+    ),
+    _single_module(
+        "@lezer/highlight",
+        "1.2.5",
+        "O1GMVKgtf5YspFaRzpmqkVgMtIk2HG9uMAbH6wdAIdNh3TVzCsch/+cRi+6l2//UGDKe6NB9BW3cvuR5ezMQ0w==",
+    ),
+    _single_module(
+        "@lezer/lr",
+        "1.4.14",
+        "f1RBJ41YrcpBXZZyQ29T47mF0QiMlkyPzmAfjejqBIl4pbtsF2lXMVcxI6KR4JjDvT4Jn3Jl2KlQECP74L8r3Q==",
+    ),
+    _single_module(
+        "@lezer/yaml",
+        "1.0.4",
+        "2lrrHqxalACEbxIbsjhqGpSW8kWpUKuY6RHgnSAFZa6qK62wvnPxA8hGOwOoDbwHcOFs5M4o27mjGu+P7TvBmw==",
+    ),
+    _single_module(
+        "@marijn/find-cluster-break",
+        "1.0.4",
+        "Wy0V7+SGUjnF9/TkiM1hKVDPj7jKXduPNboMVtHTA8dySMURWqfg/JZ9E2Sq8JgSJmkl7k7Qe9FLeMSrSraWmQ==",
+        "src/index.js",
+    ),
+    _single_module(
+        "crelt",
+        "1.0.7",
+        "aK6BbWfhf4U/wCcLHKPJl/xa6VkVstRaPywWtMKGwuOLc/wZTyQYuoxgvZnNsBvv7Kg3YTBQYYBCggcviQczuA==",
+        "index.js",
+    ),
+    _single_module(
+        "style-mod",
+        "4.1.5",
+        "WQ2llCZa9sZSkJA+aOwpg5DkfbAXFKGh//t3MRTBeruFiSBC+GXUmbBzrw3bXyboCWAbtCW9InDfBsXrRD/rAg==",
+        "src/style-mod.js",
+    ),
+    _single_module(
+        "w3c-keyname",
+        "2.2.8",
+        "dpojBhNsCNN7T82Tm7k26A6G9ML3NkhDsnw9n/eoxSRlVBB4CEtIQ/KTCLI2Fwf3ataSXRhYFkQi3SlnFwPvPQ==",
+        "index.js",
+    ),
+)
+_IMPORT: Final = re.compile(
+    rf"""\bfrom ?["']({"|".join(re.escape(library.name) for library in LIBRARIES)})["']"""
 )
 
 
@@ -104,7 +210,7 @@ def add(library: Library) -> None:
                 raise SystemExit(f"web-libraries: {library.name} has no {source}")
             text = member.read().decode()
             # Browsers find modules by their path.
-            text = text.replace('from"preact"', 'from"./preact.js"')
+            text = _IMPORT.sub(lambda found: f'from"./{_stem(found[1])}.js"', text)
             lines = text.splitlines(keepends=True)
             kept = [line for line in lines if not line.startswith("//# sourceMappingURL=")]
             (OUT / name).write_text("".join(kept))

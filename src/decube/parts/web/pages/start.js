@@ -49,6 +49,7 @@ const objects = () => import("./views/objects.js");
 const VIEWS = {
   "": [Overview],
   clusters: [Clusters],
+  create: [later(() => import("./views/create.js"), "Create")],
   executors: [later(jobs, "Executors")],
   jobs: [later(jobs, "Jobs"), later(jobs, "Job")],
   keys: [later(keys, "Keys"), later(() => import("./views/key.js"), "Key")],

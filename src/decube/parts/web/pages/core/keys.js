@@ -40,7 +40,10 @@ export function followKeys() {
   const pressed = (event) => {
     const target = /** @type {HTMLElement} */ (event.target);
     const isTyping =
-      /^(INPUT|TEXTAREA|SELECT)$/.test(target.tagName) || target.closest(".terminal") !== null;
+      /^(INPUT|TEXTAREA|SELECT)$/.test(target.tagName) ||
+      target.closest(".terminal, .cm-editor") !== null;
+    // A shortcut would leave the view, and so end what its dialog is doing.
+    if (target.closest(".modal")) return;
     if (event.key === "Escape" && isTyping) target.blur();
     if (isTyping || event.ctrlKey || event.metaKey || event.altKey || !areKeysOn()) return;
     const shortcut = SHORTCUTS.find(([letter]) => letter === event.key);

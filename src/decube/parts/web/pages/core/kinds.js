@@ -60,6 +60,7 @@ function kindsOf(group) {
       isNamespaced: entry.scope === "Namespaced",
       verbs: entry.verbs,
       shortNames: entry.shortNames ?? [],
+      subresources: (entry.subresources ?? []).map(({ subresource }) => subresource),
     }));
 }
 

@@ -1,7 +1,21 @@
-// Writes JSON data as YAML, in the order and style of kubectl. The server reads what is edited.
+// Writes JSON data as YAML, in the order and style of kubectl.
 
 const PLAIN = /^[A-Za-z_/][A-Za-z0-9_./@+=,()%-]*(?: [A-Za-z0-9_./@+=,()%-]+)*$/;
 const WORDS = /^(?:y|n|yes|no|on|off|true|false|null|~)$/i;
+const RAW = /** @type {any} */ (JSON);
+
+/** Return an object as YAML without its managed fields, the most useful fields first. */
+export function objectText({ apiVersion, kind, metadata, spec, status, ...rest }) {
+  const { name, namespace, labels, annotations, managedFields, ...others } = metadata;
+  const ordered = { name, namespace, labels, annotations, ...others };
+  return toYaml({ apiVersion, kind, metadata: ordered, spec, ...rest, status }).trimStart();
+}
+
+/** Return a JSON number. A 64-bit integer keeps its digits if the browser has `JSON.rawJSON`. */
+export function parseExactNumber(text) {
+  const number = Number(text);
+  return Number.isSafeInteger(number) ? number : (RAW.rawJSON?.(text) ?? number);
+}
 
 /**
  * @param {unknown} value
@@ -13,7 +27,7 @@ export function toYaml(value, indent = "") {
     if (!value.length) return " []\n";
     return `\n${value.map((element) => `${indent}-${item(element, indent)}`).join("")}`;
   }
-  if (value !== null && typeof value === "object") {
+  if (value !== null && typeof value === "object" && !RAW.isRawJSON?.(value)) {
     const entries = Object.entries(value).filter(([, element]) => element !== undefined);
     if (!entries.length) return " {}\n";
     return `\n${entries.map(([key, element]) => entry(key, element, indent)).join("")}`;

@@ -14,8 +14,10 @@ export function Dialog({ title, onClose, isWide, children }) {
     // Only `close` returns the focus to the button that opened it.
     return () => element.close();
   }, []);
+  // The event also follows the removal of this dialog, when another one may have replaced it.
+  const closed = (event) => event.target.isConnected && onClose();
   return html`<dialog ref=${dialog} class="modal ${isWide ? "wide" : ""}" aria-label=${title}
-    onClose=${onClose}><h2>${title}</h2>${children}</dialog>`;
+    onClose=${closed}><h2>${title}</h2>${children}</dialog>`;
 }
 
 /**
@@ -61,6 +63,7 @@ export function useTask() {
     if (isRunning.current) return;
     isRunning.current = true;
     setState({ isRunning: true, failure: null });
+    /** @type {any} */
     let failure = null;
     try {
       await work();
@@ -71,4 +74,31 @@ export function useTask() {
     setState({ isRunning: false, failure });
   };
   return { run, ...state };
+}
+
+/**
+ * Read something once, when a dialog opens.
+ * @template T
+ * @param {() => Promise<T>} load
+ * @returns {{value?: T, failure?: any}} neither while it loads
+ */
+export function useLoaded(load) {
+  const [result, setResult] = useState({});
+  useLayoutEffect(() => {
+    load().then(
+      (value) => setResult({ value }),
+      (failure) => setResult({ failure }),
+    );
+  }, []);
+  return result;
+}
+
+/** Let the browser ask before it closes the page. @param {boolean} isOn */
+export function useLeaveWarning(isOn) {
+  useLayoutEffect(() => {
+    if (!isOn) return;
+    const warn = (event) => event.preventDefault();
+    addEventListener("beforeunload", warn);
+    return () => removeEventListener("beforeunload", warn);
+  }, [isOn]);
 }

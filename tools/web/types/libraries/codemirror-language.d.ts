@@ -1,0 +1,1 @@
+export { HighlightStyle, syntaxHighlighting } from "@codemirror/language";

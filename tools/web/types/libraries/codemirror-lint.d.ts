@@ -1,0 +1,1 @@
+export { lintGutter, setDiagnostics } from "@codemirror/lint";

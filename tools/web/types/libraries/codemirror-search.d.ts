@@ -1,0 +1,1 @@
+export { search, searchKeymap } from "@codemirror/search";

@@ -1,0 +1,1 @@
+export { Compartment, EditorState, Transaction } from "@codemirror/state";

@@ -1,0 +1,1 @@
+export { EditorView, highlightSpecialChars, keymap, lineNumbers } from "@codemirror/view";

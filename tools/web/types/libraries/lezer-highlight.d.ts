@@ -1,0 +1,1 @@
+export { tags } from "@lezer/highlight";
