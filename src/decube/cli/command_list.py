@@ -50,6 +50,10 @@ _COMMANDS: Final = {
     "Inspect and debug": {
         "get": ("orchestrator.get", "Show objects of the orchestrator, like `kubectl get`."),
         "describe": ("orchestrator.describe", "Show objects in detail, with their events."),
+        "why": (
+            "orchestrator.why",
+            "Find the root cause of an object's problem, and the next step.",
+        ),
         "logs": (
             "orchestrator.logs",
             "Print the output of a pod's container, like `kubectl logs`.",

@@ -11,6 +11,7 @@ OBJECT_COMMANDS: Final = POD_COMMANDS | frozenset(
     {
         *("get", "describe", "delete", "scale", "rollout", "wait", "drain", "events", "run", "top"),
         "history",
+        "why",
     }
 )
 """The commands whose arguments complete to Kubernetes resource types and names."""

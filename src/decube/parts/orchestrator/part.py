@@ -118,6 +118,8 @@ class KubernetesControlPlanePart(Part):
         self._drain = drain
         router = self._new_api_router(guard, links, registrar)
         self._revision_times = router.history.revision_times
+        self.problems = router.diagnosis.problems
+        """Returns the problems of the Kubernetes objects that a user may list."""
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.servers = ApiServerDiscovery(store, self._clock)

@@ -18,6 +18,7 @@ from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthori
 from decube.parts.orchestrator.apiserver.auth.signers import CERTIFICATES_GROUP
 from decube.parts.orchestrator.apiserver.flow_control.filter import FlowControlFilter
 from decube.parts.orchestrator.apiserver.handlers.deletes import DeleteHandler, EvictionHandler
+from decube.parts.orchestrator.apiserver.handlers.diagnosis import WHY_PATH, DiagnosisHandler
 from decube.parts.orchestrator.apiserver.handlers.discovery import DiscoveryHandler
 from decube.parts.orchestrator.apiserver.handlers.history import HISTORY_PATH, HistoryHandler
 from decube.parts.orchestrator.apiserver.handlers.metrics import METRICS_PATHS, MetricsHandler
@@ -162,6 +163,7 @@ class Router:
             write_options=self._build_write_options,
             clock=clock,
         )
+        self.diagnosis = DiagnosisHandler(watch_caches, self.access, clock)
         self._deletions = DeleteHandler(store, registry, listers.converter, clock)
         self._scale = ScaleHandler(registry, clock)
         self._evictions = EvictionHandler(store, registry, clock)
@@ -176,10 +178,11 @@ class Router:
             return health_endpoint_response(request.path, request.query, self._readiness)
         if request.path.rstrip("/") == "/version":
             return await self._serve_version(request)
-        if request.path.startswith(HISTORY_PATH):
+        if request.path.startswith((HISTORY_PATH, WHY_PATH)):
             user = await self.access.authenticate_request(request)
             await self._flow_control.admit(request, user)
-            return await self.history.handle(user, request)
+            handler = self.diagnosis if request.path.startswith(WHY_PATH) else self.history
+            return await handler.handle(user, request)
         if request.path.startswith(JOIN_PATH):
             return await self._route_agent_or_join_request(request)
         user = await self.access.authenticate_request(request)

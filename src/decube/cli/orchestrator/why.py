@@ -1,0 +1,70 @@
+"""`decube why`: prints the chain of causes that the server finds for an object."""
+
+from typing import TYPE_CHECKING, Final
+
+from decube.cli.options import Output
+from decube.cli.orchestrator.options import Cluster, Session, Targets, parse_named_targets
+from decube.cli.parsing.declarations import App
+from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.table import escape_controls
+from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.client.kubernetes.resource import Object
+
+app = App(name="why")
+_PATH: Final = "/decube/v1/why"
+_EXIT_UNHEALTHY: Final = 7
+_EXIT_DENIED: Final = 11
+
+
+@app.default
+def why(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "table") -> int:
+    """Find the root cause of an object's problem, and the next step.
+
+    Exits with 0 if the object is healthy or still starting, with 7 if it has
+    a problem, and with 11 if you may not read enough to tell.
+
+    For example:
+
+        decube why deploy/web
+        decube why service web -n shop
+        decube why node/worker-1 -o json
+    """
+
+    async def work(session: Session) -> int:
+        targets = parse_named_targets(await session.kinds(), resources)
+        if len(targets) != 1 or len(targets[0].names) != 1:
+            raise Invalid("name one object, like deploy/web")
+        kind = targets[0].kind
+        namespace, (name,) = await session.resolve(targets[0], "")
+        diagnosis = await session.api.call("GET", _PATH + kind.resource.path(namespace, name))
+        if output in ("json", "yaml"):
+            print_object(diagnosis, output)
+        elif output == "name":
+            for cause in diagnosis["causes"]:
+                print_line(escape_controls(f"{cause['kind'].lower()}/{cause['name']}"))
+        else:
+            for line in _lines(f"{kind.name} {name}", diagnosis):
+                print_line(escape_controls(line))
+        if diagnosis["causes"]:
+            return _EXIT_UNHEALTHY
+        return _EXIT_DENIED if diagnosis["stopped"] else 0
+
+    return cluster.run(work)
+
+
+def _lines(title: str, diagnosis: "Object") -> "Iterator[str]":
+    causes, root_step = diagnosis["causes"], diagnosis["next_step"]
+    for index, cause in enumerate(causes):
+        yield f"{'  because ' if index else ''}{cause['kind']} {cause['name']} {cause['message']}"
+    if diagnosis["stopped"]:
+        yield f"The search stopped: {diagnosis['stopped']}"
+    elif not causes:
+        yield f"{title} has no known problem"
+    if root_step:
+        yield f"Next step: {root_step}"
+    if causes and causes[0].get("next_step", root_step) != root_step:
+        yield f"Or: {causes[0]['next_step']}"

@@ -1,0 +1,70 @@
+"""Serves the chain of causes of an object, at its path after the prefix `/decube/v1/why`.
+
+    GET /decube/v1/why/apis/apps/v1/namespaces/shop/deployments/web
+
+The request is authorized and audited as a `get` of that object.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.apiserver.http.request_info import (
+    QueryParameters,
+    ResourceRequest,
+    resolve_resource_request,
+)
+from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
+from decube.parts.orchestrator.diagnosis.evaluator import HealthEvaluator
+from decube.parts.orchestrator.model.errors import StatusError, bad_request
+
+if TYPE_CHECKING:
+    from decube.access.users import User
+    from decube.kit.clock import Clock
+    from decube.model.problems import Problem
+    from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
+
+WHY_PATH: Final = "/decube/v1/why/"
+
+
+class DiagnosisHandler:
+    """Runs the evaluator with the permissions of a user."""
+
+    def __init__(
+        self, watch_caches: WatchCacheManager, access: AccessControl, clock: Clock
+    ) -> None:
+        self._catalogue = watch_caches.catalogue
+        self._access = access
+        self._evaluator = HealthEvaluator(watch_caches, clock)
+
+    async def handle(self, user: User, request: ApiRequest) -> Response:
+        """Serve a request below `WHY_PATH`. Raises `StatusError`."""
+        if request.method != "GET":
+            raise StatusError("MethodNotAllowed", f"{WHY_PATH} only supports GET")
+        path = request.path.removeprefix(WHY_PATH)
+        target = resolve_resource_request(self._catalogue, "GET", path, QueryParameters())
+        if target is None or "watch" not in target.kind.verbs:
+            raise StatusError("NotFound", "this server does not store objects of this resource")
+        is_object = target.verb == "get" and not target.subresource
+        if not is_object or target.kind.is_namespaced != bool(target.namespace):
+            raise bad_request(f"{WHY_PATH} must be followed by the path of one object")
+        request.audited_target = target
+        self._access.authorize(user, target)
+        may_read = partial(self._may_read, user)
+        return json_response(await self._evaluator.diagnose(target.kind, *target.key, may_read))
+
+    async def problems(self, user: User) -> list[Problem]:
+        """Return the problems of all objects that a user may list. Raises `StatusError`."""
+        return await self._evaluator.problems(partial(self._may_read, user))
+
+    def _may_read(self, user: User, kind: ResourceKind, namespace: str, name: str) -> bool:
+        target = ResourceRequest(kind, "get" if name else "list", namespace, name)
+        try:
+            self._access.authorize(user, target)
+        except StatusError:
+            return False
+        return True

@@ -1,0 +1,72 @@
+"""Rules for what pods depend on: nodes and claims."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, STORAGE_CLASSES
+from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.volumes import SELECTED_NODE, storage_class_of
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.model.api import Node, PersistentVolumeClaim
+
+_NODE_FAILURES: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes")
+"""The endings of the condition types that are True while something is wrong."""
+
+
+def diagnose_node(view: ClusterView, node: Node) -> Finding | None:
+    """Find a node that is lost, not ready, under pressure or degraded."""
+    subject, conditions = Subject.of(NODES, node), node.get("status", {}).get("conditions", [])
+    step = "run `decube doctor` on that machine"
+    ready = find_condition(conditions, "Ready")
+    since, detail = ready.get("lastTransitionTime") or "", ready.get("message", "")
+    if ready.get("status") == "Unknown":
+        step = f"check that the machine and its agent run, and {step}"
+        return Finding(subject, "NodeLost", "has stopped reporting", step, since=since)
+    if ready.get("status") != "True" and not view.is_new(node):
+        message = f"is not ready: {detail or 'it has never reported'}"
+        return Finding(subject, "NodeNotReady", message, step, since=since)
+    for condition in conditions:
+        if condition["status"] == "True" and condition["type"].endswith(_NODE_FAILURES):
+            message = f"has {condition['type']}: {condition.get('message', '')}"
+            since = condition.get("lastTransitionTime") or ""
+            return Finding(subject, condition["type"], message, step, "warning", since)
+    return None
+
+
+def diagnose_claim(view: ClusterView, claim: PersistentVolumeClaim) -> Finding | None:
+    """Find a claim that is lost or cannot be bound. One that waits for its first pod is healthy."""
+    subject, phase = Subject.of(PERSISTENT_VOLUME_CLAIMS, claim), claim["status"].get("phase")
+    if phase == "Bound":
+        return None
+    if phase == "Lost":
+        return Finding(subject, "ClaimLost", "has lost its volume", "restore the PersistentVolume")
+    return _pending_claim(view, subject, claim)
+
+
+def _pending_claim(
+    view: ClusterView, subject: Subject, claim: PersistentVolumeClaim
+) -> Finding | None:
+    name = storage_class_of(claim)
+    if not name and not claim["spec"].get("volumeName"):
+        step = "create it again with a class of `decube get storageclasses`, or create a volume"
+        return Finding(subject, "NoStorageClass", "has no StorageClass and no volume", step)
+    warning = view.last_warning(claim, "ProvisioningFailed", "FailedBinding", "VolumeMismatch")
+    message = f"is not bound: {warning or 'no volume was provided'}"
+    unbound = Finding(subject, "Unbound", message, "check the provisioner of its StorageClass")
+    if name and view.may_read(STORAGE_CLASSES, "", name):
+        storage_class = view.get(STORAGE_CLASSES, "", name)
+        if storage_class is None:
+            hint = "create it, or use one of `decube get storageclasses`"
+            cause = missing(Subject(STORAGE_CLASSES, "", name), hint)
+            return Finding(subject, "Unbound", "is not bound", cause=cause)
+        is_delayed = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
+        if is_delayed and SELECTED_NODE not in annotations_of(claim):
+            return None
+    elif name and not warning:
+        return None  # It may only be waiting for its first pod.
+    return unbound if warning or not view.is_new(claim) else None

@@ -1,0 +1,126 @@
+"""What is wrong with one object, linked to the finding that causes it."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Final, Literal, NamedTuple
+
+import msgspec
+
+from decube.model.problems import Problem
+from decube.parts.orchestrator.model.metadata import key_of
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import AnyObject
+
+_MESSAGE_LENGTH_MAX: Final = 1024
+
+
+class NotVisible(Exception):
+    """A rule needs objects that the user may not read. The text names the missing permission."""
+
+
+class Subject(NamedTuple):
+    """The object of a finding. It need not exist."""
+
+    kind: ResourceKind
+    namespace: str
+    name: str
+
+    @classmethod
+    def of(cls, kind: ResourceKind, obj: AnyObject) -> Subject:
+        """Return the subject for an existing object."""
+        return cls(kind, *key_of(obj))
+
+    def __str__(self) -> str:
+        """Name the object as the arguments of a command: `deployment/web -n shop`."""
+        group = f".{self.kind.group}" if self.kind.custom else ""
+        scope = f" -n {self.namespace}" if self.namespace else ""
+        return f"{self.kind.singular}{group}/{self.name}{scope}"
+
+
+@dataclass(frozen=True, slots=True)
+class Finding:
+    """A link in a chain of causes. `message` continues the subject's name: "has no endpoints"."""
+
+    subject: Subject
+    reason: str
+    message: str
+    next_step: str = ""
+    severity: Literal["error", "warning"] = "error"
+    since: str = ""
+    cause: Finding | None = None
+    stopped: str = ""
+    """Why the cause is unknown, if the user may not read it."""
+
+    def because(self, find_cause: Callable[[], Finding | None]) -> Finding:
+        """Return this finding with its cause, or with the permission that the search lacked."""
+        try:
+            return replace(self, cause=find_cause())
+        except NotVisible as error:
+            return replace(self, stopped=str(error))
+
+    def chain(self) -> Iterator[Finding]:
+        """Yield this finding and its causes, the root cause last."""
+        finding: Finding | None = self
+        while finding is not None:
+            yield finding
+            finding = finding.cause
+
+    def to_problem(self) -> Problem:
+        """Return this link alone."""
+        kind, namespace, name = self.subject
+        return Problem(
+            kind=kind.kind,
+            resource=kind.resource,
+            group=kind.group,
+            namespace=namespace,
+            name=name,
+            severity=self.severity,
+            reason=self.reason,
+            message=self.message[:_MESSAGE_LENGTH_MAX],
+            next_step=self.next_step,
+            since=self.since,
+        )
+
+    def summary(self) -> Problem:
+        """Return the whole chain as one problem, with the root cause and its next step."""
+        *_, root = self.chain()
+        problem = self.to_problem()
+        if root is self:
+            return problem
+        cause = root.to_problem()
+        return msgspec.structs.replace(
+            problem,
+            reason=cause.reason,
+            message=f"{problem.message}, because {cause.kind} {cause.name} {cause.message}",
+            next_step=Diagnosis.of(self).next_step,
+        )
+
+
+class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
+    """The response of the API: the causes from the object to the root, none if it is healthy."""
+
+    causes: list[Problem] = []
+    next_step: str = ""
+    stopped: str = ""
+
+    @classmethod
+    def of(cls, finding: Finding | None) -> Diagnosis:
+        """Flatten a chain. The deepest next step counts."""
+        if finding is None:
+            return cls()
+        chain = list(finding.chain())
+        return cls(
+            causes=[link.to_problem() for link in chain],
+            next_step=next((link.next_step for link in reversed(chain) if link.next_step), ""),
+            stopped=chain[-1].stopped,
+        )
+
+
+def missing(subject: Subject, hint: str = "") -> Finding:
+    """Return the finding that a referenced object does not exist."""
+    return Finding(subject, "NotFound", "does not exist", hint or "create it, or correct the name")

@@ -1,0 +1,175 @@
+"""Rules for pods: why one is not scheduled, does not start, crashes or is not ready."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.diagnosis.cluster import diagnose_claim, diagnose_node
+from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
+from decube.parts.orchestrator.diagnosis.view import STARTUP_S
+from decube.parts.orchestrator.model import kinds, pods
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.metadata import is_terminating, namespace_of
+from decube.parts.orchestrator.model.nodes import ready_condition_status
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.model.api import ContainerStatus, Pod
+
+_STARTING: Final = ("", "ContainerCreating", "PodInitializing", "RestartingAllContainers")
+_SCHEDULING_STEPS: Final = {
+    "Insufficient": "lower its requests, or add a node; `decube top nodes` shows their load",
+    "free ports": "remove its hostPort, or run at most one such pod on each node",
+    "node affinity": "compare its nodeSelector and affinity with `decube get nodes --show-labels`",
+    "affinity rules": "relax the affinity rules between pods, or add a node",
+    "topology spread": "relax its topologySpreadConstraints, or add a node",
+    "taint": "add a toleration, or remove the taint; `decube describe nodes` shows the taints",
+    "were unschedulable": "uncordon a node with `decube drain NODE --undo`",
+}
+"""By a phrase of the scheduler. Later filters come first: their nodes came closest to fitting."""
+
+
+def diagnose_pod(view: ClusterView, pod: Pod) -> Finding | None:
+    """Find why a pod fails. One that is starting, stopping or has succeeded is healthy."""
+    if pods.has_no_containers(pod) or is_terminating(pod) or pods.phase_of(pod) == "Succeeded":
+        return None
+    subject, status = Subject.of(kinds.PODS, pod), pod.get("status", {})
+    node = pod["spec"].get("nodeName", "")
+    if not pods.is_terminal(pod):
+        if not node:
+            return _unscheduled(view, pod)
+        if pods.is_ready(pod):
+            return None
+        if cause := _failed_node(view, node):
+            return Finding(subject, "NodeNotReady", f"is on the node {node}", cause=cause)
+    elif reason := status.get("reason"):
+        message = f"has failed: {status.get('message', reason)}"
+        return Finding(subject, reason, message, f"run `decube describe {subject}`")
+    return _diagnose_containers(view, pod)
+
+
+def _diagnose_containers(view: ClusterView, pod: Pod) -> Finding | None:
+    status = pod.get("status", {})
+    for container in (
+        *status.get("initContainerStatuses", ()),
+        *status.get("containerStatuses", ()),
+    ):
+        if finding := _failed_container(view, pod, container):
+            return finding
+    return _not_started(view, pod) if pods.phase_of(pod) == "Pending" else _not_ready(view, pod)
+
+
+def first_pod_finding(view: ClusterView, candidates: Iterable[Pod]) -> Finding | None:
+    """Return the finding of the first pod that has one."""
+    return next(filter(None, (diagnose_pod(view, pod) for pod in candidates)), None)
+
+
+def _failed_node(view: ClusterView, name: str) -> Finding | None:
+    node = view.get(kinds.NODES, "", name) if view.may_read(kinds.NODES, "", name) else None
+    is_down = node is not None and ready_condition_status(node) != "True"
+    return diagnose_node(view, node) if node and is_down else None
+
+
+def _unscheduled(view: ClusterView, pod: Pod) -> Finding | None:
+    subject = Subject.of(kinds.PODS, pod)
+    condition = find_condition(pod.get("status", {}).get("conditions"), "PodScheduled")
+    if condition.get("reason") == "SchedulingGated":
+        return None
+    if condition.get("status") != "False":
+        message = f"is ignored by the scheduler {pod['spec'].get('schedulerName')}"
+        step = "start that scheduler, or remove `schedulerName`"
+        return None if view.is_new(pod) else Finding(subject, "NotScheduled", message, step)
+    detail = condition.get("message", "").partition(" preemption:")[0].rstrip(".")
+    steps = (step for phrase, step in _SCHEDULING_STEPS.items() if phrase in detail)
+    step = next(steps, "check the nodes with `decube get nodes`")
+    since = condition.get("lastTransitionTime") or ""
+    finding = Finding(subject, "Unschedulable", f"cannot be scheduled: {detail}", step, since=since)
+    if "volume" not in detail.lower():
+        return finding
+    finding = finding.because(lambda: next(_claim_findings(view, pod), None))
+    are_claims_healthy = not finding.cause and not finding.stopped
+    is_provisioning = "unbound" in detail and are_claims_healthy and view.is_new(pod)
+    return None if is_provisioning else finding
+
+
+def _claim_findings(view: ClusterView, pod: Pod) -> Iterator[Finding]:
+    for volume in pod["spec"].get("volumes", ()):
+        if name := pods.pvc_name_of_pod_volume(pod, volume):
+            claim = view.get(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
+            if claim is None:
+                yield missing(Subject(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name))
+            elif finding := diagnose_claim(view, claim):
+                yield finding
+
+
+def _failed_container(view: ClusterView, pod: Pod, status: ContainerStatus) -> Finding | None:
+    subject, state = Subject.of(kinds.PODS, pod), status.get("state", {})
+    is_init = status in pod["status"].get("initContainerStatuses", ())
+    container = f"{'init ' * is_init}container {status['name']}"
+    waiting = state.get("waiting", {})
+    reason, detail = waiting.get("reason", ""), waiting.get("message", "")
+    if "Image" in reason:
+        message = f"cannot pull the image {status.get('image')}: {detail}"
+        step = "correct the image's name and tag, or add `imagePullSecrets`"
+        return Finding(subject, "ImagePullFailed", message, step)
+    if reason not in (*_STARTING, "CrashLoopBackOff"):
+        message = f"cannot start its {container}: {detail}"
+        finding = Finding(subject, reason, message, "correct the pod's spec, or what it refers to")
+        return finding.because(lambda: _missing_reference(view, pod, detail))
+    is_looping = reason == "CrashLoopBackOff"
+    ended = (status.get("lastState", {}) if is_looping else state).get("terminated")
+    if not ended or not (is_looping or ended["exitCode"]):
+        return None
+    if ended.get("reason") == "OOMKilled":
+        message = f"ran out of memory in its {container}"
+        return Finding(subject, "OOMKilled", message, "raise `resources.limits.memory`")
+    step = f"read `decube logs {subject} -c {status['name']}{' --previous' * is_looping}`"
+    message = f"fails: its {container} exits with code {ended['exitCode']}"
+    probe = view.last_warning(pod, "Unhealthy")
+    if probe.startswith(("Liveness", "Startup")):
+        return Finding(subject, "ProbeFailed", f"is restarted: {probe}", f"check the probe; {step}")
+    if said := ended.get("message", "").strip():
+        message += f": {said}"
+    return Finding(subject, reason or "ContainerFailed", message, step)
+
+
+def _missing_reference(view: ClusterView, pod: Pod, error: str) -> Finding | None:
+    """Find the Secret or ConfigMap that an agent's error names, if it is still missing."""
+    referable = {kind.resource: kind for kind in (kinds.SECRETS, kinds.CONFIG_MAPS)}
+    for resource, namespace, name in sorted(pods.objects_referenced_by_pod(pod)):
+        kind = referable.get(resource)
+        if kind and f'"{name}"' in error and view.get(kind, namespace, name) is None:
+            return missing(Subject(kind, namespace, name))
+    return None
+
+
+def _not_started(view: ClusterView, pod: Pod) -> Finding | None:
+    subject = Subject.of(kinds.PODS, pod)
+    step = f"run `decube describe {subject}`"
+    error = view.last_warning(pod, "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")
+    finding = Finding(subject, "NotStarted", f"has not started{error and ': '}{error}", step)
+    finding = finding.because(lambda: _missing_reference(view, pod, error))
+    return finding if finding.cause or not view.is_new(pod) else None
+
+
+def _not_ready(view: ClusterView, pod: Pod) -> Finding | None:
+    subject, ready = Subject.of(kinds.PODS, pod), pods.ready_condition(pod)
+    since = ready.get("lastTransitionTime") or ""
+    if view.age_s(since) < STARTUP_S + _probe_delay_s(pod):
+        return None
+    probe = view.last_warning(pod, "Unhealthy")
+    message = f"is not ready: {probe or ready.get('message', 'its node reports no reason')}"
+    step = f"check its probes, and read `decube logs {subject}`"
+    return Finding(subject, "ProbeFailed" if probe else "NotReady", message, step, since=since)
+
+
+def _probe_delay_s(pod: Pod) -> int:
+    """Return how long the probes of a pod allow it to start."""
+    delays = [0]
+    for container in pod["spec"]["containers"]:
+        startup = container.get("startupProbe", {})
+        delays.append(startup.get("failureThreshold", 0) * startup.get("periodSeconds", 0))
+        delays.append(container.get("readinessProbe", {}).get("initialDelaySeconds", 0))
+    return max(delays)

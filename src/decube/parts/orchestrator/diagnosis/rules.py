@@ -1,0 +1,147 @@
+"""Selects the rule for an object, and has the rules that only read conditions and metadata."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.parts.orchestrator.diagnosis import cluster, pods, services, workloads
+from decube.parts.orchestrator.diagnosis.findings import Finding, Subject
+from decube.parts.orchestrator.diagnosis.view import STARTUP_S
+from decube.parts.orchestrator.model import kinds
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.metadata import is_terminating
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator, Mapping
+
+    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.model import api
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+
+_FAILING_CONDITIONS: Final = (
+    ("Ready", "False"),
+    ("Available", "False"),
+    ("Healthy", "False"),
+    ("Synced", "False"),
+    ("Degraded", "True"),
+    ("Failed", "True"),
+    ("Stalled", "True"),
+)
+"""The conventions of operators for their custom resources."""
+_OWNED_KINDS: Final[tuple[ResourceKind, ...]] = (
+    kinds.DEPLOYMENTS,
+    kinds.STATEFUL_SETS,
+    kinds.DAEMON_SETS,
+    kinds.JOBS,
+    kinds.PODS,
+    kinds.PERSISTENT_VOLUME_CLAIMS,
+)
+
+
+def diagnose(view: ClusterView, kind: ResourceKind, obj: Object) -> Finding | None:
+    """Return what is wrong with an object, None if nothing is. Raises `NotVisible`."""
+    if is_terminating(obj):
+        return _stuck_in_deletion(view, Subject.of(kind, obj), obj)
+    if kind.custom is not None:
+        return _diagnose_custom_resource(view, Subject.of(kind, obj), obj)
+    rule = RULES.get(kind)
+    return rule(view, obj) if rule else None
+
+
+def _stuck_in_deletion(view: ClusterView, subject: Subject, obj: Object) -> Finding | None:
+    since = obj["metadata"]["deletionTimestamp"]  # It includes the grace period.
+    if view.age_s(since) < STARTUP_S:
+        return None
+    if finalizers := obj["metadata"].get("finalizers"):
+        detail = f"it has the finalizers {', '.join(finalizers)}"
+        patch = """'{"metadata":{"finalizers":null}}'"""
+        step = (
+            "repair the controller of the finalizer; if it is gone for good, run "
+            f"`kubectl patch {subject} --type merge -p {patch}`"
+        )
+        if any(name.endswith("-protection") for name in finalizers):
+            step = "delete the pods or claims that still use it"
+    elif subject.kind is kinds.NAMESPACES:
+        conditions = obj["status"].get("conditions", ())
+        detail = "; ".join(each["message"] for each in conditions if each["status"] == "True")
+        step = "run `decube why` for the remaining objects"
+    elif subject.kind is kinds.PODS:
+        node = obj["spec"].get("nodeName")
+        detail, step = f"the node {node} has not stopped it", f"run `decube why node/{node}`"
+    else:
+        return None
+    return Finding(
+        subject, "Terminating", f"is stuck in deletion: {detail}", step, "warning", since
+    )
+
+
+def _diagnose_custom_resource(view: ClusterView, subject: Subject, obj: Object) -> Finding | None:
+    def failing_dependent() -> Finding | None:
+        owned = ((kind, each) for kind in _OWNED_KINDS for each in view.owned(kind, obj))
+        return next(filter(None, (diagnose(view, *each) for each in owned)), None)
+
+    failing = next(_failing_conditions(obj), None)
+    if failing is None:
+        finding = Finding(subject, "DependentFailing", "owns a failing object")
+        finding = finding.because(failing_dependent)
+        return finding if finding.cause else None
+    message = f"has {failing['type']}={failing['status']}: {failing.get('message', 'no message')}"
+    reason = str(failing.get("reason") or failing["type"])
+    finding = Finding(subject, reason, message, "read the log of its operator")
+    finding = finding.because(failing_dependent)
+    return finding if finding.cause or not view.is_new(obj) else None
+
+
+def _failing_conditions(obj: Object) -> Iterator[Object]:
+    """Yield them without trusting the shape of `status`, which a CRD may leave open."""
+    match obj:
+        case {"status": {"conditions": list(conditions)}}:
+            for each in conditions:
+                is_object = isinstance(each, dict)
+                if is_object and (each.get("type"), each.get("status")) in _FAILING_CONDITIONS:
+                    yield each
+
+
+def _diagnose_autoscaler(view: ClusterView, scaler: api.HorizontalPodAutoscaler) -> Finding | None:
+    subject = Subject.of(kinds.HORIZONTAL_POD_AUTOSCALERS, scaler)
+    for condition_type, step in (
+        ("AbleToScale", "correct its `scaleTargetRef`"),
+        ("ScalingActive", "give the pods requests, and check the source of its metrics"),
+    ):
+        condition = find_condition(scaler.get("status", {}).get("conditions"), condition_type)
+        reason, since = condition.get("reason", ""), condition.get("lastTransitionTime") or ""
+        is_failing = condition.get("status") == "False" and reason != "ScalingDisabled"
+        if is_failing and view.age_s(since) >= STARTUP_S:
+            message = f"cannot scale: {condition.get('message')}"
+            return Finding(subject, reason, message, step, "warning", since)
+    return None
+
+
+def _diagnose_budget(view: ClusterView, budget: api.PodDisruptionBudget) -> Finding | None:
+    """Find a budget that blocks drains for good. Failing pods are their workload's problem."""
+    status = budget.get("status", {})
+    if not 0 < status.get("expectedPods", 0) <= status.get("desiredHealthy", 0):
+        return None
+    subject = Subject.of(kinds.POD_DISRUPTION_BUDGETS, budget)
+    message, step = "allows no eviction, so drains cannot finish", "relax it, or add a replica"
+    finding = Finding(subject, "NoDisruptionAllowed", message, step, "warning")
+    return None if view.is_new(budget) else finding
+
+
+RULES: Final[Mapping[ResourceKind, Callable[[ClusterView, Any], Finding | None]]] = {
+    kinds.NODES: cluster.diagnose_node,
+    kinds.API_SERVICES: services.diagnose_api_service,
+    kinds.DEPLOYMENTS: workloads.diagnose_deployment,
+    kinds.STATEFUL_SETS: workloads.diagnose_stateful_set,
+    kinds.DAEMON_SETS: workloads.diagnose_daemon_set,
+    kinds.CRON_JOBS: workloads.diagnose_cron_job,
+    kinds.REPLICA_SETS: workloads.diagnose_replica_set,
+    kinds.JOBS: workloads.diagnose_job,
+    kinds.PODS: pods.diagnose_pod,
+    kinds.SERVICES: services.diagnose_service,
+    services.INGRESSES: services.diagnose_ingress,
+    kinds.PERSISTENT_VOLUME_CLAIMS: cluster.diagnose_claim,
+    kinds.HORIZONTAL_POD_AUTOSCALERS: _diagnose_autoscaler,
+    kinds.POD_DISRUPTION_BUDGETS: _diagnose_budget,
+}

@@ -1,0 +1,121 @@
+"""Rules for Services, and for the Ingresses and APIServices that send requests to them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.diagnosis import workloads
+from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
+from decube.parts.orchestrator.diagnosis.pods import first_pod_finding
+from decube.parts.orchestrator.model import kinds, pods
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.label_selectors import format_label_selector
+from decube.parts.orchestrator.model.metadata import namespace_of
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.model import api
+
+INGRESSES: Final = kinds.built_in_kind("networking.k8s.io/v1", "Ingress")
+
+
+def diagnose_service(view: ClusterView, service: api.Service) -> Finding | None:
+    """Find a Service whose selector or target port reaches no ready pod."""
+    subject, spec = Subject.of(kinds.SERVICES, service), service["spec"]
+    if not (selector := spec.get("selector")) or spec.get("type") == "ExternalName":
+        return None
+    unready = []
+    for pod in filter(pods.is_active, view.selected(kinds.PODS, subject.namespace, selector)):
+        if pods.is_ready(pod) or spec.get("publishNotReadyAddresses"):
+            return _wrong_target_port(service, pod)
+        unready.append(pod)
+    finding = Finding(subject, "NoEndpoints", "has no endpoints")
+    if unready:
+        finding = finding.because(lambda: first_pod_finding(view, unready))
+        return finding if finding.cause else None
+    if owners := list(_findings_of_selected_workloads(view, subject.namespace, selector)):
+        finding = finding.because(lambda: next(filter(None, owners), None))
+        return finding if finding.cause else None  # They are starting, or scaled to zero.
+    message = f"has no endpoints: no pod has the labels {format_label_selector(selector)}"
+    step = f"compare its selector with `decube get pods -n {subject.namespace} --show-labels`"
+    return Finding(subject, "NoMatchingPods", message, step)
+
+
+def _findings_of_selected_workloads(
+    view: ClusterView, namespace: str, selector: dict[str, str]
+) -> Iterator[Finding | None]:
+    """Yield the result of each workload whose pods the selector would match."""
+
+    def is_selected(template: api.PodTemplateSpec) -> bool:
+        return selector.items() <= template.get("metadata", {}).get("labels", {}).items()
+
+    if view.may_read(kinds.DEPLOYMENTS, namespace, ""):
+        for deployment in view.all(kinds.DEPLOYMENTS, namespace):
+            if is_selected(deployment["spec"]["template"]):
+                yield workloads.diagnose_deployment(view, deployment)
+    if view.may_read(kinds.STATEFUL_SETS, namespace, ""):
+        for stateful_set in view.all(kinds.STATEFUL_SETS, namespace):
+            if is_selected(stateful_set["spec"]["template"]):
+                yield workloads.diagnose_stateful_set(view, stateful_set)
+
+
+def _wrong_target_port(service: api.Service, pod: api.Pod) -> Finding | None:
+    """Compare with the declared ports. A number may be open undeclared, so that is a warning."""
+    containers = pods.init_and_regular_containers(pod["spec"])
+    ports = [port for container in containers for port in container.get("ports", ())]
+    declared = {value for port in ports for value in (port["containerPort"], port.get("name"))}
+    targets = [port.get("targetPort", port["port"]) for port in service["spec"].get("ports", ())]
+    unknown = [target for target in targets if target not in declared]
+    names = [target for target in unknown if isinstance(target, str)]
+    if not names and not (ports and unknown and unknown == targets):
+        return None
+    offered = ", ".join(str(port.get("name", port["containerPort"])) for port in ports) or "none"
+    return Finding(
+        Subject.of(kinds.SERVICES, service),
+        "WrongTargetPort",
+        f"targets the port {(names or unknown)[0]}, but its pods declare {offered}",
+        "correct its `targetPort`, or declare that port in the container",
+        "error" if names else "warning",
+    )
+
+
+def diagnose_ingress(view: ClusterView, ingress: api.Ingress) -> Finding | None:
+    """Find an Ingress with a backend that is missing, lacks the port or has no endpoints."""
+    subject, spec = Subject.of(INGRESSES, ingress), ingress["spec"]
+    paths = (
+        path for rule in spec.get("rules", ()) for path in rule.get("http", {}).get("paths", ())
+    )
+    for backend in (spec.get("defaultBackend", {}), *(path["backend"] for path in paths)):
+        if target := backend.get("service"):
+            port = target["port"].get("name") or target["port"].get("number", 0)
+            if cause := _failing_backend(view, namespace_of(ingress), target["name"], port):
+                return Finding(subject, "BackendUnavailable", "has a failing backend", cause=cause)
+    return None
+
+
+def diagnose_api_service(view: ClusterView, api_service: api.APIService) -> Finding | None:
+    """Find an APIService that is not available."""
+    available = find_condition(api_service.get("status", {}).get("conditions"), "Available")
+    if available.get("status") != "False":
+        return None
+    subject, target = Subject.of(kinds.API_SERVICES, api_service), api_service["spec"]["service"]
+    message = f"is not available: {available.get('message')}"
+    step = f"repair its server, or run `decube delete {subject}`"
+    return Finding(subject, available.get("reason", "Unavailable"), message, step).because(
+        lambda: _failing_backend(view, target["namespace"], target["name"], target.get("port", 443))
+    )
+
+
+def _failing_backend(
+    view: ClusterView, namespace: str, name: str, port: int | str
+) -> Finding | None:
+    subject = Subject(kinds.SERVICES, namespace, name)
+    service = view.get(kinds.SERVICES, namespace, name)
+    if service is None:
+        return missing(subject)
+    ports = service["spec"].get("ports", ())
+    if ports and all(port not in (each["port"], each.get("name")) for each in ports):
+        return Finding(subject, "NoSuchPort", f"has no port {port}", "correct the backend's port")
+    return diagnose_service(view, service)

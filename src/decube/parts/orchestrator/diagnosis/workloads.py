@@ -1,0 +1,164 @@
+"""Rules for the owners of pods. One failing pod stands for its replicas."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Final
+
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
+from decube.parts.orchestrator.diagnosis.pods import first_pod_finding
+from decube.parts.orchestrator.diagnosis.view import STARTUP_S
+from decube.parts.orchestrator.model import kinds
+from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
+from decube.parts.orchestrator.model.pods import is_active
+from decube.parts.orchestrator.registry.strategies.batch.schedules import CronJobSchedule
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.model import api
+    from decube.parts.orchestrator.model.metadata import AnyObject
+
+_REJECTION_STEPS: Final = {
+    "quota": "lower the requests, or raise the quota; see `decube describe quota -n {namespace}`",
+    "failed calling webhook": "repair the webhook's server, or delete its configuration",
+    "denied": "change the pod template as the message asks",
+    "PodSecurity": "change the template's securityContext, or the level of the namespace",
+}
+_MISSING_ACCOUNT: Final = re.compile(r'serviceaccount "([a-z0-9.-]+)" not found')
+
+
+def diagnose_deployment(view: ClusterView, deployment: api.Deployment) -> Finding | None:
+    """Find a Deployment that lacks pods, or whose rollout fails while the old pods still serve."""
+    subject, status = Subject.of(kinds.DEPLOYMENTS, deployment), deployment.get("status", {})
+    desired, ready = deployment["spec"].get("replicas", 1), status.get("readyReplicas", 0)
+    if ready >= desired and status.get("updatedReplicas", 0) == status.get("replicas", 0):
+        return None
+
+    def failing_replica_set() -> Finding | None:
+        owned = view.owned(kinds.REPLICA_SETS, deployment)
+        return next(filter(None, (diagnose_replica_set(view, each) for each in owned)), None)
+
+    finding = _unavailable(subject, ready, desired).because(failing_replica_set)
+    if ready and status.get("updatedReplicas", 0) < status.get("replicas", 0):
+        step = f"roll back with `decube rollout undo {subject}`"
+        finding = replace(finding, reason="RolloutStuck", message="cannot roll out", next_step=step)
+    progress = find_condition(status.get("conditions"), "Progressing")
+    if progress.get("reason") == "ReplicaSetCreateError":
+        return _rejected(subject, progress.get("message", ""))
+    is_overdue = progress.get("status") == "False" or (finding.stopped and ready < desired)
+    return finding if finding.cause or is_overdue else None
+
+
+def diagnose_replica_set(view: ClusterView, replica_set: api.ReplicaSet) -> Finding | None:
+    """Find a ReplicaSet whose pods are rejected or fail."""
+    subject, status = Subject.of(kinds.REPLICA_SETS, replica_set), replica_set.get("status", {})
+    failure = find_condition(status.get("conditions"), "ReplicaFailure")
+    if failure.get("status") == "True":
+        return _rejected(subject, failure.get("message", ""))
+    desired = replica_set["spec"].get("replicas", 1)
+    return _failing_pods(view, subject, replica_set, status.get("readyReplicas", 0), desired)
+
+
+def diagnose_stateful_set(view: ClusterView, stateful_set: api.StatefulSet) -> Finding | None:
+    """Find a StatefulSet whose pods or claims are rejected, or whose pods fail."""
+    subject = Subject.of(kinds.STATEFUL_SETS, stateful_set)
+    ready = stateful_set["status"].get("readyReplicas", 0)
+    desired = stateful_set["spec"].get("replicas", 1)
+    return _failing_pods(view, subject, stateful_set, ready, desired) or (
+        _last_rejection(view, subject, stateful_set)
+        if stateful_set["status"].get("replicas", 0) < desired
+        else None
+    )
+
+
+def diagnose_daemon_set(view: ClusterView, daemon_set: api.DaemonSet) -> Finding | None:
+    """Find a DaemonSet whose pods are rejected or fail."""
+    subject, status = Subject.of(kinds.DAEMON_SETS, daemon_set), daemon_set["status"]
+    ready, desired = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
+    return _failing_pods(view, subject, daemon_set, ready, desired) or (
+        _last_rejection(view, subject, daemon_set)
+        if status.get("currentNumberScheduled", 0) < desired
+        else None
+    )
+
+
+def diagnose_job(view: ClusterView, job: api.Job) -> Finding | None:
+    """Find a Job that has failed or cannot run. Failed attempts within its limit are normal."""
+    subject, status = Subject.of(kinds.JOBS, job), job.get("status", {})
+    if is_condition_true(status.get("conditions"), "Complete") or job["spec"].get("suspend"):
+        return None
+    failed = find_condition(status.get("conditions"), "Failed")
+    if failed.get("status") == "True":
+        message, step = f"has failed: {failed.get('message')}", f"read `decube logs {subject}`"
+        since = failed.get("lastTransitionTime") or ""
+        finding = Finding(subject, failed.get("reason", "Failed"), message, step, since=since)
+        return finding.because(lambda: first_pod_finding(view, view.owned(kinds.PODS, job)))
+    if not status.get("active"):
+        return _last_rejection(view, subject, job)
+    finding = Finding(subject, "Stuck", "makes no progress").because(
+        lambda: first_pod_finding(view, filter(is_active, view.owned(kinds.PODS, job)))
+    )
+    return finding if finding.cause else None
+
+
+def diagnose_cron_job(view: ClusterView, cron_job: api.CronJob) -> Finding | None:
+    """Find a CronJob whose latest Job fails, or that has missed a scheduled time."""
+    subject, spec = Subject.of(kinds.CRON_JOBS, cron_job), cron_job["spec"]
+    if spec.get("suspend"):
+        return None
+
+    def failing_job() -> Finding | None:
+        jobs = view.owned(kinds.JOBS, cron_job)
+        latest = max(jobs, key=lambda job: job["metadata"]["creationTimestamp"], default=None)
+        return diagnose_job(view, latest) if latest else None
+
+    status = cron_job.get("status", {})
+    last = status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"]
+    missed = CronJobSchedule(spec["schedule"], spec.get("timeZone", "")).most_recent_schedule_time(
+        datetime.fromisoformat(last), view.now - timedelta(seconds=STARTUP_S)
+    )
+    if missed is None:
+        finding = Finding(subject, "JobFailed", "has a failing Job").because(failing_job)
+        return finding if finding.cause else None
+    message = f"has missed its schedule at {rfc3339(missed)}"
+    step = "check `startingDeadlineSeconds`"
+    if status.get("active") and spec.get("concurrencyPolicy") == "Forbid":
+        message, step = f"{message}: its last Job still runs", "wait for that Job, or delete it"
+    elif rejection := view.last_warning(cron_job, "FailedCreate"):
+        message, step = f"{message}: {rejection}", "correct its Job template"
+    return Finding(subject, "MissedSchedule", message, step, "warning").because(failing_job)
+
+
+def _unavailable(subject: Subject, ready: int, desired: int) -> Finding:
+    message = f"has {ready} of {desired} pods ready"
+    return Finding(subject, "Unavailable", message, severity="warning" if ready else "error")
+
+
+def _failing_pods(
+    view: ClusterView, subject: Subject, owner: AnyObject, ready: int, desired: int
+) -> Finding | None:
+    if ready >= desired:
+        return None
+    finding = _unavailable(subject, ready, desired).because(
+        lambda: first_pod_finding(view, filter(is_active, view.owned(kinds.PODS, owner)))
+    )
+    return finding if finding.cause or (finding.stopped and not view.is_new(owner)) else None
+
+
+def _last_rejection(view: ClusterView, subject: Subject, owner: AnyObject) -> Finding | None:
+    error = view.last_warning(owner, "FailedCreate")
+    return _rejected(subject, error) if error else None
+
+
+def _rejected(subject: Subject, error: str) -> Finding:
+    """Explain an error of admission. It is part of the owner, so whoever reads that may see it."""
+    steps = (step for phrase, step in _REJECTION_STEPS.items() if phrase in error)
+    step = next(steps, "correct the pod template").format(namespace=subject.namespace)
+    cause = None
+    if match := _MISSING_ACCOUNT.search(error):
+        hint = f"run `kubectl create serviceaccount {match[1]} -n {subject.namespace}`"
+        cause = missing(Subject(kinds.SERVICE_ACCOUNTS, subject.namespace, match[1]), hint)
+    return Finding(subject, "FailedCreate", f"cannot create pods: {error}", step, cause=cause)

@@ -1,0 +1,43 @@
+// The chain of causes of an unhealthy object, as `decube why` prints it.
+import { call } from "../core/api.js";
+import { html, useEffect, useState } from "../core/html.js";
+import { pathOf } from "../core/kubernetes.js";
+import { to } from "../core/router.js";
+import { useNow } from "../show/time.js";
+
+// A cause can change while the object does not.
+const REFRESH_MS = 5000;
+
+/** Renders nothing for a healthy object. @param {{kind: any, object: any}} props */
+export function Why({ kind, object: { metadata } }) {
+  const [diagnosis, setDiagnosis] = useState(/** @type {any} */ (null));
+  const now = useNow(REFRESH_MS);
+  const path = pathOf(kind, metadata.namespace, metadata.name).replace("/", "/decube/v1/why/");
+  useEffect(() => {
+    let isStale = false;
+    const show = (result) => isStale || setDiagnosis(result);
+    call(path).then(show, () => show(null));
+    return () => {
+      isStale = true;
+    };
+  }, [path, metadata.resourceVersion, now]);
+  if (!diagnosis?.causes.length) return null;
+  const { causes, next_step: step, stopped } = diagnosis;
+  return html`<section class="note diagnosis ${causes[0].severity}"><h2>Why</h2>
+    <ol>${causes.map((cause, index) => html`<${Cause} key=${index} cause=${cause} isFirst=${!index} />`)}</ol>
+    ${stopped && html`<p class="soft">The search stopped: ${stopped}.</p>`}
+    ${step && html`<p><strong>Next step:</strong> ${withCommands(step)}</p>`}
+  </section>`;
+}
+
+/** @param {{cause: any, isFirst: boolean}} props */
+function Cause({ cause: { kind, group, resource, namespace, name, reason, message }, isFirst }) {
+  const href = to(["kubernetes", group || "core", resource, namespace || "-", name]);
+  const subject = isFirst || reason === "NotFound" ? name : html`<a href=${href}>${name}</a>`;
+  return html`<li>${isFirst ? "" : "because "}${kind} ${subject} ${message}</li>`;
+}
+
+/** Show the text between backticks as code. @param {string} text */
+function withCommands(text) {
+  return text.split("`").map((part, index) => (index % 2 ? html`<code>${part}</code>` : part));
+}
