@@ -550,16 +550,25 @@ def test_a_terminal_shows_the_same_overview(server: Orchestrator) -> None:
     assert code == 130
 
 
-def test_an_edited_object_is_saved_or_rejected(server: Orchestrator, page: Page) -> None:
-    page.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments/default/web?tab=yaml")
-    editor = page.get_by_label("YAML")
-    editor.fill(editor.input_value().replace("replicas: 2", "replicas: many"))
-    page.get_by_role("button", name="Save").click()
-    page.get_by_role("alert").wait_for()
-    editor.fill(editor.input_value().replace("replicas: many", "replicas: 1"))
-    page.get_by_role("button", name="Save").click()
-    page.get_by_role("button", name="Save").and_(page.locator(":disabled")).wait_for()
-    assert server.kubectl("get", "deployment", "web", "-o", "jsonpath={.spec.replicas}") == "1"
+def test_a_change_is_reverted_and_a_deleted_object_restored(
+    server: Orchestrator, page: Page
+) -> None:
+    def confirm(button: str, action: str) -> str:
+        page.get_by_role("button", name=button).first.click()
+        page.get_by_role("dialog").get_by_role("button", name=action).click()
+        page.get_by_role("dialog").wait_for(state="hidden")
+        return server.kubectl("get", "configmap/paint", "-o", "jsonpath={.data.colour}")
+
+    server.kubectl("create", "configmap", "paint", "--from-literal=colour=red")
+    server.kubectl("patch", "configmap/paint", "-p", json.dumps({"data": {"colour": MARKUP}}))
+    page.goto(f"http://{server.rest_address}/#/kubernetes/core/configmaps/default/paint")
+    page.get_by_role("tab", name="History").click()
+    page.get_by_role("listitem").filter(has_text="kubectl-patch").get_by_text(MARKUP).wait_for()
+    assert accessibility_problems(page) == []
+    assert confirm("Revert to before this", "Revert") == "red"
+    server.kubectl("delete", "configmap/paint")
+    page.get_by_text("It was deleted.").wait_for()
+    assert confirm("Restore", "Restore") == "red"
 
 
 def test_secret_values_are_read_only_on_request(server: Orchestrator, page: Page) -> None:
@@ -570,5 +579,5 @@ def test_secret_values_are_read_only_on_request(server: Orchestrator, page: Page
     page.get_by_role("button", name="Show them").wait_for()
     before = len(responses)
     page.get_by_role("button", name="Show them").click()
-    assert "password: aGlkZGVu" in page.get_by_label("YAML").input_value()
+    page.get_by_role("textbox", name="YAML").get_by_text("password: aGlkZGVu").wait_for()
     assert any(url.endswith("/secrets/db") for url in responses[before:])

@@ -213,8 +213,9 @@ export function table(kind, namespace = "", selector = "", fields = "") {
 
 /** One object, kept current by a watch. */
 export class WatchedObject extends Source {
-  /** @type {any} null if it does not exist any more */
+  /** @type {any} null while it does not exist */
   object = null;
+  hasExisted = false;
 
   /**
    * @param {Kind} kind @param {string} namespace @param {string} name
@@ -236,7 +237,7 @@ export class WatchedObject extends Source {
       // The audit log has this request with the name of the object.
       this.#show(await call(pathOf(this.kind, this.namespace, this.name), options));
     } catch (error) {
-      if (!(this.isLoaded && error instanceof Failure && error.status === 404)) throw error;
+      if (!(error instanceof Failure && error.status === 404)) throw error;
       this.#show(null);
     }
     // Not from the revision of the object, which is compacted unless it has just changed.
@@ -259,6 +260,7 @@ export class WatchedObject extends Source {
   /** @param {any} object */
   #show(object) {
     this.object = object;
+    this.hasExisted ||= object !== null;
     this.isLoaded = true;
     this.failure = null;
     this.changed();

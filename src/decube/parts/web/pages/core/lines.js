@@ -1,10 +1,15 @@
-// Streams of JSON lines. Browsers open six connections to a server for all their windows, but hundreds
+// Streams of lines. Browsers open six connections to a server for all their windows, but hundreds
 // of WebSockets, so a stream uses a WebSocket if no proxy prevents it.
 import { base, checkOpen, request } from "./api.js";
 import { headerProtocols } from "./session.js";
 
 /** Whether WebSockets reach the server, null until that is known. A proxy can reject them. */
 let arePassed = /** @type {boolean | null} */ (null);
+
+/** Whether each stream takes one of the browser's six connections. */
+export function areStreamsScarce() {
+  return arePassed === false;
+}
 
 /** @typedef {{accept?: string, signal: AbortSignal}} Options */
 
@@ -61,13 +66,14 @@ async function bodyOf(path, options) {
 }
 
 /**
- * Read a stream of JSON lines, as many together as have arrived. The first batch is empty, and says that
- * the stream is open.
+ * Read a stream of lines, as many together as have arrived. The first batch is empty, and says that the
+ * stream is open. An incomplete last line is dropped.
  * @param {string} path relative to the page
  * @param {Options} options
- * @returns {AsyncGenerator<any[]>}
+ * @param {number} [lengthMax] longer lines lose their end
+ * @returns {AsyncGenerator<string[]>}
  */
-export async function* lines(path, options) {
+export async function* textLines(path, options, lengthMax) {
   const reader = (await bodyOf(path, options)).getReader();
   const decoder = new TextDecoder();
   let rest = "";
@@ -78,12 +84,23 @@ export async function* lines(path, options) {
       const { value } = await reader.read().catch(() => ({ value: undefined }));
       options.signal.throwIfAborted();
       if (!value) return;
-      const parts = (rest + decoder.decode(value, { stream: true })).split("\n");
+      const text = rest + decoder.decode(value, { stream: true });
+      const parts = text.split("\n").map((part) => part.slice(0, lengthMax));
       rest = parts.pop() ?? "";
-      const found = parts.filter(Boolean).map((part) => JSON.parse(part));
-      if (found.length) yield found;
+      if (parts.length) yield parts;
     }
   } finally {
     reader.cancel().catch(() => {});
+  }
+}
+
+/**
+ * Read a stream of JSON lines, in the batches of `textLines`.
+ * @param {string} path @param {Options} options
+ * @returns {AsyncGenerator<any[]>}
+ */
+export async function* lines(path, options) {
+  for await (const batch of textLines(path, options)) {
+    yield batch.filter(Boolean).map((line) => JSON.parse(line));
   }
 }

@@ -87,17 +87,18 @@ export class Source {
   #begin() {
     const running = new AbortController();
     this.running = running;
-    restarts.add(this.#restart);
+    restarts.add(this.restart);
     void this.#run(running.signal);
   }
 
   #end() {
-    restarts.delete(this.#restart);
+    restarts.delete(this.restart);
     this.running?.abort();
     this.running = null;
   }
 
-  #restart = () => {
+  /** Open the stream again at once. */
+  restart = () => {
     this.#end();
     if (this.failure?.status !== 0) this.failure = null;
     if (this.listeners.size) this.#begin();

@@ -2,12 +2,10 @@
 
 import { Failure, request } from "../core/api.js";
 import { html, useEffect, useLayoutEffect, useRef, useState } from "../core/html.js";
+import { LINE_LENGTH_MAX, LINES_MAX } from "../core/logs.js";
 import { Problem } from "./basics.js";
 import { visible } from "./text.js";
 
-const LINES_MAX = 5_000;
-/** Progress bars write one line without an end. */
-const LINE_LENGTH_MAX = 16_384;
 const DRAW_MS = 100;
 const ESCAPE = "\u001b";
 const COLOURS = new RegExp(`${ESCAPE}\\[[0-9;]*[mK]`, "g");
@@ -23,9 +21,6 @@ export function Log({ path, name }) {
   const [failure, setFailure] = useState(/** @type {any} */ (null));
   const [isOpen, setIsOpen] = useState(true);
   const [attempt, setAttempt] = useState(0);
-  const [search, setSearch] = useState("");
-  const box = useRef(/** @type {HTMLPreElement | null} */ (null));
-  const isAtEnd = useRef(true);
 
   useEffect(() => {
     const running = new AbortController();
@@ -62,6 +57,19 @@ export function Log({ path, name }) {
       clearInterval(timer);
     };
   }, [path, attempt]);
+  const status = html`<span class="soft">${isOpen ? "live" : !failure && "complete"}</span>
+    ${!isOpen && html`<button onClick=${() => setAttempt(attempt + 1)}>Read again</button>`}`;
+  return html`<${LogLines} name=${name} lines=${lines} tools=${status} failure=${failure} />`;
+}
+
+/**
+ * Lines with a search. They scroll with their end, unless the user has scrolled up.
+ * @param {{name: string, lines: string[], tools: any, failure?: any}} props
+ */
+export function LogLines({ name, lines, tools, failure }) {
+  const [search, setSearch] = useState("");
+  const box = useRef(/** @type {HTMLPreElement | null} */ (null));
+  const isAtEnd = useRef(true);
   useLayoutEffect(() => {
     if (box.current && isAtEnd.current) box.current.scrollTop = box.current.scrollHeight;
   }, [lines, search]);
@@ -76,9 +84,8 @@ export function Log({ path, name }) {
     <div class="filters">
       <input type="search" id="search" placeholder="Search  /" aria-label="Search the log" value=${search}
         onInput=${(event) => setSearch(event.target.value)} />
-      <span class="soft">${isOpen ? "live" : !failure && "complete"}
-        ${isCut && `, the last ${LINES_MAX} lines`}</span>
-      ${!isOpen && html`<button onClick=${() => setAttempt(attempt + 1)}>Read again</button>`}
+      ${tools}
+      ${isCut && html`<span class="soft">the last ${LINES_MAX} lines</span>`}
     </div>
     ${failure && html`<${Problem} failure=${failure} />`}
     <pre class="log" hidden=${failure && lines.join("") === ""} ref=${box} onScroll=${scrolled} tabindex="0" role="log"

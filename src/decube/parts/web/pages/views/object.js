@@ -1,17 +1,18 @@
-// One object: its state, related objects, its events, and its YAML.
-import { request } from "../core/api.js";
-import { html, useEffect, useMemo, useState } from "../core/html.js";
+// One object: its actions, and tabs with its state, its YAML, its history and its logs.
+import { html, useMemo, useState } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
-import { pathOf, WatchedObject } from "../core/kubernetes.js";
+import { WatchedObject } from "../core/kubernetes.js";
 import { setQuery, to } from "../core/router.js";
 import { useSource } from "../core/source.js";
-import { toYaml } from "../core/yaml.js";
-import { Heading, Problem, Waiting } from "../show/basics.js";
+import { Heading, Waiting } from "../show/basics.js";
+import { Actions } from "./actions.js";
+import { Editor } from "./editor.js";
 import { History } from "./history.js";
 import { plural } from "./objects.js";
 import { PodLog } from "./pod_log.js";
 import { Summary } from "./summary.js";
 import { Terminal } from "./terminal.js";
+import { hasPods, WorkloadLog } from "./workload_log.js";
 
 /** @param {{path: string[], query: URLSearchParams}} props */
 export function ObjectPage({ path: [group, resource, place, name], query }) {
@@ -27,82 +28,59 @@ export function ObjectPage({ path: [group, resource, place, name], query }) {
 
 /** @typedef {import("../core/kubernetes.js").Kind} Kind */
 
-const TABS = { "": "Summary", yaml: "YAML", history: "History", log: "Log", terminal: "Terminal" };
+/**
+ * Return the title and the view of each tab, by its name in the address.
+ * @param {Kind} kind @returns {Map<string, [string, any]>}
+ */
+function tabsOf(kind) {
+  const tabs = new Map();
+  tabs.set("", ["Summary", Summary]).set("yaml", ["YAML", Editor]);
+  tabs.set("history", ["History", History]);
+  if (hasPods(kind)) tabs.set("log", ["Log", WorkloadLog]);
+  if (kind.resource === "pods" && !kind.group) {
+    tabs.set("log", ["Log", ({ object }) => html`<${PodLog} pod=${object} />`]);
+    tabs.set("terminal", ["Terminal", ({ object }) => html`<${Terminal} pod=${object} />`]);
+  }
+  return tabs;
+}
 
 /** @param {{kind: Kind, namespace: string, name: string, tab: string}} props */
-function Known({ kind, namespace, name, tab }) {
+function Known({ kind, namespace, name, tab: requested }) {
   // The values of a Secret are read, and the audit log says so, only when a user asks for them.
   const [isWhole, setIsWhole] = useState(kind.group !== "" || kind.resource !== "secrets");
   const source = useSource(
     useMemo(() => new WatchedObject(kind, namespace, name, isWhole), [isWhole]),
   );
+  const tabs = useMemo(() => tabsOf(kind), []);
+  const tab = tabs.has(requested) ? requested : "";
   const { object } = source;
-  const isPod = kind.resource === "pods" && !kind.group;
-  const place = ["kubernetes", kind.group || "core"];
-  const tabs = ["", "yaml", "history", ...(isPod ? ["log", "terminal"] : [])];
+  const content = () => {
+    const [, View] = tabs.get(tab) ?? [];
+    if (tab === "history") {
+      return html`<${View} kind=${kind} object=${object ?? { metadata: { namespace, name } }} />`;
+    }
+    if (!object) return null;
+    if (tab === "yaml" && !isWhole) return html`<${Hidden} onShow=${() => setIsWhole(true)} />`;
+    return html`<${View} kind=${kind} object=${object} />`;
+  };
+  const list = to(["kubernetes", kind.group || "core", kind.resource], { namespace });
   return html`
-    <nav class="path"><a href=${to([...place, kind.resource], { namespace })}>${plural(kind)}</a>
-      ${namespace && html` in ${namespace}`}</nav>
-    <${Heading} title=${name} />
+    <nav class="path"><a href=${list}>${plural(kind)}</a>${namespace && ` in ${namespace}`}</nav>
+    <${Heading} title=${name}>${object && html`<${Actions} kind=${kind} object=${object} />`}<//>
     <${Waiting} source=${source}>
-      <div class="tabs" role="tablist">${tabs.map(
-        (tabName) => html`
+      <div class="tabs" role="tablist">${[...tabs].map(
+        ([tabName, [title]]) => html`
         <button key=${tabName} role="tab" aria-selected=${tabName === tab}
-          onClick=${() => setQuery({ tab: tabName })}>${TABS[tabName]}</button>`,
+          onClick=${() => setQuery({ tab: tabName })}>${title}</button>`,
       )}</div>
-      ${!object && html`<div class="note">It was deleted.</div>`}
-      ${object && tab === "" && html`<${Summary} kind=${kind} object=${object} />`}
-      ${object && tab === "yaml" && isWhole && html`<${Yaml} kind=${kind} object=${object} />`}
-      ${
-        object &&
-        tab === "yaml" &&
-        !isWhole &&
-        html`<div class="note">
-          <p>This object has secret values. The audit log notes who reads them.</p>
-          <button onClick=${() => setIsWhole(true)}>Show them</button></div>`
-      }
-      ${tab === "history" && html`<${History} kind=${kind} object=${object ?? { metadata: { namespace, name } }} />`}
-      ${object && tab === "log" && html`<${PodLog} pod=${object} />`}
-      ${object && tab === "terminal" && html`<${Terminal} pod=${object} />`}
+      ${!object && html`<div class="note">${source.hasExisted ? "It was deleted." : "It does not exist."}</div>`}
+      ${content()}
     <//>`;
 }
 
-/** Order the top-level fields, the most useful first. @param {any} object */
-function inUsualOrder({ apiVersion, kind, metadata, spec, status, ...rest }) {
-  const { name, namespace, labels, annotations, managedFields, ...others } = metadata;
-  const first = { name, namespace, labels, annotations };
-  return { apiVersion, kind, metadata: { ...first, ...others }, spec, ...rest, status };
-}
-
-/** @param {{kind: Kind, object: any}} props */
-function Yaml({ kind, object }) {
-  const current = toYaml(inUsualOrder(object)).trimStart();
-  const [text, setText] = useState(current);
-  const [edited, setEdited] = useState(false);
-  const [result, setResult] = useState(/** @type {any} */ (null));
-  useEffect(() => {
-    if (!edited) setText(current);
-  }, [current, edited]);
-  const save = async () => {
-    try {
-      const path = pathOf(kind, object.metadata.namespace, object.metadata.name);
-      await request(path, { method: "PUT", body: text, type: "application/yaml" });
-      setEdited(false);
-      setResult(null);
-    } catch (error) {
-      setResult(error);
-    }
-  };
-  return html`
-    <textarea class="code" spellcheck="false" aria-label="YAML" value=${text} rows="30"
-      onInput=${(event) => {
-        setText(event.target.value);
-        setEdited(true);
-      }}></textarea>
-    ${result && html`<${Problem} failure=${result} />`}
-    <p><button class="primary" disabled=${!edited} onClick=${save}>Save</button>
-      ${" "}<button disabled=${!edited} onClick=${() => {
-        setEdited(false);
-        setResult(null);
-      }}>Discard</button></p>`;
+/** @param {{onShow: () => void}} props */
+function Hidden({ onShow }) {
+  return html`<div class="note">
+    <p>This object has secret values. The audit log notes who reads them.</p>
+    <button onClick=${onShow}>Show them</button></div>`;
 }
