@@ -318,7 +318,7 @@ def test_a_deployment_has_the_reasons_of_its_unhealthy_pods(
     patch = {"spec": {"replicas": 2, "template": template}}
     server.kubectl("patch", "deployment", "broken", "-p", json.dumps(patch))
     page.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments/default/broken")
-    page.locator(".attention").get_by_text("ended with exit code 1").first.wait_for()
+    page.locator(".diagnosis").get_by_text("code 1").first.wait_for()
     page.goto(f"http://{server.rest_address}/#/none")
     server.kubectl("delete", "deployment", "broken", "--cascade=foreground")
     # The tab remembers these pods, so the next test's overview would ask for them and get a 404.

@@ -1,4 +1,4 @@
-// One object: its actions, and tabs with its state, its YAML, its history and its logs.
+// One object: its actions, why it is unhealthy, and tabs with its state, its YAML, its history and its logs.
 import { html, useMemo, useState } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
 import { WatchedObject } from "../core/kubernetes.js";
@@ -12,6 +12,7 @@ import { plural } from "./objects.js";
 import { PodLog } from "./pod_log.js";
 import { Summary } from "./summary.js";
 import { Terminal } from "./terminal.js";
+import { Why } from "./why.js";
 import { hasPods, WorkloadLog } from "./workload_log.js";
 
 /** @param {{path: string[], query: URLSearchParams}} props */
@@ -74,6 +75,7 @@ function Known({ kind, namespace, name, tab: requested }) {
           onClick=${() => setQuery({ tab: tabName })}>${title}</button>`,
       )}</div>
       ${!object && html`<div class="note">${source.hasExisted ? "It was deleted." : "It does not exist."}</div>`}
+      ${object && html`<${Why} kind=${kind} object=${object} />`}
       ${content()}
     <//>`;
 }

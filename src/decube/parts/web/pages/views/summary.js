@@ -1,14 +1,12 @@
-// The summary of an object: its problems, its state, related objects, and its events.
+// The summary of an object: its state, related objects, and its events.
 import { html } from "../core/html.js";
 import { PODS, table } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
 import { useSource } from "../core/source.js";
 import { DescriptionList, Pairs, State, Waiting } from "../show/basics.js";
 import { Age } from "../show/time.js";
-import { AttentionOfPods } from "./attention.js";
 import { Events } from "./events.js";
 import { ObjectTable } from "./objects.js";
-import { reasonsOf } from "./pod_health.js";
 import { Related } from "./related.js";
 import { Node } from "./summaries/node.js";
 import { PrinterColumns } from "./summaries/printer_columns.js";
@@ -41,11 +39,11 @@ const ESSENTIALS = {
 export function Summary({ kind: type, object }) {
   const Essentials = ESSENTIALS[`${type.group}/${type.resource}`] ?? PrinterColumns;
   const { metadata, status = {}, spec = {}, kind } = object;
-  const hasTrouble = kind === "Pod" && reasonsOf(object).length > 0;
+  // The phase of a pod that fails again and again is Running.
+  const hasTrouble =
+    status.phase === "Running" && status.containerStatuses?.some((one) => !one.ready);
   const isReady = (status.readyReplicas ?? 0) >= spec.replicas;
   return html`
-    ${kind === "Pod" && html`<${Reasons} pod=${object} />`}
-    ${kind === "Deployment" && html`<${AttentionOfPods} object=${object} />`}
     <${DescriptionList} entries=${[
       ["Created", html`<${Age} of=${metadata.creationTimestamp} /> ago`],
       [
@@ -72,15 +70,6 @@ export function Summary({ kind: type, object }) {
     ${status.conditions?.length > 0 && html`<${Conditions} all=${status.conditions} />`}
     ${kind === "Node" && html`<${PodsOfNode} name=${metadata.name} />`}
     <h2>Events</h2><${Events} object=${object} />`;
-}
-
-/** Why a pod is unhealthy. @param {{pod: any}} props */
-function Reasons({ pod }) {
-  const reasons = reasonsOf(pod);
-  return (
-    reasons.length > 0 &&
-    html`<div class="problem">${reasons.map((reason) => html`<p key=${reason}>${reason}</p>`)}</div>`
-  );
 }
 
 /** @param {{all: any[]}} props */
