@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.doctor.checks import backups, certificates, cluster, machine, network, secret
+from decube.doctor.checks import backups, certificates, cluster, machine, network, problems, secret
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -19,6 +19,7 @@ CHECKS: Final = (
     *secret.CHECKS,
     *backups.CHECKS,
     *cluster.CHECKS,
+    *problems.CHECKS,
 )
 
 

@@ -34,6 +34,12 @@ class Problem(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     title: str = ""
     source: str = ""
 
+    @property
+    def subject(self) -> str:
+        """The object, like `Deployment shop/web`, or `Run ID (JOB)`."""
+        path = f"{self.namespace}/{self.name}" if self.namespace else self.name
+        return f"{self.kind} {path}" + (f" ({self.title})" if self.title else "")
+
 
 class ProblemList(msgspec.Struct, frozen=True, kw_only=True):
     """The first problems that a user may see, errors before warnings.

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from grpc.aio import ServicerContext
 
     from decube.access.permissions import Permission
-    from decube.serving.problem_source import ProblemSource
+    from decube.serving.problem_source import AnyProblemSource
     from decube.serving.rest.routing import RestRoutes, RestStreams
 
     Call = Callable[[Any], Awaitable[Any]]
@@ -102,7 +102,7 @@ class Part:
         """Return the background tasks, which start when all listeners are open."""
         return ()
 
-    def problem_sources(self) -> Sequence[ProblemSource]:
+    def problem_sources(self) -> Sequence[AnyProblemSource]:
         """Return what this feature contributes to `GET /api/v1/problems`."""
         return ()
 

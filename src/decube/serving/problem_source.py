@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable
+    from collections.abc import Awaitable, Callable, Hashable, Iterable
 
     from decube.access.permissions import Permission
     from decube.access.users import User
@@ -27,3 +27,20 @@ class ProblemSource:
     permission: Permission
     admits: Callable[[User], bool] = lambda _user: True
     interval_s: float = 1.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class PerUserProblemSource:
+    """A source that checks permissions itself, for each object and each cause.
+
+    `find` takes an authenticated user, and one resource like `deployments.apps` or "" for all.
+    Requests with the same arguments share a result, until `policy_version` changes.
+    """
+
+    name: str
+    find: Callable[[User, str], Awaitable[Iterable[Problem]]]
+    policy_version: Callable[[], Hashable]
+    interval_s: float = 1.0
+
+
+AnyProblemSource = ProblemSource | PerUserProblemSource

@@ -123,7 +123,7 @@ def test_each_route_and_call_allows_what_the_table_says(node: NodeProcess, team:
     team.new_entries(node)
     expected: list[tuple[str, bool]] = []
     for method, path, needed in routes():
-        if path == "/api/v1/live":
+        if path in ("/api/v1/live", "/api/v1/problems/watch"):
             continue  # its entry is written at its end, which has no order
         url_path = path.replace("{id}", "x").replace("{namespace}", "default")
         url_path = url_path.replace("{name}", "build" if needed.permission == WORK else "x")

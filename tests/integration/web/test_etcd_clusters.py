@@ -45,7 +45,7 @@ def test_a_cluster_is_shown_once_with_its_members_also_after_a_failure(tmp_path:
                 page.get_by_text("3 of 3 members healthy").wait_for()
                 cluster.followers[0].cut_power()
                 page.get_by_text("2 of 3 members healthy").wait_for()
-                page.get_by_text("degraded").wait_for()
+                page.get_by_text("MemberDown").wait_for()
             assert len(clusters_of(node)) == 2
 
 

@@ -321,9 +321,6 @@ def test_a_deployment_has_the_reasons_of_its_unhealthy_pods(
     page.locator(".diagnosis").get_by_text("code 1").first.wait_for()
     page.goto(f"http://{server.rest_address}/#/none")
     server.kubectl("delete", "deployment", "broken", "--cascade=foreground")
-    # The tab remembers these pods, so the next test's overview would ask for them and get a 404.
-    page.reload()
-    page.get_by_role("button", name="Sign out").wait_for()
 
 
 def test_the_overview_shows_a_schedule_that_missed_its_time(
@@ -480,18 +477,15 @@ def test_a_late_progress_does_not_hide_the_result(page: Page) -> None:
     page.unroute_all()
 
 
-def test_the_filter_finds_pods_that_wait_for_long(server: Orchestrator, own_page: Page) -> None:
-    """It took all of them for new ones, until the page was loaded again."""
-    page = own_page
+def test_the_filter_finds_unhealthy_pods(server: Orchestrator, page: Page) -> None:
     template = {"spec": {"nodeSelector": {"disk": "none"}}}
     flags = ("--image=a", f"--overrides={json.dumps(template)}")
     server.kubectl("run", "stuck", *flags)
     open_view(page, "Pods")
     page.get_by_role("link", name="stuck").wait_for()
-    page.clock.set_fixed_time(SystemClock().now() + timedelta(minutes=5))
     page.get_by_label("only unhealthy").click()
-    page.get_by_role("link", name="stuck").wait_for()
-    assert not page.get_by_role("link", name="web-").count()
+    page.get_by_role("row", name="stuck error Unschedulable").wait_for()
+    page.get_by_role("link", name="web-").first.wait_for(state="detached")
     server.kubectl("delete", "pod", "stuck")
 
 

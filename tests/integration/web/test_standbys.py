@@ -19,7 +19,7 @@ async def test_a_standby_that_stops_needs_attention(tmp_path: Path) -> None:
         with browser() as running, visit(running, replicas["a"].rest_address) as page:
             page.locator(".card").get_by_text("s late").wait_for()
             replicas["b"].kill()
-            page.locator(".attention").get_by_text("not connected").wait_for()
+            page.locator(".attention").get_by_text("Disconnected").wait_for()
 
     async with Replicas(tmp_path) as replicas:
         await asyncio.to_thread(look, replicas)

@@ -7,13 +7,17 @@ from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, Final
 
+import msgspec
+
 from decube.cli.options import Server
 from decube.cli.terminal.output import format_size, print_line
 from decube.cli.terminal.table import escape_controls
 from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
+from decube.client.routes import PROBLEMS
 from decube.kit.clock import SystemClock
-from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.errors import DecubeError, Unavailable, Unimplemented
+from decube.model.problems import ProblemList
 from decube.model.run_states import FAILED_RUN_STATES
 
 if TYPE_CHECKING:
@@ -25,8 +29,9 @@ _REFRESH_S: Final = 2.0
 _SHOWN_MAX: Final = 10
 _SAMPLES_MAX: Final = 60
 _PODS_MAX: Final = 500
+_PROBLEMS_MAX: Final = 1000
 _BARS: Final = " ▁▂▃▄▅▆▇█"
-_HEALTHY: Final = ("Running", "Completed", "Succeeded", "Terminating")
+_STYLES: Final = {"  error": "red", "  warning": "yellow"}
 _RECENT: Final = timedelta(days=1)
 
 
@@ -74,16 +79,21 @@ def _refresh_objects(client: RestClient, overview: dict[str, Any]) -> None:
 
 
 def _read_objects(client: RestClient) -> dict[str, Any]:
-    """Return pods, nodes and runs, as far as the server has them and this user may see them."""
+    """Return problems and objects, as far as the server has them and this user may see them."""
     overview: dict[str, Any] = {}
+    try:
+        overview["attention"] = client.call("GET", PROBLEMS)
+    except Unimplemented:
+        overview["attention"] = {"unknown": "the server is too old to list them"}
+    except DecubeError as error:
+        overview["attention"] = {"unknown": error.message}
     with suppress(DecubeError):
         overview["clusters"] = client.call("GET", "/api/v1/clusters")["clusters"]
     with suppress(DecubeError):
         overview["standbys"] = client.call("GET", "/api/v1/replication")["peers"]
     with suppress(DecubeError):
         pods = _read_table(client, "pods")
-        unhealthy = [pod for pod in pods if pod["Status"] not in _HEALTHY or not _is_ready(pod)]
-        overview["pods"] = {"count": len(pods), "unhealthy": unhealthy}
+        overview["pods"] = {"count": len(pods), "unhealthy": _unhealthy_pods(client, pods)}
     with suppress(DecubeError):
         nodes = _read_table(client, "nodes")
         not_ready = [node for node in nodes if not node["Status"].startswith("Ready")]
@@ -127,9 +137,16 @@ def _read_table(client: RestClient, resource: str) -> list[dict[str, str]]:
     ]
 
 
-def _is_ready(pod: dict[str, str]) -> bool:
-    ready, _, total = pod["Ready"].partition("/")
-    return pod["Status"] != "Running" or ready == total
+def _unhealthy_pods(client: RestClient, pods: list[dict[str, str]]) -> list[dict[str, str]]:
+    """Return the rows of the pods with a problem. For an older server, the columns must do."""
+    query = {"resource": "pods", "limit": str(_PROBLEMS_MAX)}
+    try:
+        problems = client.call("GET", PROBLEMS, query=query)["problems"]
+    except Unimplemented:
+        unready = (pod for pod in pods if len(set(pod["Ready"].split("/"))) > 1)
+        return [pod for pod in unready if pod["Status"] not in ("Completed", "Terminating")]
+    keys = {(problem.get("namespace"), problem["name"]) for problem in problems}
+    return [pod for pod in pods if (pod["Namespace"], pod["Name"]) in keys]
 
 
 def _format_overview_lines(overview: dict[str, Any]) -> list[str]:
@@ -144,55 +161,49 @@ def _format_overview_lines(overview: dict[str, Any]) -> list[str]:
         size = format_size(store["db_size_bytes"])
         lines.append(f"store: {store['keys']} keys, {size}, revision {store['revision']}")
     lines += map(_format_standby, overview.get("standbys", ()))
-    lines += [line for etcd in overview.get("clusters", ()) for line in _format_cluster(etcd)]
+    lines += map(_format_cluster, overview.get("clusters", ()))
     if nodes := overview.get("nodes"):
         ready = nodes["count"] - len(nodes["not_ready"])
         lines.append(f"nodes: {ready} of {nodes['count']} ready")
-        not_ready = nodes["not_ready"][:_SHOWN_MAX]
-        lines += [f"  {node['Name']}: {node['Status']}" for node in not_ready]
     if pods := overview.get("pods"):
         lines.append(f"pods: {pods['count']}, {len(pods['unhealthy'])} unhealthy")
-        lines += [
-            f"  {pod['Namespace']}/{pod['Name']}: {pod['Status']}, {pod['Ready']} ready"
-            for pod in pods["unhealthy"][:_SHOWN_MAX]
-        ]
     if states := overview.get("states"):
         listed = ", ".join(f"{count} {state}" for state, count in states.most_common(_SHOWN_MAX))
         lines.append(f"pods: {listed}")
     if runs := overview.get("runs"):
         lines.append(f"runs: {runs['running']} running, {len(runs['failed'])} failed")
-        lines += [
-            f"  {run['job']} {run['id']}: {_run_failure_reason(run)}"
-            for run in runs["failed"][:_SHOWN_MAX]
-        ]
-    # Other users chose the states of pods and the reasons of runs.
+    lines += _format_problems(overview["attention"])
+    # Other users chose the states of pods and the messages of problems.
     return [*map(escape_controls, lines)]
+
+
+def _format_problems(attention: dict[str, Any]) -> list[str]:
+    if "unknown" in attention:
+        return [f"problems: unknown: {attention['unknown']}"]
+    listed = msgspec.convert(attention, ProblemList)
+    total, hidden = listed.errors + listed.warnings, ", ".join(listed.hidden_sources)
+    lines = [f"problems: {total or 'none'}" + (hidden and f" (you may not see those of {hidden})")]
+    lines += [
+        f"  {problem.severity}: {problem.subject}: {problem.message}"
+        for problem in listed.problems[:_SHOWN_MAX]
+    ]
+    if total > _SHOWN_MAX:
+        lines.append(f"  and {total - _SHOWN_MAX} more")
+    return lines
 
 
 def _format_standby(peer: dict[str, Any]) -> str:
     lag = f"{peer['lag_seconds']:.1f} s late" if peer["connected"] else "not connected"
-    return f"{'' if peer['connected'] else '  '}standby {peer['node_id'] or peer['address']}: {lag}"
+    return f"standby {peer['node_id'] or peer['address']}: {lag}"
 
 
-def _format_cluster(cluster: dict[str, Any]) -> list[str]:
+def _format_cluster(cluster: dict[str, Any]) -> str:
     status = cluster["status"]
     if status is None:
-        return [f"  etcd cluster {cluster['manager']}: {cluster['problem']}"]
+        return f"etcd cluster {cluster['manager']}: {cluster['problem']}"
     names = ", ".join(member["name"] for member in status["machines"])
-    unhealthy = [
-        member
-        for member in status["machines"]
-        if not member["healthy"] and member["role"] != "spare"
-    ]
     state = f"healthy, leader {status['leader']}" if status["healthy"] else status["reason"]
-    head = f"{'' if status['healthy'] else '  '}etcd cluster {names}: {state}"
-    return [head, *(f"  {member['name']}: {member['reason']}" for member in unhealthy)]
-
-
-def _run_failure_reason(run: dict[str, Any]) -> str:
-    if run["reason"] or run["exit_code"] is None:
-        return str(run["reason"] or run["state"])
-    return f"exit code {run['exit_code']}"
+    return f"etcd cluster {names}: {state}"
 
 
 def _render_overview(overview: dict[str, Any], writes: deque[float]) -> "RenderableType":
@@ -206,6 +217,6 @@ def _render_overview(overview: dict[str, Any], writes: deque[float]) -> "Rendera
     return Group(
         Text(head, style="bold green" if head.endswith(": healthy") else "bold red"),
         Text(f"writes: {bars} {writes[-1]:.0f}/s"),
-        *(Text(line, style="red" if line.startswith("  ") else "") for line in lines),
+        *(Text(line, style=_STYLES.get(line.partition(":")[0], "")) for line in lines),
         Text("\nCtrl-C ends. `decube top nodes` and `decube top pods` show resource usage."),
     )

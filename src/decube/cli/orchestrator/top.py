@@ -21,7 +21,7 @@ _MEBIBYTE: Final = 1024**2 * 10**9
 
 @app.default
 def top(*, server: Server = Server(), output: Output = "table") -> None:
-    """Show the live state of a server: its store, unhealthy pods, nodes and failed runs.
+    """Show the live state of a server: its store, nodes, pods, runs and problems.
 
     On a terminal, it stays until Ctrl-C. Elsewhere it prints the state once.
 

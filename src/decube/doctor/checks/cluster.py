@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final, NoReturn
 
 from decube.daemon.growth.registry import THIRD_NEEDED
 from decube.daemon.problems.server import find_quota_problems
@@ -13,13 +14,16 @@ from decube.doctor.metrics import read_gauges
 from decube.installation.components import list_components, list_nodes
 from decube.installation.services import is_server_waiting
 from decube.installation.versions import SKEW_POLICY, may_be_mixed, parse_version
+from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.version import product_version
 from decube.model.problems import FULL_STORE_STEP
 from decube.parts.etcd_clusters.problems import find_cluster_problems
 from decube.parts.etcd_clusters.types import KnownCluster
+from decube.parts.orchestrator.diagnosis.cluster import diagnose_node
+from decube.parts.orchestrator.diagnosis.findings import NotVisible
+from decube.parts.orchestrator.diagnosis.view import STARTUP_S, ClusterView
 from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.model.version import decube_version_from_kubelet_version
 from decube.parts.replication.problems import find_replication_problems
 
 if TYPE_CHECKING:
@@ -28,8 +32,7 @@ if TYPE_CHECKING:
     from decube.doctor.target import Target
     from decube.parts.etcd_clusters.types import ClusterStatus
     from decube.parts.orchestrator.model.api import Node
-
-_PROBLEM_CONDITIONS: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes")
+    from decube.parts.orchestrator.model.kinds import ResourceKind
 
 
 def check_server(target: Target) -> Iterator[Result]:
@@ -120,7 +123,7 @@ def check_nodes(target: Target) -> Iterator[Result]:
     problems = (
         problem._replace(
             message=f"{join_names(names)}: {problem.message}",
-            remedy=problem.remedy.format(node=names[0]),
+            remedy=problem.remedy.replace("NODE", names[0]),
         )
         for problem, names in affected.items()
     )
@@ -128,26 +131,23 @@ def check_nodes(target: Target) -> Iterator[Result]:
 
 
 def _find_node_problems(node: Node) -> Iterator[Result]:
-    status = node.get("status", {})
-    conditions = {entry["type"]: entry for entry in status.get("conditions") or ()}
-    ready = conditions.get("Ready", {})
-    if ready.get("status") != "True":
-        has_agent = (
-            decube_version_from_kubelet_version(
-                status.get("nodeInfo", {}).get("kubeletVersion", "")
-            )
-            is not None
-        )
-        first = "run `decube doctor` there" if has_agent else "start its agent"
-        remedy = f"{first}; if the machine is gone, `decube delete node {{node}}`"
-        yield Result("error", f"not ready: {ready.get('message', 'it has never reported')}", remedy)
-        return  # Its other conditions are stale.
-    for name, condition in conditions.items():
-        if condition["status"] == "True" and name.endswith(_PROBLEM_CONDITIONS):
-            remedy = "run `decube doctor` there; `decube describe node {node}` shows its events"
-            yield Result("warning", f"{name}: {condition.get('message', '')}", remedy)
+    """Apply the server's rule here, since a machine that is only a node cannot ask for it."""
+    # A check after an installation must not pass only because the node is new.
+    after_startup = SystemClock().now() + timedelta(seconds=STARTUP_S)
+    view = ClusterView(_no_cache, may_read=lambda *_: False, now=after_startup)
+    finding = diagnose_node(view, node)
+    if finding and finding.severity == "error":
+        remedy = f"{finding.next_step}; if the machine is gone, `decube delete node NODE`"
+        yield Result("error", finding.message, remedy)
+        return
+    if finding:
+        yield result_of(finding.to_problem())
     if node.get("spec", {}).get("unschedulable"):
-        yield Result("warning", "drained, and gets no new pods", "decube drain --undo {node}")
+        yield Result("warning", "drained, and gets no new pods", "decube drain --undo NODE")
+
+
+def _no_cache(kind: ResourceKind) -> NoReturn:
+    raise NotVisible(f"doctor does not read {kind.group_resource}")
 
 
 def check_executors(target: Target) -> Iterator[Result]:

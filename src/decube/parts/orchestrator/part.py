@@ -31,6 +31,7 @@ from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.parts.orchestrator.identity.token_key import derive_token_signing_key
 from decube.parts.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
+from decube.parts.orchestrator.problem_source import ObjectProblems
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.service import Registry
@@ -40,6 +41,7 @@ from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import ResourceUsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.serving.part import Part, Task
+from decube.serving.problem_source import PerUserProblemSource
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -118,8 +120,7 @@ class KubernetesControlPlanePart(Part):
         self._drain = drain
         router = self._new_api_router(guard, links, registrar)
         self._revision_times = router.history.revision_times
-        self.problems = router.diagnosis.problems
-        """Returns the problems of the Kubernetes objects that a user may list."""
+        self._problems = ObjectProblems(self._watch_caches, router.access, self._clock)
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.servers = ApiServerDiscovery(store, self._clock)
@@ -174,6 +175,15 @@ class KubernetesControlPlanePart(Part):
         return RestRoutes(
             NodeRegistryRoutes(self._node_inventory, self._registry, self._clock), mounts=mounts
         )
+
+    def problem_sources(self) -> Sequence[PerUserProblemSource]:
+        """Return the source `kubernetes`."""
+        source = PerUserProblemSource(
+            name="kubernetes",
+            find=self._problems.find,
+            policy_version=lambda: self._guard.policy_version,
+        )
+        return (source,)
 
     def background_tasks(self) -> Sequence[Task]:
         """Return the background tasks that every server runs, whether or not it is the leader."""

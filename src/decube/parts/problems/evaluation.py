@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
 
+CHECK_FAILED: Final = "CheckFailed"
 WAIT_S: Final = 2.0
 TIMEOUT_S: Final = 20.0
 _PAUSE_FACTOR: Final = 20
@@ -86,7 +87,7 @@ class SharedEvaluation:
             resource="problems",
             name=self._name,
             severity="warning",
-            reason="CheckFailed",
+            reason=CHECK_FAILED,
             message=f"the problems of this area are unknown: {cause}",
             next_step="fix the other problems first; the server's log has the details",
         )

@@ -25,9 +25,9 @@ class ProblemsPart(Part):
         sources = [*own, *(source for part in parts for source in part.problem_sources())]
         self._service = Problems(sources, guard, SystemClock())
 
-    def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
-        """Return the route that lists problems."""
-        return RestRoutes(ProblemRoutes(self._service))
+    def rest_routes(self, streams: RestStreams) -> RestRoutes:
+        """Return the routes that list and watch problems."""
+        return RestRoutes(ProblemRoutes(self._service, streams))
 
     async def close(self) -> None:
         """Cancel the running evaluations."""

@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.guard import ABSENT, Guard, RequestCredentials
-from decube.access.guarded_mode import GuardedMode, is_guarded, is_open
+from decube.access.guarded_mode import GuardedMode, is_open
 from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Unauthenticated
@@ -106,12 +106,8 @@ class RestAccess:
         state = scope["state"]
         if not self._guard.is_on:
             attributes = state.get(_ATTRIBUTES_KEY)
-            if (
-                self._mode is not None
-                and attributes is not None
-                and is_guarded(attributes.permission)
-            ):
-                await _check_guarded_mode(self._mode, scope)
+            if self._mode and attributes is not None and not is_open(attributes.permission):
+                await _recheck_guarded_mode(self._mode, scope)
             return
         if _ATTRIBUTES_KEY not in state:
             raise Unauthenticated("access control was turned on: send the request again")
@@ -192,6 +188,15 @@ async def _check_guarded_mode(mode: GuardedMode, scope: Scope) -> None:
     except DecubeError as error:
         state[DENIAL_KEY] = error.message
         raise
+
+
+async def _recheck_guarded_mode(mode: GuardedMode, scope: Scope) -> None:
+    """Also end a stream that is open to all, if it shows more to a user whose token is revoked."""
+    user = user_of(scope)
+    await _check_guarded_mode(mode, scope)
+    if user != ANONYMOUS and user_of(scope) == ANONYMOUS:
+        set_user(scope, user)
+        raise Unauthenticated("the credential of this request is no longer valid")
 
 
 def _attributes_without_route(scope: Scope) -> Attributes:

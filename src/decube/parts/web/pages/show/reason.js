@@ -1,26 +1,10 @@
-// Why a pod or node is unhealthy. Its row in a table has only one word, so the whole object is read.
-import { call } from "../core/api.js";
-import { html, useEffect, useState } from "../core/html.js";
-import { pathOf } from "../core/kubernetes.js";
+// The reason of a problem in one word. Its severity has a colour and a symbol.
+import { html } from "../core/html.js";
+import { visible } from "./text.js";
 
-/**
- * @param {{
- *   kind: import("../core/kubernetes.js").Kind,
- *   row: import("../core/kubernetes.js").Row,
- *   explain: (object: any) => string[],
- * }} props
- */
-export function Reason({ kind, row: { metadata }, explain }) {
-  const [text, setText] = useState("");
-  useEffect(() => {
-    let isGone = false;
-    call(pathOf(kind, metadata.namespace, metadata.name)).then(
-      (object) => isGone || setText(explain(object).join("; ")),
-      () => {},
-    );
-    return () => {
-      isGone = true;
-    };
-  }, [metadata.uid, metadata.resourceVersion]);
-  return html`<span>${text}</span>`;
+/** @param {{problem: import("../core/problems.js").Problem}} props */
+export function Reason({ problem: { severity, reason, message } }) {
+  const [tone, symbol] = severity === "error" ? ["bad", "✕"] : ["busy", "!"];
+  return html`<span class="state reason ${tone}" title=${visible(message)}>
+    <span role="img" aria-label=${severity}>${symbol}</span> ${visible(reason)}</span>`;
 }

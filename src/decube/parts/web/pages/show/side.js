@@ -3,11 +3,12 @@
 import { call, signOut } from "../core/api.js";
 import { html, render, useEffect, useState } from "../core/html.js";
 import { showHelp } from "../core/keys.js";
+import { problems } from "../core/problems.js";
 import { useRoute } from "../core/router.js";
 import { server, troubleOf } from "../core/server.js";
 import { token, useSession } from "../core/session.js";
 import { useSource } from "../core/source.js";
-import { signInAddress } from "./basics.js";
+import { count, signInAddress } from "./basics.js";
 
 /** The owner of the server's data directory, who needs no account. */
 const OWNER = "system:owner";
@@ -55,9 +56,23 @@ export function startSide() {
   }
 }
 
-/** Whether the server is healthy, in every view. */
+/** Whether the server is healthy and how many problems it has, in every view. */
 function State() {
+  useSession();
   const { state, failure } = useSource(server);
+  const mayAsk = token() || (state && !failure?.needsSignIn);
+  return html`<${Health} state=${state} failure=${failure} />${mayAsk && html`<${ProblemCount} />`}`;
+}
+
+function ProblemCount() {
+  const { total, errors, failure } = useSource(problems());
+  if (!total || failure) return null;
+  return html`<a class="problems ${errors ? "bad" : ""}" href="#/">
+    ${count(total)} ${total === 1 ? "problem" : "problems"}</a>`;
+}
+
+/** @param {{state: any, failure: any}} props */
+function Health({ state, failure }) {
   const trouble = state ? troubleOf(state) : "";
   const name = state?.node.node_id ?? document.body.dataset.node;
   // Anonymous users may not read the state while access control is on.

@@ -2,19 +2,21 @@
 import { html, useMemo } from "../core/html.js";
 import { kinds } from "../core/kinds.js";
 import { table } from "../core/kubernetes.js";
+import { problemsOfKind } from "../core/problems.js";
 import { setQuery, to } from "../core/router.js";
 import { has } from "../core/server.js";
 import { useSource } from "../core/source.js";
-import { Heading, Waiting } from "../show/basics.js";
+import { count, Heading, Waiting } from "../show/basics.js";
 import { columnOf } from "../show/cells.js";
+import { Reason } from "../show/reason.js";
 import { DataTable } from "../show/table.js";
-import { useNow } from "../show/time.js";
-import { problemsOf } from "./pod_health.js";
 
-const STEP_MS = 10_000;
+/** Fits "CrashLoopBackOff" and its symbol, whichever rows are measured. */
+const PROBLEM_WIDTH = 20;
 
 /** @typedef {import("../core/kubernetes.js").Kind} Kind */
 /** @typedef {import("../core/kubernetes.js").Row} Row */
+/** @typedef {import("../core/problems.js").Problem} Problem */
 
 /** @param {{path: string[], query: URLSearchParams}} props */
 export function Objects({ path: [group, resource], query }) {
@@ -37,12 +39,15 @@ function OfKind({ kind, query }) {
   const selector = query.get("labels") ?? "";
   const isOnlyBad = query.get("only") === "unhealthy";
   const source = useSource(table(kind, namespace, selector));
-  const isPods = kind.resource === "pods" && !kind.group;
-  const now = useNow(isOnlyBad ? STEP_MS : Number.MAX_SAFE_INTEGER);
+  const health = useSource(problemsOfKind(kind, namespace));
+  const problems = useMemo(
+    () => new Map(health.items.map((problem) => [keyOf(problem), problem])),
+    [health.items],
+  );
   const rows = useMemo(
     () =>
-      isOnlyBad ? problemsOf(source.list, source.columns, now).map(({ row }) => row) : source.list,
-    [source.list, isOnlyBad, now],
+      isOnlyBad ? source.list.filter((row) => problems.has(keyOf(row.metadata))) : source.list,
+    [source.list, isOnlyBad, problems],
   );
   // With `value`, each change of the list would replace what is typed and not entered yet.
   const tools = html`
@@ -55,17 +60,32 @@ function OfKind({ kind, query }) {
     <input type="text" placeholder="Labels: app=web" aria-label="Label selector"
       key=${`labels ${selector}`} defaultValue=${selector}
       onChange=${(event) => setQuery({ labels: event.target.value.trim() })} />
-    ${
-      isPods &&
-      html`<label><input type="checkbox" checked=${isOnlyBad}
-      onChange=${() => setQuery({ only: isOnlyBad ? "" : "unhealthy" })} /> only unhealthy</label>`
-    }`;
+    <label><input type="checkbox" checked=${isOnlyBad}
+      onChange=${() => setQuery({ only: isOnlyBad ? "" : "unhealthy" })} /> only unhealthy</label>`;
+  const gap = gapOf(health);
+  const calm = gap || !health.isLoaded ? "No problem is known yet." : "All are healthy.";
   return html`
     <${Heading} title=${plural(kind)} />
     <${Waiting} source=${source} tools=${tools}>
+      ${gap && html`<p class="soft">${gap}</p>`}
       <${ObjectTable} kind=${kind} definitions=${source.columns} rows=${rows} tools=${tools}
-        empty=${isOnlyBad ? "All pods are healthy." : undefined} />
+        problems=${problems} empty=${isOnlyBad ? calm : undefined} />
     <//>`;
+}
+
+/** @param {{namespace?: string, name: string}} object */
+function keyOf({ namespace = "", name }) {
+  return `${namespace}/${name}`;
+}
+
+/** Say why a row without a mark can be unhealthy. @param {ReturnType<typeof problemsOfKind>} health */
+function gapOf({ items, total, failure }) {
+  const cause = failure?.status
+    ? failure
+    : items.find((problem) => problem.group === undefined && problem.reason === "CheckFailed");
+  if (cause) return `Rows are not marked: ${cause.message}.`;
+  if (total === items.length) return "";
+  return `Only ${count(items.length)} of ${count(total)} problems are marked. Choose a namespace.`;
 }
 
 /**
@@ -73,18 +93,35 @@ function OfKind({ kind, query }) {
  *   kind: Kind,
  *   definitions: {name: string, priority: number}[],
  *   rows: Row[],
+ *   problems?: Map<string, Problem>,
  *   tools?: any,
  *   empty?: string,
  * }} props
  */
-export function ObjectTable({ kind, definitions, rows, tools, empty }) {
-  const columns = useMemo(() => columnsOf(definitions, kind.isNamespaced), [definitions]);
+export function ObjectTable({ kind, definitions, rows, problems, tools, empty }) {
+  const plain = useMemo(() => columnsOf(definitions, kind.isNamespaced), [definitions]);
+  const columns = useMemo(
+    () => (problems?.size ? [plain[0], problemColumn(problems), ...plain.slice(1)] : plain),
+    [plain, problems],
+  );
   const basePath = ["kubernetes", kind.group || "core", kind.resource];
   // The first column of events is an age, and the newest are wanted.
   const isEvents = kind.resource === "events";
   return html`<${DataTable} name=${kind.resource} columns=${columns} rows=${rows} tools=${tools}
     empty=${empty} sort=${isEvents ? "Last Seen" : ""} keyOf=${(row) => row.metadata.uid}
     linkOf=${({ metadata }) => to([...basePath, metadata.namespace || "-", metadata.name])} />`;
+}
+
+/** @param {Map<string, Problem>} problems @returns {import("../show/table.js").Column<Row>} */
+function problemColumn(problems) {
+  const problemOf = (row) => problems.get(keyOf(row.metadata));
+  return {
+    name: "Problem",
+    isState: true,
+    width: PROBLEM_WIDTH,
+    value: (row) => problemOf(row)?.reason ?? "",
+    cell: (row) => problemOf(row) && html`<${Reason} problem=${problemOf(row)} />`,
+  };
 }
 
 /** @param {{kind: string, resource: string}} kind */

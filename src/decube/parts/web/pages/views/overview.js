@@ -4,24 +4,23 @@ import { NODES, PODS, table } from "../core/kubernetes.js";
 import { list, replication } from "../core/lists.js";
 import { plainPods } from "../core/plain_pods.js";
 import { to } from "../core/router.js";
-import { has, server, troubleOf as serverTroubleOf } from "../core/server.js";
+import { has, server } from "../core/server.js";
+import { token } from "../core/session.js";
 import { useSource } from "../core/source.js";
 import {
   count,
   DescriptionList,
   Heading,
   State,
-  sentence,
   signInAddress,
   size,
   Waiting,
 } from "../show/basics.js";
 import { Chart } from "../show/chart.js";
-import { Age, useNow } from "../show/time.js";
-import { Attention, failedRuns, usePodCount } from "./attention.js";
+import { Age } from "../show/time.js";
+import { Attention } from "./attention.js";
 import { nameOf, troubleOf } from "./clusters.js";
 
-const STEP_MS = 10_000;
 /** The lines of a list in a card. */
 const LINES_MAX = 4;
 /** Pods that succeeded or failed. Their rows do not say so: "Error" can also be a pod that starts again. */
@@ -31,12 +30,11 @@ export function Overview() {
   const { state, failure } = useSource(server);
   return html`
     <${Heading} title="Overview">${state && html`<${Server} state=${state} />`}<//>
+    ${(token() || (state && !failure?.needsSignIn)) && html`<${Attention} />`}
     <${Waiting} source=${server}>
       ${
         state &&
-        html`${!failure && html`<${Trouble} state=${state} />`}
-        <${Attention} />
-        <div class="cards">
+        html`<div class="cards">
           ${has("kubernetes") ? html`<${Pods} /><${Nodes} />` : html`<${OtherPods} />`}
           ${has("jobs") && html`<${Runs} />`}
           <${Store} state=${state} />
@@ -59,27 +57,12 @@ function Card({ title, href, source, children }) {
     <h2>${href ? html`<a href=${href}>${title}</a>` : title}</h2>${content}</section>`;
 }
 
-/** @param {{count: number, what: string, href: string}} props */
-function Bad({ count: found, what, href }) {
-  return found > 0 && html`<small><a class="bad" href=${href}>${count(found)} ${what}</a></small>`;
-}
-
 /** Which server this is, and its role. @param {{state: any}} props */
 function Server({ state: { node } }) {
   const role = node.role === "none" ? (node.is_leader ? "leader" : "follower") : node.role;
   return html`<span class="soft">${node.node_id}, ${role}, version ${node.version}
     ${node.lag_seconds > 0 && `, ${node.lag_seconds.toFixed(1)} s after its primary`}
     ${!node.is_leader && node.leader_addr && `, leader: ${node.leader_addr}`}</span>`;
-}
-
-/** Why the server is unhealthy. @param {{state: any}} props */
-function Trouble({ state }) {
-  const trouble = serverTroubleOf(state);
-  return (
-    trouble &&
-    html`<div class="health bad" role="alert">
-      <strong>This server is unhealthy</strong><span>${sentence(trouble)}</span></div>`
-  );
 }
 
 /** @param {{state: any}} props */
@@ -169,8 +152,7 @@ function Pods() {
   const path = ["kubernetes", "core", "pods"];
   const index = pods.columns.findIndex((column) => column.name === "Status");
   return html`<${Card} title="Pods" href=${to(path)} source=${pods}>
-    <p class="figure">${count(pods.list.length)} ${" "}<${Bad} count=${usePodCount()}
-      what="unhealthy" href=${to(path, { only: "unhealthy" })} /></p>
+    <p class="figure">${count(pods.list.length)}</p>
     <${States} states=${pods.list.map((row) => String(row.cells[index]))} /><//>`;
 }
 
@@ -217,12 +199,9 @@ function Nodes() {
 
 function Runs() {
   const runs = useSource(list("runs"));
-  const now = useNow(STEP_MS);
-  const failed = failedRuns(runs.items, now).length;
   const running = runs.items.filter((run) => run.state === "RUNNING").length;
   return html`<${Card} title="Job runs" href=${to(["runs"])} source=${runs}>
-    <p class="figure">${running} <small>running</small>
-      ${" "}<${Bad} count=${failed} what="failed today" href=${to(["runs"], { q: "failed" })} /></p>
+    <p class="figure">${running} <small>running</small></p>
     <ul class="list">${runs.items.slice(0, LINES_MAX - 1).map(
       (run) => html`<li key=${run.id}><a href=${to(["runs", run.id])}>${run.job}</a>
         <${State}>${run.state}<//><span class="soft"><${Age} of=${run.created_at} /> ago</span></li>`,
