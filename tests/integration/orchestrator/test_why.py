@@ -165,6 +165,15 @@ def test_healthy_and_idle_objects_have_no_problem(cli: InnerCli, target: str) ->
     assert (done.returncode, "has no known problem" in done.stdout) == (0, True)
 
 
+def test_kinds_and_names_are_completed(cli: InnerCli) -> None:
+    def candidates(*words: str) -> list[str]:
+        return cli("__complete", "words", "why", *words).stdout.split()
+
+    assert candidates("deploym") == ["deployments"]
+    assert candidates("deploy/cr") == ["deploy/crash"]
+    assert candidates("-n", "limited", "svc", "") == ["quota"]
+
+
 def test_the_chain_stops_at_what_the_user_may_not_read(server: Orchestrator, cli: InnerCli) -> None:
     check(cli, "svc/classless", "has no StorageClass")
     server.kubectl("create", "role", "reader", "--verb=get,list", "--resource=services,pods")

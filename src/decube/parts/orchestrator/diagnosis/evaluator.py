@@ -2,32 +2,43 @@
 
 from __future__ import annotations
 
-from functools import cache
+import asyncio
+from functools import cache, partial
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.kit.tasks import cooperative_batches
 from decube.parts.orchestrator.diagnosis.findings import Diagnosis, NotVisible
 from decube.parts.orchestrator.diagnosis.rules import RULES, diagnose
+from decube.parts.orchestrator.diagnosis.services import INGRESSES, SELECTABLE_WORKLOADS
 from decube.parts.orchestrator.diagnosis.view import ClusterView, decode
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Collection, Iterator
 
     from decube.kit.clock import Clock
     from decube.model.problems import Problem
+    from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.diagnosis.view import MayRead
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import (
+        IndexedFields,
+        OwnerReferenceView,
+    )
 
-_BATCH_SIZE: Final = 100
+_TIME_SLICE_S: Final = 0.005
+"""By time, since one object can take a thousand times as long as another."""
 _REFERENCED_KINDS: Final = (kinds.EVENTS, kinds.SECRETS, kinds.CONFIG_MAPS, kinds.STORAGE_CLASSES)
-_WORKLOADS: Final = ("Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob")
+_KINDS_WITH_SELECTORS: Final = (kinds.SERVICES, INGRESSES, kinds.API_SERVICES)
+"""Their rules follow the selector of a Service."""
+_WORKLOADS: Final[dict[str, ResourceKind]] = {
+    kind.kind: kind
+    for kind in (*SELECTABLE_WORKLOADS, kinds.REPLICA_SETS, kinds.JOBS, kinds.CRON_JOBS)
+}
 _log = structlog.get_logger("decube.diagnosis")
 
 
@@ -44,7 +55,7 @@ class HealthEvaluator:
         """Return the chain of causes of one object. Raises `StatusError`."""
         # Rules know one version of each built-in kind.
         kind = self._watch_caches.catalogue.find_by_kind(kind.group, kind.kind) or kind
-        view = await self._new_view([kind], may_read)
+        view = await self._new_view([kind], may_read, namespace)
         try:
             if (obj := view.get(kind, namespace, name)) is None:
                 raise not_found(kind, name)
@@ -53,7 +64,7 @@ class HealthEvaluator:
             return Diagnosis(stopped=str(error))
 
     async def problems(self, may_read: MayRead) -> list[Problem]:
-        """Return the problems of all objects. A workload stands for the objects that it owns."""
+        """Return the problems of all objects. A readable workload stands for what it owns."""
         catalogue = self._watch_caches.catalogue
         custom = [
             kind
@@ -62,14 +73,50 @@ class HealthEvaluator:
         ]
         listed = (*RULES, kinds.NAMESPACES, *custom)
         view = await self._new_view(listed, may_read)
+        is_listed = cache(partial(self._is_listed_workload, view.may_read))
         problems: list[Problem] = []
+        slice_start_s = self._clock.monotonic_s()
         for kind in listed:
-            entries = self._watch_caches.for_kind(kind).cache.entries()
-            async for batch in cooperative_batches(entries, _BATCH_SIZE):
-                problems += filter(None, (_problem_of(view, kind, entry) for entry in batch))
+            for entry in list(self._watch_caches.for_kind(kind).cache.entries()):
+                if not _is_covered(entry, is_listed) and (found := _problem_of(view, kind, entry)):
+                    problems.append(found)
+                if self._clock.monotonic_s() - slice_start_s > _TIME_SLICE_S:
+                    await asyncio.sleep(0)
+                    slice_start_s = self._clock.monotonic_s()
         return problems
 
-    async def _new_view(self, needed: Iterable[ResourceKind], may_read: MayRead) -> ClusterView:
+    def _is_listed_workload(
+        self, may_read: MayRead, namespace: str, owner: OwnerReferenceView
+    ) -> bool:
+        """Check the uid too: operators have kinds with the same names, like `StatefulSet`."""
+        kind = _WORKLOADS.get(owner.kind)
+        if kind is None or not may_read(kind, namespace, ""):
+            return False
+        entry = self._watch_caches.for_kind(kind).cache.get(kind.key(namespace, owner.name))
+        return entry is not None and owner.uid.encode() in entry.row.value
+
+    async def _new_view(
+        self, needed: Collection[ResourceKind], may_read: MayRead, namespace: str = ""
+    ) -> ClusterView:
+        """Return a view for the rules of some kinds, in one namespace or in all."""
+
+        def entries_of(kind: ResourceKind) -> Iterator[Entry[IndexedFields]]:
+            cached = cache_of(kind)
+            return cached.select("namespace", namespace) if namespace else cached.entries()
+
+        def cache_of(kind: ResourceKind) -> Cache[IndexedFields]:
+            return self._watch_caches.for_kind(kind).cache
+
+        await self._wait_until_synced(needed)
+        view = ClusterView(cache_of, cache(may_read), self._clock.now())
+        if any(kind is not kinds.NODES for kind in needed):
+            await view.indexes.add_events(entries_of(kinds.EVENTS))
+        if any(kind in _KINDS_WITH_SELECTORS for kind in needed):
+            for kind in (kinds.PODS, *SELECTABLE_WORKLOADS):
+                await view.indexes.add_labels(kind, entries_of(kind))
+        return view
+
+    async def _wait_until_synced(self, needed: Collection[ResourceKind]) -> None:
         """Wait for the caches: in one that is still loading, objects would seem to be missing."""
         caches = self._watch_caches
         for kind in (*needed, *RULES, *_REFERENCED_KINDS):
@@ -77,17 +124,21 @@ class HealthEvaluator:
             if not caches.for_kind(kind).has_synced:
                 message = f"the cache of {kind.group_resource} is still loading: try again"
                 raise StatusError("ServiceUnavailable", message)
-        return ClusterView(
-            lambda kind: caches.for_kind(kind).cache, cache(may_read), self._clock.now()
-        )
+
+
+def _is_covered(
+    entry: Entry[IndexedFields], is_listed: Callable[[str, OwnerReferenceView], bool]
+) -> bool:
+    """Return whether an object's owner stands for it. No owner reports a stuck deletion."""
+    owner = entry.view.controller_reference
+    if owner is None or not is_listed(entry.view.metadata.namespace, owner):
+        return False
+    return b'"deletionTimestamp"' not in entry.row.value
 
 
 def _problem_of(
     view: ClusterView, kind: ResourceKind, entry: Entry[IndexedFields]
 ) -> Problem | None:
-    owner = entry.view.controller_reference
-    if owner and owner.kind in _WORKLOADS and b'"deletionTimestamp"' not in entry.row.value:
-        return None
     if not view.may_read(kind, entry.view.metadata.namespace, ""):
         return None
     try:

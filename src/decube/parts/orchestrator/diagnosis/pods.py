@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.diagnosis.cluster import diagnose_claim, diagnose_node
@@ -19,6 +20,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ContainerStatus, Pod
 
 _STARTING: Final = ("", "ContainerCreating", "PodInitializing", "RestartingAllContainers")
+_CANDIDATES_MAX: Final = 100
+"""Bounds the work for an owner of thousands of starting pods."""
+_EXIT_CODES_OF_STOPS: Final = (0, 137, 143)
+"""A container that the agent stops exits in order, by SIGKILL or by SIGTERM."""
 _SCHEDULING_STEPS: Final = {
     "Insufficient": "lower its requests, or add a node; `decube top nodes` shows their load",
     "free ports": "remove its hostPort, or run at most one such pod on each node",
@@ -63,7 +68,8 @@ def _diagnose_containers(view: ClusterView, pod: Pod) -> Finding | None:
 
 def first_pod_finding(view: ClusterView, candidates: Iterable[Pod]) -> Finding | None:
     """Return the finding of the first pod that has one."""
-    return next(filter(None, (diagnose_pod(view, pod) for pod in candidates)), None)
+    findings = (diagnose_pod(view, pod) for pod in islice(candidates, _CANDIDATES_MAX))
+    return next(filter(None, findings), None)
 
 
 def _failed_node(view: ClusterView, name: str) -> Finding | None:
@@ -105,34 +111,56 @@ def _claim_findings(view: ClusterView, pod: Pod) -> Iterator[Finding]:
 
 
 def _failed_container(view: ClusterView, pod: Pod, status: ContainerStatus) -> Finding | None:
-    subject, state = Subject.of(kinds.PODS, pod), status.get("state", {})
-    is_init = status in pod["status"].get("initContainerStatuses", ())
-    container = f"{'init ' * is_init}container {status['name']}"
-    waiting = state.get("waiting", {})
+    subject, waiting = Subject.of(kinds.PODS, pod), status.get("state", {}).get("waiting", {})
     reason, detail = waiting.get("reason", ""), waiting.get("message", "")
     if "Image" in reason:
         message = f"cannot pull the image {status.get('image')}: {detail}"
         step = "correct the image's name and tag, or add `imagePullSecrets`"
         return Finding(subject, "ImagePullFailed", message, step)
     if reason not in (*_STARTING, "CrashLoopBackOff"):
-        message = f"cannot start its {container}: {detail}"
+        message = f"cannot start its {_title(pod, status)}: {detail}"
         finding = Finding(subject, reason, message, "correct the pod's spec, or what it refers to")
         return finding.because(lambda: _missing_reference(view, pod, detail))
-    is_looping = reason == "CrashLoopBackOff"
-    ended = (status.get("lastState", {}) if is_looping else state).get("terminated")
+    return _failed_run(view, pod, status, is_looping=reason == "CrashLoopBackOff")
+
+
+def _title(pod: Pod, status: ContainerStatus) -> str:
+    is_init = status in pod["status"].get("initContainerStatuses", ())
+    return f"{'init ' * is_init}container {status['name']}"
+
+
+def _failed_run(
+    view: ClusterView, pod: Pod, status: ContainerStatus, *, is_looping: bool
+) -> Finding | None:
+    """Explain how a container ended. In a crash loop, exiting with 0 is a failure too."""
+    subject, container = Subject.of(kinds.PODS, pod), _title(pod, status)
+    state = status.get("lastState", {}) if is_looping else status.get("state", {})
+    ended = state.get("terminated")
     if not ended or not (is_looping or ended["exitCode"]):
         return None
     if ended.get("reason") == "OOMKilled":
         message = f"ran out of memory in its {container}"
         return Finding(subject, "OOMKilled", message, "raise `resources.limits.memory`")
+    said = ended.get("message", "").strip()
+    if ended.get("reason") == "StartError":  # There is no log. The runtime's last words matter.
+        message = f"cannot start its {container}: {said.rpartition('container process: ')[2]}"
+        return Finding(subject, "StartError", message, "correct its `command`, or its mounts")
     step = f"read `decube logs {subject} -c {status['name']}{' --previous' * is_looping}`"
-    message = f"fails: its {container} exits with code {ended['exitCode']}"
-    probe = view.last_warning(pod, "Unhealthy")
-    if probe.startswith(("Liveness", "Startup")):
+    probe = _failed_restarting_probe(view, pod, status["name"])
+    if probe and ended["exitCode"] in _EXIT_CODES_OF_STOPS:
         return Finding(subject, "ProbeFailed", f"is restarted: {probe}", f"check the probe; {step}")
-    if said := ended.get("message", "").strip():
-        message += f": {said}"
-    return Finding(subject, reason or "ContainerFailed", message, step)
+    exited = f"fails: its {container} exits with code {ended['exitCode']}"
+    message = ": ".join(filter(None, (exited, said or probe)))
+    return Finding(subject, "CrashLoopBackOff" if is_looping else "ContainerFailed", message, step)
+
+
+def _failed_restarting_probe(view: ClusterView, pod: Pod, container: str) -> str:
+    """Return the last failure of a probe that restarts a container. Readiness may fail later."""
+    for event in view.warnings(pod, "Unhealthy"):
+        is_restarting = event.message.startswith(("Liveness", "Startup"))
+        if is_restarting and event.field_path.endswith(f"{{{container}}}"):
+            return event.message
+    return ""
 
 
 def _missing_reference(view: ClusterView, pod: Pod, error: str) -> Finding | None:

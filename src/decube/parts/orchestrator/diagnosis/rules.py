@@ -29,12 +29,10 @@ _FAILING_CONDITIONS: Final = (
     ("Stalled", "True"),
 )
 """The conventions of operators for their custom resources."""
-_OWNED_KINDS: Final[tuple[ResourceKind, ...]] = (
+_LASTING_KINDS: Final[tuple[ResourceKind, ...]] = (
     kinds.DEPLOYMENTS,
     kinds.STATEFUL_SETS,
     kinds.DAEMON_SETS,
-    kinds.JOBS,
-    kinds.PODS,
     kinds.PERSISTENT_VOLUME_CLAIMS,
 )
 
@@ -77,11 +75,15 @@ def _stuck_in_deletion(view: ClusterView, subject: Subject, obj: Object) -> Find
 
 
 def _diagnose_custom_resource(view: ClusterView, subject: Subject, obj: Object) -> Finding | None:
-    def failing_dependent() -> Finding | None:
-        owned = ((kind, each) for kind in _OWNED_KINDS for each in view.owned(kind, obj))
-        return next(filter(None, (diagnose(view, *each) for each in owned)), None)
-
     failing = next(_failing_conditions(obj), None)
+
+    def failing_dependent() -> Finding | None:
+        # Operators keep failed Jobs and pods as history: they count only if a condition fails.
+        suspects = (*_LASTING_KINDS, kinds.JOBS, kinds.PODS) if failing else _LASTING_KINDS
+        owned = ((kind, each) for kind in suspects for each in view.owned(kind, obj))
+        found = next(filter(None, (diagnose(view, *each) for each in owned)), None)
+        return found if found or failing else pods.first_pod_finding(view, view.unready_pods(obj))
+
     if failing is None:
         finding = Finding(subject, "DependentFailing", "owns a failing object")
         finding = finding.because(failing_dependent)

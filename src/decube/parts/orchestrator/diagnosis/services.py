@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from itertools import chain
+from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.diagnosis import workloads
 from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
@@ -13,12 +14,19 @@ from decube.parts.orchestrator.model.label_selectors import format_label_selecto
 from decube.parts.orchestrator.model.metadata import namespace_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterator, Mapping
 
     from decube.parts.orchestrator.diagnosis.view import ClusterView
     from decube.parts.orchestrator.model import api
+    from decube.parts.orchestrator.model.kinds import ResourceKind
 
 INGRESSES: Final = kinds.built_in_kind("networking.k8s.io/v1", "Ingress")
+SELECTABLE_WORKLOADS: Final[Mapping[ResourceKind, Callable[[ClusterView, Any], Finding | None]]] = {
+    kinds.DEPLOYMENTS: workloads.diagnose_deployment,
+    kinds.STATEFUL_SETS: workloads.diagnose_stateful_set,
+    kinds.DAEMON_SETS: workloads.diagnose_daemon_set,
+}
+"""The rules that can explain why a Service has no pods at all."""
 
 
 def diagnose_service(view: ClusterView, service: api.Service) -> Finding | None:
@@ -26,14 +34,15 @@ def diagnose_service(view: ClusterView, service: api.Service) -> Finding | None:
     subject, spec = Subject.of(kinds.SERVICES, service), service["spec"]
     if not (selector := spec.get("selector")) or spec.get("type") == "ExternalName":
         return None
-    unready = []
-    for pod in filter(pods.is_active, view.selected(kinds.PODS, subject.namespace, selector)):
-        if pods.is_ready(pod) or spec.get("publishNotReadyAddresses"):
-            return _wrong_target_port(service, pod)
-        unready.append(pod)
+    pod = next(view.selected_pods(subject.namespace, selector, is_ready=True), None)
+    if pod is not None:
+        return _wrong_target_port(service, pod)
     finding = Finding(subject, "NoEndpoints", "has no endpoints")
-    if unready:
-        finding = finding.because(lambda: first_pod_finding(view, unready))
+    unready = view.selected_pods(subject.namespace, selector, is_ready=False)
+    if (pod := next(unready, None)) is not None:
+        if spec.get("publishNotReadyAddresses"):
+            return _wrong_target_port(service, pod)
+        finding = finding.because(lambda: first_pod_finding(view, chain([pod], unready)))
         return finding if finding.cause else None
     if owners := list(_findings_of_selected_workloads(view, subject.namespace, selector)):
         finding = finding.because(lambda: next(filter(None, owners), None))
@@ -47,18 +56,10 @@ def _findings_of_selected_workloads(
     view: ClusterView, namespace: str, selector: dict[str, str]
 ) -> Iterator[Finding | None]:
     """Yield the result of each workload whose pods the selector would match."""
-
-    def is_selected(template: api.PodTemplateSpec) -> bool:
-        return selector.items() <= template.get("metadata", {}).get("labels", {}).items()
-
-    if view.may_read(kinds.DEPLOYMENTS, namespace, ""):
-        for deployment in view.all(kinds.DEPLOYMENTS, namespace):
-            if is_selected(deployment["spec"]["template"]):
-                yield workloads.diagnose_deployment(view, deployment)
-    if view.may_read(kinds.STATEFUL_SETS, namespace, ""):
-        for stateful_set in view.all(kinds.STATEFUL_SETS, namespace):
-            if is_selected(stateful_set["spec"]["template"]):
-                yield workloads.diagnose_stateful_set(view, stateful_set)
+    for kind, rule in SELECTABLE_WORKLOADS.items():
+        if view.may_read(kind, namespace, ""):
+            for workload in view.selected_workloads(kind, namespace, selector):
+                yield rule(view, workload)
 
 
 def _wrong_target_port(service: api.Service, pod: api.Pod) -> Finding | None:

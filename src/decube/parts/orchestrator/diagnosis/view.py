@@ -6,13 +6,17 @@ read it.
 
 from __future__ import annotations
 
-from collections import defaultdict
 from datetime import datetime
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from decube.parts.orchestrator.diagnosis.findings import NotVisible
-from decube.parts.orchestrator.model.kinds import EVENTS
+from decube.parts.orchestrator.diagnosis.indexes import Indexes
+from decube.parts.orchestrator.model.kinds import EVENTS, PODS
 from decube.parts.orchestrator.model.metadata import AnyObjectT, metadata_of, namespace_of, uid_of
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_active
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 
 if TYPE_CHECKING:
@@ -20,17 +24,37 @@ if TYPE_CHECKING:
 
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
-    from decube.parts.orchestrator.model.api import Event
+    from decube.parts.orchestrator.diagnosis.indexes import WarningEvent
+    from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import AnyObject
     from decube.parts.orchestrator.registry.storage.selection import IndexedFields
 
     MayRead = Callable[[ResourceKind, str, str], bool]
     """Whether the user may get an object by namespace and name, or without a name list them."""
-    Entries = list[Entry[IndexedFields]]
 
 STARTUP_S: Final = 60
 """How long an object may be unready without an error, before that is a problem."""
+
+
+class _Condition(msgspec.Struct, gc=False):
+    type: str = ""
+    status: str = ""
+
+
+class _PodStatus(msgspec.Struct, frozen=True, gc=False):
+    phase: str = ""
+    conditions: tuple[_Condition, ...] | None = None
+
+
+class _PodState(msgspec.Struct, gc=False):
+    """What tells the few pods that matter among thousands, at a fraction of a full decoding."""
+
+    status: _PodStatus = _PodStatus()
+
+
+_POD_STATE: Final = msgspec.json.Decoder(_PodState)
+_READY: Final = _Condition("Ready", "True")
 
 
 class ClusterView:
@@ -45,8 +69,8 @@ class ClusterView:
         self.now = now
         self.may_read = may_read
         self._cache_of = cache_of
-        self._events: dict[str, dict[str, list[Event]]] = {}
-        self._by_label: dict[tuple[ResourceKind, str], dict[tuple[str, str], Entries]] = {}
+        self.indexes = Indexes()
+        """Filled by the creator of the view, before rules run."""
 
     def age_s(self, timestamp: str | None) -> float:
         """Return the seconds since an RFC 3339 time, 0 without one."""
@@ -62,55 +86,52 @@ class ClusterView:
         entry = self._cache_of(kind).get(kind.key(namespace, name))
         return None if entry is None else decode(kind, entry)
 
-    def all(self, kind: ResourceKind[AnyObjectT], namespace: str = "") -> Iterator[AnyObjectT]:
-        """Return the objects of a namespace, or of the cluster."""
-        return _decode_in_order(kind, self._entries(kind, namespace))
-
     def owned(self, kind: ResourceKind[AnyObjectT], owner: AnyObject) -> Iterator[AnyObjectT]:
         """Return the objects of a kind that an object owns."""
-        namespace = namespace_of(owner)
-        self._require(kind, namespace)
-        entries = self._cache_of(kind).select("owner", uid_of(owner))
-        local = (entry for entry in entries if namespace in ("", entry.view.metadata.namespace))
-        return _decode_in_order(kind, local)
+        return (decode(kind, entry) for entry in self._owned(kind, owner))
 
-    def selected(
-        self, kind: ResourceKind[AnyObjectT], namespace: str, labels: Mapping[str, str]
+    def unready_pods(self, owner: AnyObject) -> Iterator[Pod]:
+        """Return the pods of an owner that are not ready and have not ended."""
+        return _active_pods(self._owned(PODS, owner), is_ready=False)
+
+    def selected_pods(
+        self, namespace: str, selector: Mapping[str, str], *, is_ready: bool
+    ) -> Iterator[Pod]:
+        """Return the ready or the unready pods that match a selector and have not ended."""
+        return _active_pods(self._selected(PODS, namespace, selector), is_ready=is_ready)
+
+    def selected_workloads(
+        self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Mapping[str, str]
     ) -> Iterator[AnyObjectT]:
-        """Return the objects that have all of at least one label. Indexes a namespace once."""
-        if (kind, namespace) not in self._by_label:
-            index = defaultdict(list)
-            for entry in self._entries(kind, namespace):
-                for label in entry.view.labels.items():
-                    index[label].append(entry)
-            self._by_label[kind, namespace] = index
-        by_label = self._by_label[kind, namespace]
-        fewest = min((by_label[label] for label in labels.items()), key=len)
-        matching = (entry for entry in fewest if labels.items() <= entry.view.labels.items())
-        return _decode_in_order(kind, matching)
+        """Return the workloads whose pod template matches a selector."""
+        return (decode(kind, entry) for entry in self._selected(kind, namespace, selector))
+
+    def warnings(self, obj: AnyObject, *reasons: str) -> list[WarningEvent]:
+        """Return the readable warnings about an object with one of the reasons, latest first."""
+        namespace = namespace_of(obj)
+        if not self.may_read(EVENTS, namespace, ""):
+            return []
+        events = self.indexes.warnings(namespace, uid_of(obj))
+        return [event for event in events if event.reason in reasons]
 
     def last_warning(self, obj: AnyObject, *reasons: str) -> str:
         """Return the message of an object's latest warning with one of the reasons, or ""."""
-        namespace = namespace_of(obj)
-        if not self.may_read(EVENTS, namespace, ""):
-            return ""
-        if namespace not in self._events:
-            by_uid = self._events[namespace] = defaultdict(list)
-            for entry in self._entries(EVENTS, namespace):
-                if b'"Warning"' in entry.row.value:  # Most events need no decoding.
-                    event = decode(EVENTS, entry)
-                    by_uid[event.get("involvedObject", {}).get("uid", "")].append(event)
-        events = self._events[namespace][uid_of(obj)]
-        matching = [event for event in events if event.get("reason") in reasons]
-        if not matching:
-            return ""
-        latest = max(matching, key=lambda event: int(event["metadata"]["resourceVersion"]))
-        return latest.get("message", "").strip()
+        return next((event.message for event in self.warnings(obj, *reasons)), "")
 
-    def _entries(self, kind: ResourceKind, namespace: str) -> Iterator[Entry[IndexedFields]]:
+    def _owned(self, kind: ResourceKind, owner: AnyObject) -> Iterator[Entry[IndexedFields]]:
+        """Order by name, so that the same pod stands for its replicas each time."""
+        namespace = namespace_of(owner)
         self._require(kind, namespace)
-        cache = self._cache_of(kind)
-        return cache.select("namespace", namespace) if namespace else cache.entries()
+        owned = self._cache_of(kind).select("owner", uid_of(owner))
+        entries = sorted(owned, key=attrgetter("row.key"))
+        return (entry for entry in entries if namespace in ("", entry.view.metadata.namespace))
+
+    def _selected(
+        self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]
+    ) -> Iterator[Entry[IndexedFields]]:
+        self._require(kind, namespace)
+        keys = sorted(self.indexes.keys(kind, namespace, selector))
+        return filter(None, map(self._cache_of(kind).get, keys))
 
     def _require(self, kind: ResourceKind, namespace: str, name: str = "") -> None:
         if not self.may_read(kind, namespace, name):
@@ -124,8 +145,12 @@ def decode(kind: ResourceKind[AnyObjectT], entry: Entry[IndexedFields]) -> AnyOb
     return decode_stored_object(kind, entry.row.value, entry.row.mod_revision)
 
 
-def _decode_in_order(
-    kind: ResourceKind[AnyObjectT], entries: Iterable[Entry[IndexedFields]]
-) -> Iterator[AnyObjectT]:
-    """Decode lazily, and by name, so that the same pod stands for its replicas each time."""
-    return (decode(kind, entry) for entry in sorted(entries, key=lambda entry: entry.row.key))
+def _active_pods(entries: Iterable[Entry[IndexedFields]], *, is_ready: bool) -> Iterator[Pod]:
+    for entry in entries:
+        status = _POD_STATE.decode(entry.row.value).status
+        if status.phase not in TERMINAL_PHASES and is_ready == (
+            _READY in (status.conditions or ())
+        ):
+            pod = decode(PODS, entry)
+            if is_active(pod):
+                yield pod

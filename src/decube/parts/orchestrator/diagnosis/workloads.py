@@ -13,7 +13,8 @@ from decube.parts.orchestrator.diagnosis.pods import first_pod_finding
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
-from decube.parts.orchestrator.model.pods import is_active
+from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
 from decube.parts.orchestrator.registry.strategies.batch.schedules import CronJobSchedule
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ def diagnose_deployment(view: ClusterView, deployment: api.Deployment) -> Findin
         return None
 
     def failing_replica_set() -> Finding | None:
-        owned = view.owned(kinds.REPLICA_SETS, deployment)
+        owned = sorted(view.owned(kinds.REPLICA_SETS, deployment), key=_revision, reverse=True)
         return next(filter(None, (diagnose_replica_set(view, each) for each in owned)), None)
 
     finding = _unavailable(subject, ready, desired).because(failing_replica_set)
@@ -48,6 +49,8 @@ def diagnose_deployment(view: ClusterView, deployment: api.Deployment) -> Findin
     progress = find_condition(status.get("conditions"), "Progressing")
     if progress.get("reason") == "ReplicaSetCreateError":
         return _rejected(subject, progress.get("message", ""))
+    if not finding.cause and not finding.next_step:
+        finding = replace(finding, next_step=f"run `decube describe {subject}`")
     is_overdue = progress.get("status") == "False" or (finding.stopped and ready < desired)
     return finding if finding.cause or is_overdue else None
 
@@ -99,7 +102,7 @@ def diagnose_job(view: ClusterView, job: api.Job) -> Finding | None:
     if not status.get("active"):
         return _last_rejection(view, subject, job)
     finding = Finding(subject, "Stuck", "makes no progress").because(
-        lambda: first_pod_finding(view, filter(is_active, view.owned(kinds.PODS, job)))
+        lambda: first_pod_finding(view, view.unready_pods(job))
     )
     return finding if finding.cause else None
 
@@ -132,6 +135,11 @@ def diagnose_cron_job(view: ClusterView, cron_job: api.CronJob) -> Finding | Non
     return Finding(subject, "MissedSchedule", message, step, "warning").because(failing_job)
 
 
+def _revision(replica_set: api.ReplicaSet) -> int:
+    text = annotations_of(replica_set).get(REVISION_ANNOTATION, "")
+    return int(text) if text.isdecimal() else 0
+
+
 def _unavailable(subject: Subject, ready: int, desired: int) -> Finding:
     message = f"has {ready} of {desired} pods ready"
     return Finding(subject, "Unavailable", message, severity="warning" if ready else "error")
@@ -143,7 +151,7 @@ def _failing_pods(
     if ready >= desired:
         return None
     finding = _unavailable(subject, ready, desired).because(
-        lambda: first_pod_finding(view, filter(is_active, view.owned(kinds.PODS, owner)))
+        lambda: first_pod_finding(view, view.unready_pods(owner))
     )
     return finding if finding.cause or (finding.stopped and not view.is_new(owner)) else None
 

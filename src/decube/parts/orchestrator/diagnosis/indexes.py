@@ -1,0 +1,80 @@
+"""What rules search by and the watch caches do not index: labels, and the warnings of objects.
+
+Rules cannot yield to the event loop, so these indexes are built before them, for one request.
+They ignore permissions: only `ClusterView` reads them.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
+from decube.kit.tasks import cooperative_batches
+from decube.parts.orchestrator.model.kinds import PODS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from decube.objects.cache_storage import Entry
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+
+_BATCH_SIZE: Final = 250
+
+
+class WarningEvent(NamedTuple):
+    """An Event of the type Warning. `field_path` names a container, like `spec.containers{app}`."""
+
+    revision: int
+    reason: str
+    message: str
+    field_path: str
+
+
+class Indexes:
+    """The keys of objects by the labels of their pods, and warnings by the uid of their object."""
+
+    def __init__(self) -> None:
+        self._keys: dict[tuple[ResourceKind, str], dict[tuple[str, str], set[bytes]]] = {}
+        self._warnings: dict[tuple[str, str], list[WarningEvent]] = defaultdict(list)
+
+    async def add_labels(self, kind: ResourceKind, entries: Iterable[Entry[IndexedFields]]) -> None:
+        """Index pods by their labels, or workloads by those of their pod template."""
+        async for batch in cooperative_batches(entries, _BATCH_SIZE):
+            for entry in batch:
+                scope = (kind, entry.view.metadata.namespace)
+                if (by_label := self._keys.get(scope)) is None:
+                    by_label = self._keys[scope] = defaultdict(set)
+                labels = entry.view.labels if kind is PODS else _template_labels(entry.row.value)
+                for label in labels.items():
+                    by_label[label].add(entry.row.key)
+
+    async def add_events(self, entries: Iterable[Entry[IndexedFields]]) -> None:
+        """Index the warnings among Events."""
+        async for batch in cooperative_batches(entries, _BATCH_SIZE):
+            for entry in batch:
+                if b'"Warning"' not in entry.row.value:  # Most events need no decoding.
+                    continue
+                event = msgspec.json.decode(entry.row.value)
+                target, message = event.get("involvedObject", {}), event.get("message", "").strip()
+                reason, field_path = event.get("reason", ""), target.get("fieldPath", "")
+                self._warnings[entry.view.metadata.namespace, target.get("uid", "")].append(
+                    WarningEvent(entry.row.mod_revision, reason, message, field_path)
+                )
+
+    def keys(self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]) -> set[bytes]:
+        """Return the keys of the objects that match a selector of at least one label."""
+        by_label = self._keys.get((kind, namespace), {})
+        fewest, *others = sorted((by_label.get(each, set()) for each in selector.items()), key=len)
+        return fewest.intersection(*others)
+
+    def warnings(self, namespace: str, uid: str) -> list[WarningEvent]:
+        """Return the warnings about an object, the latest first."""
+        return sorted(self._warnings.get((namespace, uid), ()), reverse=True)
+
+
+def _template_labels(workload: bytes) -> Mapping[str, str]:
+    template = msgspec.json.decode(workload).get("spec", {}).get("template", {})
+    return template.get("metadata", {}).get("labels") or {}
