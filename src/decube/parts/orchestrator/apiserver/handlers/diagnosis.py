@@ -22,7 +22,6 @@ from decube.parts.orchestrator.model.errors import StatusError, bad_request
 if TYPE_CHECKING:
     from decube.access.users import User
     from decube.kit.clock import Clock
-    from decube.model.problems import Problem
     from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -56,10 +55,6 @@ class DiagnosisHandler:
         self._access.authorize(user, target)
         may_read = partial(self._may_read, user)
         return json_response(await self._evaluator.diagnose(target.kind, *target.key, may_read))
-
-    async def problems(self, user: User) -> list[Problem]:
-        """Return the problems of all objects that a user may list. Raises `StatusError`."""
-        return await self._evaluator.problems(partial(self._may_read, user))
 
     def _may_read(self, user: User, kind: ResourceKind, namespace: str, name: str) -> bool:
         target = ResourceRequest(kind, "get" if name else "list", namespace, name)
