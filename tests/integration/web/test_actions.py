@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+import json
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.browser import accessibility_problems, browser
@@ -12,11 +14,9 @@ from tests.support.orchestrator.server import Orchestrator
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from playwright.sync_api import Page
+    from playwright.sync_api import Browser, Page
 
-pytestmark = pytest.mark.slow
-
-WEB = "kubernetes/apps/deployments/default/web"
+CLICKS_MAX = 5
 MANIFESTS = """\
 apiVersion: v1
 kind: Namespace
@@ -29,6 +29,37 @@ metadata:
 \tnamespace: shop
 data: {colour: red}
 """
+INVALID_SERVICE = """\
+apiVersion: v1
+kind: Service
+metadata: {name: front}
+spec:
+  ports:
+  - name: http
+    port: 80
+  - name: "a, spec.type: Invalid value"
+    port: 70000
+"""
+WIDGETS = """\
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {kind: Widget, plural: widgets}
+  versions:
+  - name: v1
+    served: true
+    storage: true
+    schema: {openAPIV3Schema: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+    subresources: {scale: {specReplicasPath: .spec.size, statusReplicasPath: .status.size}}
+---
+apiVersion: example.com/v1
+kind: Widget
+metadata: {name: gear}
+spec: {size: 1}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -36,24 +67,45 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
     with Orchestrator(tmp_path_factory.mktemp("server")) as opened:
         opened.ensure_started()
         with opened.simulated_nodes(2):
-            opened.kubectl("create", "deployment", "web", "--image=web:1", "--replicas=2")
             yield opened
 
 
 @pytest.fixture(scope="module")
-def page(server: Orchestrator) -> Iterator[Page]:
-    cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
-    code = cli("login", "--web", "-o", "name").stdout.strip()
+def chromium() -> Iterator[Browser]:
     with browser() as running:
-        tab = running.new_page()
-        errors: list[str] = []
-        tab.on("pageerror", lambda error: errors.append(str(error)))
-        tab.on("console", lambda log: errors.append(log.text) if "Policy" in log.text else None)
-        tab.goto(f"http://{server.rest_address}/#/sign-in?code={code}")
-        tab.get_by_role("button", name="Sign in").click()
-        tab.get_by_role("button", name="Sign out").wait_for()
-        yield tab
-        assert errors == []
+        yield running
+
+
+@pytest.fixture(scope="module")
+def tab(server: Orchestrator, chromium: Browser) -> Page:
+    cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
+    return signed_in(chromium, server, cli("login", "--web", "-o", "name").stdout.strip())
+
+
+@pytest.fixture
+def page(tab: Page) -> Iterator[Page]:
+    """Return the shared tab. A test fails on an exception or a violation of the CSP."""
+    errors: list[str] = []
+    listeners = {
+        "pageerror": lambda error: errors.append(str(error)),
+        "console": lambda log: errors.append(log.text) if "Policy" in log.text else None,
+    }
+    for event, listener in listeners.items():
+        tab.on(event, listener)
+    yield tab
+    for event, listener in listeners.items():
+        tab.remove_listener(event, listener)
+    go(tab, "none")
+    see(tab, "There is no such page.")
+    assert errors == []
+
+
+def signed_in(chromium: Browser, server: Orchestrator, code: str) -> Page:
+    page = chromium.new_page()
+    page.goto(f"http://{server.rest_address}/#/sign-in?code={code}")
+    press(page, "Sign in")
+    page.get_by_role("button", name="Sign out").wait_for()
+    return page
 
 
 def go(page: Page, path: str) -> None:
@@ -63,6 +115,10 @@ def go(page: Page, path: str) -> None:
 def press(page: Page, *buttons: str) -> None:
     for name in buttons:
         page.get_by_role("button", name=name, exact=True).click()
+
+
+def see(page: Page, text: str) -> None:
+    page.get_by_text(text).first.wait_for()
 
 
 def paste(page: Page, text: str) -> None:
@@ -79,7 +135,88 @@ def paste(page: Page, text: str) -> None:
     )
 
 
-def test_several_objects_are_created_after_their_errors_are_corrected(
+@contextmanager
+def few_clicks_from_the_overview(page: Page) -> Iterator[None]:
+    """Fail if the browser gets more than five clicks within the block."""
+    go(page, "")
+    page.evaluate("() => { window.clicks = 0; onpointerdown = () => { window.clicks += 1; }; }")
+    yield
+    assert 0 < page.evaluate("window.clicks") <= CLICKS_MAX
+
+
+def workload(kind: str, name: str, image: str = "app:1", **pod: object) -> dict[str, Any]:
+    metadata = {"labels": {"app": name}, "annotations": {"simulation.decube.io/stop-seconds": "0"}}
+    containers = [{"name": "app", "image": image}]
+    template = {"metadata": metadata, "spec": {"containers": containers, **pod}}
+    spec = {"selector": {"matchLabels": {"app": name}}, "template": template}
+    return {"apiVersion": "apps/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+
+
+def roll_out(server: Orchestrator, *workloads: dict[str, Any]) -> None:
+    text = json.dumps({"apiVersion": "v1", "kind": "List", "items": workloads})
+    server.kubectl("apply", "-f", "-", given=text)
+    server.kubectl("rollout", "status", "-f", "-", given=text)
+
+
+def field(server: Orchestrator, name: str, path: str) -> str:
+    return server.kubectl("get", name, "--show-managed-fields", "-o", f"jsonpath={{{path}}}")
+
+
+def test_a_bad_rollout_is_found_and_rolled_back_in_a_few_clicks(
+    server: Orchestrator, page: Page
+) -> None:
+    roll_out(server, workload("Deployment", "checkout"))
+    server.kubectl("set", "resources", "deployment/checkout", "--requests=memory=900Ti")
+    with few_clicks_from_the_overview(page):
+        page.locator(".attention").get_by_role("link", name="checkout").click()
+        page.get_by_role("tab", name="History").click()
+        page.locator(".history ins").get_by_text("900Ti").wait_for()
+        press(page, "Roll back…")
+        page.get_by_role("dialog").locator("del").get_by_text("900Ti").wait_for()
+        assert accessibility_problems(page) == []
+        press(page, "Roll back to revision 1")
+        see(page, "1 of 1 pod available")
+    assert field(server, "deployment/checkout", ".spec.template..resources") == "{}"
+    assert "decube-web" in field(server, "deployment/checkout", "..manager")
+
+
+def test_a_node_is_drained_in_a_few_clicks(server: Orchestrator, page: Page) -> None:
+    server.kubectl("run", "alone", "--image=a", '--overrides={"spec":{"nodeName":"simulated-0"}}')
+    with few_clicks_from_the_overview(page):
+        page.get_by_role("navigation", name="Views").get_by_role("link", name="Nodes").click()
+        page.get_by_role("link", name="simulated-0").click()
+        press(page, "Drain…")
+        consent = page.get_by_label("without a controller")
+        consent.wait_for()
+        assert page.get_by_role("button", name="Drain", exact=True).is_disabled()
+        consent.check()
+        press(page, "Drain")
+        page.get_by_text("Drained.", exact=True).wait_for()
+    assert "simulated-0" not in field(server, "pods", "..nodeName")
+    assert field(server, "node/simulated-0", ".spec.unschedulable") == "true"
+    press(page, "Close", "Uncordon")
+    see(page, "The node accepts pods again")
+
+
+def test_a_deployment_is_scaled_paused_restarted_and_deleted(
+    server: Orchestrator, page: Page
+) -> None:
+    server.kubectl("create", "-f", "-", given=json.dumps(workload("Deployment", "web")))
+    go(page, "kubernetes/apps/deployments/default/web")
+    press(page, "Scale…")
+    page.get_by_role("dialog").get_by_label("Replicas").fill("2")
+    press(page, "Scale")
+    see(page, "2 of 2 replicas ready")
+    press(page, "Pause", "Resume")
+    see(page, "Resumed.")
+    press(page, "Restart…", "Restart")
+    see(page, "Restarted. 2 of 2 pods available")
+    assert "restartedAt" in field(server, "deployment/web", ".spec.template.metadata")
+    press(page, "Delete…", "Delete")
+    see(page, "It was deleted.")
+
+
+def test_objects_are_created_after_their_errors_are_corrected(
     server: Orchestrator, page: Page
 ) -> None:
     page.get_by_role("link", name="Create from YAML").click()
@@ -87,29 +224,16 @@ def test_several_objects_are_created_after_their_errors_are_corrected(
     press(page, "Line 8", "Indent with spaces")
     paste(page, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\ndatum: {}\n")
     press(page, "Review…", "Line 4")
-    page.get_by_role("alert").get_by_text('unknown field "datum"').wait_for()
+    see(page, 'unknown field "datum"')
+    paste(page, INVALID_SERVICE)
+    press(page, "Review…")
+    see(page, "Line 9 spec.ports[1].port: Invalid value: 70000")
+    see(page, 'Line 8 spec.ports[1].name: Invalid value: "a, spec.type: Invalid value"')
     assert accessibility_problems(page) == []
     paste(page, "\ufeff" + MANIFESTS.replace("\t", "  ").replace("\n", "\r\n"))
     press(page, "Review…", "Create")
     page.get_by_role("link", name="ConfigMap shop/settings").wait_for()
     assert "colour: red" in server.kubectl("get", "cm", "settings", "-n", "shop", "-o", "yaml")
-
-
-def test_a_deployment_is_scaled_and_rolled_back(server: Orchestrator, page: Page) -> None:
-    server.kubectl("set", "image", "deployment/web", "web=web:2")
-    go(page, WEB)
-    press(page, "Scale…")
-    page.get_by_role("dialog").get_by_label("Replicas").fill("3")
-    press(page, "Scale")
-    page.get_by_text("3 of 3 replicas ready").wait_for()
-    press(page, "Roll back…")
-    page.get_by_role("dialog").locator("ins").get_by_text("web:1").wait_for()
-    assert accessibility_problems(page) == []
-    press(page, "Roll back to revision 1")
-    page.get_by_text("3 of 3 pods available").wait_for()
-    stored = server.kubectl("get", "deployment", "web", "-o", "yaml", "--show-managed-fields")
-    assert "image: web:1" in stored
-    assert "manager: decube-web" in stored
 
 
 def test_an_edit_keeps_other_changes_and_reports_a_conflict(
@@ -120,31 +244,147 @@ def test_an_edit_keeps_other_changes_and_reports_a_conflict(
     page.get_by_role("button", name="Discard").wait_for()
     page.get_by_role("textbox", name="YAML").get_by_text("a: old").click()
     page.keyboard.press("End")
-    page.keyboard.type("er")
+    page.keyboard.press("Shift+Home")
+    page.keyboard.type("a: mine")
     press(page, "Review changes…")
-    page.locator("ins").get_by_text("a: older").wait_for()
+    page.locator("ins").get_by_text("a: mine").wait_for()
     server.kubectl("patch", "configmap", "flags", "-p", '{"data": {"a": "new", "b": "new"}}')
     press(page, "Save")
     page.get_by_role("alert").get_by_text("data.a", exact=True).wait_for()
     press(page, "Overwrite")
-    page.get_by_text("Saved.").wait_for()
-    data = server.kubectl("get", "configmap", "flags", "-o", "jsonpath={.data}")
-    assert data == '{"a":"older","b":"new"}'
+    see(page, "Saved.")
+    assert field(server, "configmap/flags", ".data") == '{"a":"mine","b":"new"}'
 
 
-def test_a_drain_needs_consent_for_a_pod_without_a_controller(
+def test_a_user_sees_only_the_actions_that_a_role_allows(
+    server: Orchestrator, chromium: Browser
+) -> None:
+    server.kubectl("create", "deployment", "api", "--image=api:1", "--replicas=0")
+    server.kubectl("create", "serviceaccount", "eve")
+    server.kubectl(
+        "create", "role", "scaler", "--verb=get,patch", "--resource=deployments.apps/scale"
+    )
+    for role in ("--role=scaler", "--clusterrole=view"):
+        name = role.partition("=")[2]
+        server.kubectl("create", "rolebinding", name, role, "--serviceaccount=default:eve")
+    with signed_in(chromium, server, server.kubectl("create", "token", "eve").strip()) as page:
+        go(page, "kubernetes/apps/deployments/default/api?tab=yaml")
+        see(page, "You may read this object, but not update it.")
+        press(page, "Scale…", "Scale to zero")
+        see(page, "Scaled.")
+        buttons = page.get_by_role("group", name="Actions").get_by_role("button")
+        assert buttons.all_inner_texts() == ["Scale…"]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["StatefulSet", "DaemonSet"])
+def test_controller_revisions_are_rolled_back(server: Orchestrator, page: Page, kind: str) -> None:
+    name = kind.lower()
+    roll_out(server, workload(kind, name))
+    roll_out(server, workload(kind, name, "app:2", hostname="added"))
+    go(page, f"kubernetes/apps/{name}s/default/{name}")
+    press(page, "Roll back…")
+    changes = page.get_by_role("dialog").locator("ins, del")
+    changes.first.wait_for()
+    assert changes.count() == 3
+    press(page, "Roll back to revision 1")
+    page.locator(".progress .good").wait_for()
+    template = field(server, f"{name}/{name}", ".spec.template")
+    assert "app:1" in template
+    assert "added" not in template
+
+
+@pytest.mark.slow
+def test_a_cron_job_is_triggered_and_suspended(server: Orchestrator, page: Page) -> None:
+    server.kubectl("create", "cronjob", "report", "--image=a", "--schedule=0 0 29 2 *")
+    go(page, "kubernetes/batch/cronjobs/default/report")
+    press(page, "Trigger…", "Create the Job")
+    see(page, "The Job is complete")
+    assert field(server, "jobs", "..ownerReferences[0].name") == "report"
+    press(page, "Suspend")
+    see(page, "Suspended.")
+    assert field(server, "cronjob/report", ".spec.suspend") == "true"
+    press(page, "Resume")
+    see(page, "The schedule starts Jobs again")
+
+
+@pytest.mark.slow
+def test_a_custom_resource_is_created_with_its_definition_and_scaled(
     server: Orchestrator, page: Page
 ) -> None:
-    server.kubectl("run", "alone", "--image=a", '--overrides={"spec":{"nodeName":"simulated-0"}}')
-    go(page, "kubernetes/core/nodes/-/simulated-0")
-    press(page, "Drain…")
-    consent = page.get_by_label("without a controller")
-    consent.wait_for()
-    assert page.get_by_role("button", name="Drain", exact=True).is_disabled()
-    consent.check()
+    go(page, "create")
+    paste(page, WIDGETS)
+    press(page, "Review…", "Create")
+    page.get_by_role("link", name="Widget default/gear").click()
+    press(page, "Scale…")
+    see(page, "now 1")
+    page.get_by_role("dialog").get_by_label("Replicas").fill("4")
+    press(page, "Scale")
+    see(page, "0 of 4 replicas created")
+    server.kubectl("patch", "widget/gear", "--type=merge", '--patch={"status": {"size": 4}}')
+    see(page, "4 of 4 replicas created")
+
+
+@pytest.mark.slow
+def test_scaling_warns_of_an_autoscaler(server: Orchestrator, page: Page) -> None:
+    server.kubectl("create", "deployment", "elastic", "--image=a", "--replicas=0")
+    server.kubectl("autoscale", "deployment/elastic", "--min=2", "--max=7")
+    go(page, "kubernetes/apps/deployments/default/elastic")
+    press(page, "Scale…")
+    see(page, "The autoscaler elastic keeps the replicas between 2 and 7")
+
+
+@pytest.mark.slow
+def test_a_namespace_is_deleted_only_by_its_name(server: Orchestrator, page: Page) -> None:
+    server.kubectl("create", "namespace", "old")
+    go(page, "kubernetes/core/namespaces/-/old")
+    press(page, "Delete…")
+    assert page.get_by_role("button", name="Delete", exact=True).is_disabled()
+    page.keyboard.type("old\n")
+    see(page, "It was deleted.")
+
+
+@pytest.mark.slow
+def test_a_drain_waits_for_a_disruption_budget_and_can_be_stopped(
+    server: Orchestrator, page: Page
+) -> None:
+    place = {"nodeSelector": {"kubernetes.io/hostname": "simulated-1"}}
+    cache = workload("Deployment", "cache", volumes=[{"name": "data", "emptyDir": {}}], **place)
+    roll_out(server, cache, workload("DaemonSet", "logs"))
+    server.kubectl("create", "pdb", "cache", "--selector=app=cache", "--min-available=1")
+    go(page, "kubernetes/core/nodes/-/simulated-1")
+    press(page, "Cordon", "Drain…")
+    see(page, "Pods of DaemonSets and static pods stay")
+    page.get_by_label("Delete the emptyDir data of 1 pod").check()
     press(page, "Drain")
-    page.get_by_text("Drained.", exact=True).wait_for()
+    see(page, "disruption budget")
     assert accessibility_problems(page) == []
-    assert "simulated-0" not in server.kubectl("get", "pods", "-o", "wide")
+    press(page, "Stop")
+    see(page, "you stopped the drain")
+    press(page, "Close", "Drain…")
+    page.get_by_label("Delete the emptyDir data of 1 pod").check()
+    press(page, "Drain")
+    page.get_by_text("Blocked", exact=True).wait_for()
+    server.kubectl("delete", "pdb", "cache")
+    page.get_by_text("Drained.", exact=True).wait_for()
+    left = server.kubectl("get", "pods", "--field-selector=spec.nodeName=simulated-1", "-o", "name")
+    assert "logs-" in left
+    assert "cache-" not in left
     press(page, "Close", "Uncordon")
-    page.get_by_text("The node accepts pods again").wait_for()
+    see(page, "Uncordoned.")
+
+
+@pytest.mark.slow
+def test_an_object_of_a_megabyte_is_edited(server: Orchestrator, page: Page) -> None:
+    data = {f"key-{index:05}": "x" * 40 for index in range(20_000)}
+    large = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "large"}, "data": data}
+    server.kubectl("create", "-f", "-", given=json.dumps(large))
+    go(page, "kubernetes/core/configmaps/default/large?tab=yaml")
+    page.get_by_role("button", name="Discard").wait_for()
+    page.get_by_role("textbox", name="YAML").press("Control+End")
+    page.keyboard.type("  last: added")
+    press(page, "Review changes…")
+    page.locator("ins").get_by_text("last: added").wait_for()
+    press(page, "Save")
+    see(page, "Saved.")
+    assert field(server, "configmap/large", ".data.last") == "added"

@@ -9,12 +9,15 @@ export class Failure extends Error {
   /**
    * @param {number} status 0 if there was no response
    * @param {string} message
-   * @param {string} [hint] what to do next
+   * @param {object} [details]
+   * @param {string} [details.hint] what to do next
+   * @param {{field?: string, message: string}[]} [details.causes] those of a Kubernetes Status
    */
-  constructor(status, message, hint = "") {
+  constructor(status, message, details) {
     super(message);
     this.status = status;
-    this.hint = hint;
+    this.hint = details?.hint ?? "";
+    this.causes = details?.causes ?? [];
   }
 
   /** Whether a sign-in can help. */
@@ -88,7 +91,7 @@ async function failureOf(response) {
     const body = JSON.parse(text);
     // Kubernetes' API responds with a Status.
     const error = body.error ?? body;
-    if (error.message) return new Failure(response.status, error.message, error.details?.hint);
+    if (error.message) return new Failure(response.status, error.message, error.details);
   } catch {
     // A proxy responded with HTML.
   }

@@ -21,6 +21,19 @@ const COLOURS = HighlightStyle.define([
   { tag: [tags.labelName, tags.typeName, tags.keyword], color: "var(--second)" },
 ]);
 
+/**
+ * Type over a selection. Chromium would keep its colour in an inline style, which the CSP blocks.
+ * @param {InputEvent} event @param {EditorView} view
+ */
+function replaceSelection({ inputType, data }, view) {
+  const { state } = view;
+  if (inputType !== "insertText" || !data || state.selection.main.empty || state.readOnly) {
+    return false;
+  }
+  view.dispatch(state.replaceSelection(data), { scrollIntoView: true, userEvent: "input.type" });
+  return true;
+}
+
 export class CodeMirror {
   #readOnly = new Compartment();
   #isSetting = false;
@@ -42,6 +55,7 @@ export class CodeMirror {
       EditorView.cspNonce.of(document.getElementById("start")?.nonce ?? ""),
       EditorView.contentAttributes.of({ "aria-label": "YAML", tabindex: "0" }),
       EditorView.clipboardInputFilter.of((text) => text.replace(/^\ufeff/, "")),
+      EditorView.domEventHandlers({ beforeinput: replaceSelection }),
       EditorView.updateListener.of(({ docChanged, state }) => {
         if (!docChanged || this.#isSetting) return;
         this.#text = state.doc.toString();

@@ -20,8 +20,6 @@ const CHARACTERS_MAX = 8_000_000;
 const VALUES_MAX = 1_000_000;
 const INTEGER = /^([-+]?)(0b[01]+|0o[0-7]+|0x[0-9a-f]+|0|[1-9][0-9]*)$/i;
 const FLOAT = /^[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)(e[-+]?[0-9]+)?$/i;
-const REASON = "(?:Invalid|Required|Unsupported|Duplicate) value|Forbidden|Not found|Too \\w+";
-const NEXT_FIELD_ERROR = new RegExp(`, (?=\\S+: (?:${REASON}))`);
 
 /** Go's `yaml.v2`: `0644` is octal and `yes` is true, but `22:22` and dates are strings. */
 const KUBECTL = FAILSAFE_SCHEMA.withTags(
@@ -73,23 +71,29 @@ export class YamlDocument {
     return lines.get(path);
   }
 
-  /** Split the server's message into the errors of fields. @returns {LineError[]} */
-  errorsOf({ message }) {
+  /**
+   * Return the errors of fields in a failure. Those of decoding have no causes, only a message.
+   * @param {{message: string, causes?: import("../core/api.js").Failure["causes"]}} failure
+   * @returns {LineError[]}
+   */
+  errorsOf({ message, causes = [] }) {
+    if (causes.some(({ field }) => field)) return causes.map((cause) => this.#errorOf(cause));
     const unknown = [...message.matchAll(/unknown field "(.*?)"/g)];
     if (unknown.length) {
       return unknown.map(([text, field]) => ({ line: this.lineOf(field), message: text }));
     }
     const mistyped = /cannot unmarshal (.*) into Go struct field \w*\.(\S+) of type (\S+)/;
     const [, actual, field, expected] = mistyped.exec(message) ?? [];
-    if (field) {
-      const text = `${field}: expected ${expected}, found ${actual}`;
-      return [{ line: this.#lineWithoutIndexes(field), message: text }];
-    }
-    const invalid = / is invalid: (?:\[(.*)\]|(.*))$/s.exec(message);
-    if (!invalid) return [{ message }];
-    return (invalid[1] ?? invalid[2])
-      .split(NEXT_FIELD_ERROR)
-      .map((text) => ({ line: this.lineOf(text.split(": ")[0]), message: text }));
+    if (!field) return [{ message }];
+    const text = `${field}: expected ${expected}, found ${actual}`;
+    return [{ line: this.#lineWithoutIndexes(field), message: text }];
+  }
+
+  /** @param {{field?: string, message: string}} cause */
+  #errorOf({ field, message }) {
+    // This is how Go prints the path of the whole object.
+    if (!field || field === "<nil>") return { message };
+    return { line: this.lineOf(field), message: `${field}: ${message}` };
   }
 
   /** Go's type errors have no indexes. With several candidates, the line is that of their list. */

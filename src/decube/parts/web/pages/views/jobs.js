@@ -67,7 +67,7 @@ export function Job({ path: [name] }) {
 async function upload(file) {
   if (!crypto.subtle) {
     const hint = "`decube jobs run --upload NAME=PATH` works without it.";
-    throw new Failure(400, "the browser needs HTTPS to upload a file", hint);
+    throw new Failure(400, "the browser needs HTTPS to upload a file", { hint });
   }
   const digest = new Uint8Array(await crypto.subtle.digest("SHA-256", await file.arrayBuffer()));
   const hex = [...digest].map((byte) => byte.toString(16).padStart(2, "0")).join("");
