@@ -104,7 +104,7 @@ def signed_in(chromium: Browser, server: Orchestrator, code: str) -> Page:
     page = chromium.new_page()
     page.goto(f"http://{server.rest_address}/#/sign-in?code={code}")
     press(page, "Sign in")
-    page.get_by_role("button", name="Sign out").wait_for()
+    page.get_by_role("heading", name="Overview").wait_for()
     return page
 
 

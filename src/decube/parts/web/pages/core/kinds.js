@@ -22,17 +22,20 @@ class Kinds extends Source {
   /** @param {AbortSignal} signal */
   async follow(signal) {
     while (!signal.aborted) {
-      const [core, groups] = await Promise.all(
-        ["kubernetes/api", "kubernetes/apis"].map((path) =>
-          call(path, { accept: DISCOVERY, signal }),
-        ),
-      );
-      this.all = [...core.items, ...groups.items].flatMap(kindsOf);
-      this.isLoaded = true;
-      this.failure = null;
-      this.changed();
+      await this.read(signal);
       await new Promise((done) => setTimeout(done, AGAIN_MS));
     }
+  }
+
+  /** Read the kinds now. Throws `Failure`. @param {AbortSignal} [signal] */
+  async read(signal) {
+    const [core, groups] = await Promise.all(
+      ["kubernetes/api", "kubernetes/apis"].map((path) => call(path, { accept: DISCOVERY, signal })),
+    );
+    this.all = [...core.items, ...groups.items].flatMap(kindsOf);
+    this.isLoaded = true;
+    this.failure = null;
+    this.changed();
   }
 
   /** @param {string} resource @param {string} group */

@@ -1,5 +1,6 @@
 // Creates the objects of a text in their order, like `kubectl create -f`.
 import { call } from "../core/api.js";
+import { kinds } from "../core/kinds.js";
 import { pathOf } from "../core/kubernetes.js";
 import { to } from "../core/router.js";
 import { withWriteOptions } from "../core/writes.js";
@@ -57,6 +58,8 @@ export async function create(items, namespace, report) {
   for (const item of items.filter(({ href }) => !href)) {
     try {
       const { kind, stored } = await post(item.document.object, namespace, false);
+      // Its page needs its kind, which can be new. After a failure, the periodic read finds it.
+      if (!kinds.find(kind.resource, kind.group)) await kinds.read().catch(() => {});
       const { name, namespace: own = "-" } = stored.metadata;
       const href = to(["kubernetes", kind.group || "core", kind.resource, own, name]);
       Object.assign(item, { href, label: labelOf(stored), errors: [] });
