@@ -357,7 +357,7 @@ def test_a_drain_waits_for_a_disruption_budget_and_can_be_stopped(
     see(page, "Pods of DaemonSets and static pods stay")
     page.get_by_label("Delete the emptyDir data of 1 pod").check()
     press(page, "Drain")
-    see(page, "disruption budget")
+    see(page, "The disruption budget cache needs 1 healthy pods")
     assert accessibility_problems(page) == []
     press(page, "Stop")
     see(page, "you stopped the drain")
