@@ -66,6 +66,7 @@ spec: {size: 1}
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
     with Orchestrator(tmp_path_factory.mktemp("server")) as opened:
         opened.ensure_started()
+        decube(opened, "access", "init", "--user", "ada", "--yes")
         with opened.simulated_nodes(2):
             yield opened
 
@@ -78,8 +79,7 @@ def chromium() -> Iterator[Browser]:
 
 @pytest.fixture(scope="module")
 def tab(server: Orchestrator, chromium: Browser) -> Page:
-    cli = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})
-    return signed_in(chromium, server, cli("login", "--web", "-o", "name").stdout.strip())
+    return signed_in(chromium, server, decube(server, "login", "--web", "-o", "name"))
 
 
 @pytest.fixture
@@ -98,6 +98,12 @@ def page(tab: Page) -> Iterator[Page]:
     go(tab, "none")
     see(tab, "There is no such page.")
     assert errors == []
+
+
+def decube(server: Orchestrator, *arguments: str) -> str:
+    done = Cli({"DECUBE_ADDRESS": server.rest_address, "HOME": str(server.directory)})(*arguments)
+    assert done.returncode == 0, done.stderr
+    return done.stdout.strip()
 
 
 def signed_in(chromium: Browser, server: Orchestrator, code: str) -> Page:
@@ -260,14 +266,11 @@ def test_a_user_sees_only_the_actions_that_a_role_allows(
     server: Orchestrator, chromium: Browser
 ) -> None:
     server.kubectl("create", "deployment", "api", "--image=api:1", "--replicas=0")
-    server.kubectl("create", "serviceaccount", "eve")
-    server.kubectl(
-        "create", "role", "scaler", "--verb=get,patch", "--resource=deployments.apps/scale"
-    )
-    for role in ("--role=scaler", "--clusterrole=view"):
-        name = role.partition("=")[2]
-        server.kubectl("create", "rolebinding", name, role, "--serviceaccount=default:eve")
-    with signed_in(chromium, server, server.kubectl("create", "token", "eve").strip()) as page:
+    server.kubectl("create", "role", "scale", "--verb=get,patch", "--resource=deployments/scale")
+    server.kubectl("create", "rolebinding", "scale", "--role=scale", "--user=eve")
+    server.kubectl("create", "rolebinding", "view", "--clusterrole=view", "--user=eve")
+    created = json.loads(decube(server, "access", "tokens", "create", "eve", "-o", "json"))
+    with signed_in(chromium, server, created["token"]) as page:
         go(page, "kubernetes/apps/deployments/default/api?tab=yaml")
         see(page, "You may read this object, but not update it.")
         press(page, "Scale…", "Scale to zero")
