@@ -242,6 +242,25 @@ def test_objects_are_created_after_their_errors_are_corrected(
     assert "colour: red" in server.kubectl("get", "cm", "settings", "-n", "shop", "-o", "yaml")
 
 
+def test_an_edited_object_is_saved_or_rejected(server: Orchestrator, page: Page) -> None:
+    def review_replicas(old: str, new: str) -> None:
+        page.get_by_role("textbox", name="YAML").get_by_text(f"replicas: {old}").click()
+        page.keyboard.press("End")
+        page.keyboard.press("Control+Shift+ArrowLeft")
+        page.keyboard.type(new)
+        press(page, "Review changes…")
+
+    server.kubectl("create", "deployment", "idle", "--image=idle:1", "--replicas=0")
+    go(page, "kubernetes/apps/deployments/default/idle?tab=yaml")
+    page.get_by_role("button", name="Discard").wait_for()
+    review_replicas("0", "many")
+    see(page, "spec.replicas: expected int32, found string")
+    review_replicas("many", "1")
+    press(page, "Save")
+    see(page, "Saved.")
+    assert field(server, "deployment/idle", ".spec.replicas") == "1"
+
+
 def test_an_edit_keeps_other_changes_and_reports_a_conflict(
     server: Orchestrator, page: Page
 ) -> None:

@@ -565,23 +565,6 @@ def test_a_change_is_reverted_and_a_deleted_object_restored(
     assert confirm("Restore", "Restore") == "red"
 
 
-def test_an_edited_object_is_saved_or_rejected(server: Orchestrator, page: Page) -> None:
-    page.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments/default/web?tab=yaml")
-    page.get_by_role("button", name="Discard").wait_for()
-    editor = page.get_by_role("textbox", name="YAML")
-    for old, new in (("2", "many"), ("many", "1")):
-        editor.get_by_text(f"replicas: {old}").first.click()
-        editor.press("End")
-        editor.press("Control+Shift+ArrowLeft")
-        page.keyboard.type(new)
-        page.get_by_role("button", name="Review changes…").click()
-        if new == "many":
-            page.get_by_role("alert").get_by_text("spec.replicas: expected int32").wait_for()
-    page.get_by_role("button", name="Save").click()
-    page.get_by_text("Saved.").wait_for()
-    assert server.kubectl("get", "deployment", "web", "-o", "jsonpath={.spec.replicas}") == "1"
-
-
 def test_secret_values_are_read_only_on_request(server: Orchestrator, page: Page) -> None:
     server.kubectl("create", "secret", "generic", "db", "--from-literal=password=hidden")
     responses: list[str] = []

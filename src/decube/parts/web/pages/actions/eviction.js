@@ -112,7 +112,8 @@ async function evict(pod, signal) {
     const message = causes[0]?.message ?? error.message;
     if (status === 404) return { state: "Evicted", message: "" };
     // 429 is a disruption budget. After a 409, the next list shows whether the pod was replaced.
-    const isTemporary = isInterruption(error) || status === 409 || /being terminated/.test(error.message);
+    const isTemporary =
+      isInterruption(error) || status === 409 || /being terminated/.test(error.message);
     if (!isTemporary) return { state: "Failed", message };
     return { state: "Blocked", message, retryMs: performance.now() + RETRY_MS };
   }

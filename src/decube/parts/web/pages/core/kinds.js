@@ -30,7 +30,9 @@ class Kinds extends Source {
   /** Read the kinds now. Throws `Failure`. @param {AbortSignal} [signal] */
   async read(signal) {
     const [core, groups] = await Promise.all(
-      ["kubernetes/api", "kubernetes/apis"].map((path) => call(path, { accept: DISCOVERY, signal })),
+      ["kubernetes/api", "kubernetes/apis"].map((path) =>
+        call(path, { accept: DISCOVERY, signal }),
+      ),
     );
     this.all = [...core.items, ...groups.items].flatMap(kindsOf);
     this.isLoaded = true;
