@@ -183,7 +183,6 @@ def test_a_bad_rollout_is_found_and_rolled_back_in_a_few_clicks(
         press(page, "Roll back to revision 1")
         see(page, "1 of 1 pod available")
     assert field(server, "deployment/checkout", ".spec.template..resources") == "{}"
-    assert "decube-web" in field(server, "deployment/checkout", "..manager")
 
 
 def test_a_node_is_drained_in_a_few_clicks(server: Orchestrator, page: Page) -> None:
@@ -218,6 +217,7 @@ def test_a_deployment_is_scaled_paused_restarted_and_deleted(
     press(page, "Restart…", "Restart")
     see(page, "Restarted. 2 of 2 pods available")
     assert "restartedAt" in field(server, "deployment/web", ".spec.template.metadata")
+    assert "decube-web" in field(server, "deployment/web", "..manager")
     press(page, "Delete…", "Delete")
     see(page, "It was deleted.")
 
@@ -244,7 +244,7 @@ def test_objects_are_created_after_their_errors_are_corrected(
 
 def test_an_edited_object_is_saved_or_rejected(server: Orchestrator, page: Page) -> None:
     def review_replicas(old: str, new: str) -> None:
-        page.get_by_role("textbox", name="YAML").get_by_text(f"replicas: {old}").click()
+        page.get_by_text(f"replicas: {old}", exact=True).first.click()
         page.keyboard.press("End")
         page.keyboard.press("Control+Shift+ArrowLeft")
         page.keyboard.type(new)
@@ -264,16 +264,18 @@ def test_an_edited_object_is_saved_or_rejected(server: Orchestrator, page: Page)
 def test_an_edit_keeps_other_changes_and_reports_a_conflict(
     server: Orchestrator, page: Page
 ) -> None:
+    """A change of the object once moved the cursor, so that typing went to another line."""
     server.kubectl("create", "configmap", "flags", "--from-literal=a=old", "--from-literal=b=old")
     go(page, "kubernetes/core/configmaps/default/flags?tab=yaml")
     page.get_by_role("button", name="Discard").wait_for()
     page.get_by_role("textbox", name="YAML").get_by_text("a: old").click()
     page.keyboard.press("End")
     page.keyboard.press("Shift+Home")
+    server.kubectl("patch", "configmap", "flags", "-p", '{"data": {"b": "new"}}')
     page.keyboard.type("a: mine")
     press(page, "Review changes…")
     page.locator("ins").get_by_text("a: mine").wait_for()
-    server.kubectl("patch", "configmap", "flags", "-p", '{"data": {"a": "new", "b": "new"}}')
+    server.kubectl("patch", "configmap", "flags", "-p", '{"data": {"a": "new"}}')
     press(page, "Save")
     page.get_by_role("alert").get_by_text("data.a", exact=True).wait_for()
     press(page, "Overwrite")

@@ -1,4 +1,4 @@
-// The YAML of an object. It follows the object until the user edits it.
+// The YAML of an object. It follows the object, except while it has the focus or an edit.
 import { html, useMemo, useState } from "../core/html.js";
 import { accessTo, useAllowed } from "../core/permissions.js";
 import { objectText } from "../core/yaml.js";
@@ -11,7 +11,9 @@ export function Editor({ kind, object }) {
   const { name, namespace } = object.metadata;
   const mayUpdate = useAllowed(accessTo("update", kind, object));
   const [draft, setDraft] = useDraft([kind.group, kind.resource, namespace, name].join("/"));
-  const original = draft?.original ?? object;
+  // A new version would move the cursor just before the user types.
+  const [atFocus, setAtFocus] = useState(null);
+  const original = draft?.original ?? atFocus ?? object;
   const originalText = useMemo(() => objectText(original), [original]);
   const [errors, setErrors] = useState(/** @type {any[]} */ ([]));
   const [pending, setPending] = useState(/** @type {any} */ (null));
@@ -43,8 +45,9 @@ export function Editor({ kind, object }) {
     return !changed;
   };
   return html`
-    <${YamlField} text=${draft?.text ?? originalText} onEdit=${edit} isReadOnly=${!mayUpdate}
-      errors=${errors} onErrors=${setErrors} />
+    <div onFocusIn=${() => setAtFocus(object)} onFocusOut=${() => setAtFocus(null)}>
+      <${YamlField} text=${draft?.text ?? originalText} onEdit=${edit} isReadOnly=${!mayUpdate}
+        errors=${errors} onErrors=${setErrors} /></div>
     ${mayUpdate === false && html`<p class="soft">You may read this object, but not update it.</p>`}
     ${
       mayUpdate &&
