@@ -21,6 +21,8 @@ WARM_HOURS: Final = 4
 HOURS: Final = 24
 PODS: Final = 100
 PATCHES_OF_A_STEP: Final = 20
+NO_COMPILERS: Final = "--js-flags=--jitless"
+"""V8 compiles functions as they get hot, for hundreds of views. That growth would hide a leak."""
 ABOUT: Final = f"""\
 The day is simulated, with {PODS} pods on a server of its own. The clock of the page skips ahead
 second by second and runs every timer that is due. Each quarter of an hour has real changes:
@@ -28,8 +30,8 @@ second by second and runs every timer that is due. Each quarter of an hour has r
 cut. The state of the server arrives every 15 seconds of this clock, as a copy of the last real one.
 One tab stays on the overview, and another opens the next view each quarter of an hour. Growth is
 that of {HOURS} hours after {WARM_HOURS} hours of warming up, which also fills the page's cache of
-lists. It includes code that the browser compiles late, but not the browser's memory outside the
-page. The server's clock is real, so the session does not end."""
+lists. The browser's compilers are off, so it is the growth of the page's data, not of its machine
+code. The server's clock is real, so the session does not end."""
 _PODS: Final = "/kubernetes/api/v1/namespaces/default/pods"
 _KEY: Final = "/api/v1/key?key=day"
 _LISTS_KEPT: Final = 20
@@ -38,6 +40,7 @@ _VIEWS: Final = (
     "kubernetes/core/pods",
     "kubernetes/apps/deployments/default/web-0",
     "kubernetes/apps/deployments/default/web-1?tab=yaml",
+    "kubernetes/apps/deployments/default/web-2?tab=history",
     "kubernetes/core/nodes/-/simulated-0",
     "kubernetes/core/events",
     _SELECTED,

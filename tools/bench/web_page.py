@@ -158,7 +158,8 @@ def day_lines(bench: Bench, chromium: str) -> list[str]:
     with serving(bench.directory / "web-day") as (plane, address), plane.nodes(2):
         asyncio.run(fill(plane, web_day.PODS))
         with sync_playwright() as playwright:
-            browser = playwright.chromium.launch(executable_path=chromium, args=["--no-sandbox"])
+            options = ["--no-sandbox", web_day.NO_COMPILERS]
+            browser = playwright.chromium.launch(executable_path=chromium, args=options)
             tabs = web_day.live_a_day(browser, address, lambda tab: sign_in(tab, address), hours)
             browser.close()
     lines = []
