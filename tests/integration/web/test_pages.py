@@ -229,10 +229,11 @@ def test_messages_of_events_use_the_width_of_a_phone(server: Orchestrator, page:
 def test_a_phone_has_the_reason_of_an_event_next_to_its_age(
     server: Orchestrator, page: Page
 ) -> None:
-    """Only its type and namespace were visible."""
-    page.set_viewport_size({"width": 390, "height": 800})
+    """Only its type and namespace were visible, and after a turn of the phone the order stayed."""
     page.goto(f"http://{server.rest_address}/#/kubernetes/core/events")
-    assert page.get_by_role("columnheader").nth(1).inner_text() == "Reason"
+    page.get_by_role("columnheader").nth(1).get_by_text("Namespace").wait_for()
+    page.set_viewport_size({"width": 390, "height": 800})
+    page.get_by_role("columnheader").nth(1).get_by_text("Reason").wait_for()
 
 
 @pytest.mark.parametrize("width", [1280, 390])

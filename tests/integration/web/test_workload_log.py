@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import socket
 from contextlib import ExitStack, closing
 from http.client import HTTPSConnection
 from typing import TYPE_CHECKING
@@ -18,6 +17,7 @@ from tests.support.waiting import WAIT_S_MAX
 from decube.client.kubernetes.kubeconfig import load_client_config
 
 if TYPE_CHECKING:
+    import socket
     from collections.abc import Iterator
     from pathlib import Path
 

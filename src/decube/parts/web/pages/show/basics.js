@@ -1,13 +1,21 @@
 // Small components and formatters that all views use.
-import { html } from "../core/html.js";
+import { html, useLayoutEffect, useState } from "../core/html.js";
 import { to } from "../core/router.js";
 
 const PAIRS_MAX = 12;
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB"];
 
-/** Whether the screen is as narrow as a phone's. */
-export function isNarrow() {
-  return matchMedia("(max-width: 46rem)").matches;
+const NARROW = matchMedia("(max-width: 46rem)");
+
+/** Whether the screen is as narrow as a phone's. The component is rendered again when a phone turns. */
+export function useIsNarrow() {
+  const [isNarrow, setIsNarrow] = useState(NARROW.matches);
+  useLayoutEffect(() => {
+    const follow = () => setIsNarrow(NARROW.matches);
+    NARROW.addEventListener("change", follow);
+    return () => NARROW.removeEventListener("change", follow);
+  }, []);
+  return isNarrow;
 }
 
 /** @param {number} bytes */

@@ -1,6 +1,6 @@
 // Boxes in columns, with lines from left to right.
 import { html, useEffect, useRef } from "../core/html.js";
-import { isNarrow, State, toneOf } from "./basics.js";
+import { State, toneOf, useIsNarrow } from "./basics.js";
 
 const WIDTH = 200;
 const GAP = 44;
@@ -25,7 +25,7 @@ const SCALE_MIN = 0.8;
 
 /** @param {{columns: Box[][], label: string}} props */
 export function Diagram({ columns, label }) {
-  return isNarrow()
+  return useIsNarrow()
     ? html`<${Lines} boxes=${columns.flat().filter((box) => !box.isLine)} />`
     : html`<${Drawing} columns=${columns} label=${label} />`;
 }

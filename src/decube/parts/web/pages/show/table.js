@@ -1,7 +1,7 @@
 // A table that stays fast with tens of thousands of rows: only the visible ones exist.
 import { html, useMemo, useState } from "../core/html.js";
 import { route, setQuery } from "../core/router.js";
-import { isNarrow, State } from "./basics.js";
+import { State, useIsNarrow } from "./basics.js";
 import { Ordering } from "./order.js";
 import { Rows } from "./rows.js";
 import { Age } from "./time.js";
@@ -43,16 +43,17 @@ export function DataTable(props) {
   const search = query.get("q") ?? "";
   const [sortName, isDown] = sortOf(query.get("sort") || sort);
   const [hidden, setHidden] = useState(() => hiddenOf(name, columns));
-  const shown = useMemo(
-    () => inOrder(columns.filter((column) => !hidden.includes(column.name))),
-    [columns, hidden],
-  );
+  const isNarrow = useIsNarrow();
+  const shown = useMemo(() => {
+    const chosen = columns.filter((column) => !hidden.includes(column.name));
+    return isNarrow ? inNarrowOrder(chosen) : chosen;
+  }, [columns, hidden, isNarrow]);
   const ordering = useMemo(() => new Ordering(keyOf), []);
   const found = useMemo(
     () => ordering.apply(rows, columns, { search, column: sortName, isDown }),
     [rows, columns, search, sortName, isDown],
   );
-  const Layout = isNarrow() || shown.some((column) => column.isProse) ? WrappedRows : Rows;
+  const Layout = isNarrow || shown.some((column) => column.isProse) ? WrappedRows : Rows;
   /** @param {string} column */
   const toggle = (column) => {
     const next = hidden.includes(column)
@@ -88,8 +89,7 @@ export function DataTable(props) {
 }
 
 /** On a phone the state follows the name. @template T @param {Column<T>[]} columns */
-function inOrder(columns) {
-  if (!isNarrow()) return columns;
+function inNarrowOrder(columns) {
   const rankOf = (column) => (column.isState ? 0 : column.name === "Namespace" ? 2 : 1);
   return [...columns.slice(0, 1), ...columns.slice(1).sort((a, b) => rankOf(a) - rankOf(b))];
 }

@@ -17,7 +17,7 @@ import { Workload } from "./summaries/workload.js";
 const NODES_PATH = ["kubernetes", "core", "nodes", "-"];
 /** Conditions that are good while they are false. */
 const GOOD_IF_FALSE =
-  /Pressure$|Unavailable$|Failure$|^Failed$|^Terminating$|^(Suspended|Degraded|Stalled|Reconciling)$/;
+  /Pressure$|Unavailable$|Failure(Target)?$|^Failed$|^Terminating$|^(Suspended|Degraded|Stalled|Reconciling)$/;
 
 /** What matters about each kind, by group and resource. Other kinds show their printer columns. */
 const ESSENTIALS = {

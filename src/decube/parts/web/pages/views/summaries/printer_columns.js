@@ -4,7 +4,7 @@ import { table } from "../../core/kubernetes.js";
 import { useSource } from "../../core/source.js";
 import { DescriptionList } from "../../show/basics.js";
 
-const SHOWN_ELSEWHERE = ["Name", "Age", "Created At"];
+const SHOWN_ELSEWHERE = ["Name", "Age", "Created At", "Containers", "Images", "Selector"];
 
 /** @param {{kind: import("../../core/kubernetes.js").Kind, object: any}} props */
 export function PrinterColumns({ kind, object: { metadata } }) {

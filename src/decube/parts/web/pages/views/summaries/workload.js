@@ -7,6 +7,7 @@ import { SmallTable } from "../../show/small_table.js";
 import { Age } from "../../show/time.js";
 import { isOwned } from "../related.js";
 import { linkTo } from "./links.js";
+import { PrinterColumns } from "./printer_columns.js";
 
 const REPLICA_SETS = commonKind("replicasets", "ReplicaSet", "apps");
 const CONTROLLER_REVISIONS = commonKind("controllerrevisions", "ControllerRevision", "apps");
@@ -16,16 +17,19 @@ const REVISIONS = {
   DaemonSet: CONTROLLER_REVISIONS,
 };
 
-/** @param {{object: any}} props */
-export function Workload({ object }) {
+/** @param {{kind: any, object: any}} props */
+export function Workload({ kind, object }) {
   const { template } = object.spec.jobTemplate?.spec ?? object.spec;
   const rows = containersOf(template).map(({ name, image, resources = {} }) => ({
     Name: name,
-    Image: image,
+    Image: html`<span class="image">${image}</span>`,
     Requests: resources.requests && html`<${Pairs} of=${resources.requests} />`,
     Limits: resources.limits && html`<${Pairs} of=${resources.limits} />`,
   }));
-  return html`<${SmallTable} title="Containers" rows=${rows} />
+  // The summary has the replicas. Other workloads have their counts or their schedule in these columns.
+  const hasReplicas = "replicas" in object.spec;
+  return html`${!hasReplicas && html`<${PrinterColumns} kind=${kind} object=${object} />`}
+    <${SmallTable} title="Containers" rows=${rows} />
     ${object.kind in REVISIONS && html`<${Revisions} object=${object} />`}`;
 }
 
@@ -38,9 +42,9 @@ function Revisions({ object: { kind, metadata, spec } }) {
     .filter((item) => isOwned(item, [metadata.uid]))
     .map(({ metadata: { name, annotations = {}, creationTimestamp }, ...item }) => ({
       Revision: item.revision ?? Number(annotations["deployment.kubernetes.io/revision"] ?? 0),
-      Images: containersOf((item.data ?? item).spec?.template)
-        .map(({ image }) => image)
-        .join(", "),
+      Images: containersOf((item.data ?? item).spec?.template).map(
+        ({ name, image }) => html`<div key=${name} class="image">${image}</div>`,
+      ),
       Ready: item.spec && `${item.status?.readyReplicas ?? 0}/${item.spec.replicas}`,
       Age: html`<${Age} of=${creationTimestamp} />`,
       Name: linkTo(`apps/${resource}`, name, metadata.namespace),
