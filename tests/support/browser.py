@@ -93,7 +93,10 @@ def checked(page: Page, address: str) -> Iterator[None]:
 
 def _keep(message: ConsoleMessage, problems: list[str]) -> None:
     # The browser also logs that the server rejected what a user typed.
-    if "status of 400" not in message.text:
+    is_rejected = "status of 400" in message.text
+    # A diagnosis can be on its way while a test deletes its object.
+    is_late = "status of 404" in message.text and "/decube/v1/why/" in message.location["url"]
+    if not (is_rejected or is_late):
         problems.append(f"{message.type}: {message.text} {message.location['url']}")
 
 

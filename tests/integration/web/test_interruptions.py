@@ -245,10 +245,12 @@ def test_an_object_that_is_older_than_a_compaction_is_watched(
     page.on("request", lambda request: reads.append(request.url))
     go(page, f"{CONFIG_MAPS}/default/{name}")
     page.get_by_text("Created").wait_for()
-    before = sum(url.endswith(name) for url in reads)
+    path = f"/kubernetes/api/v1/namespaces/default/configmaps/{name}"
+    before = sum(url.endswith(path) for url in reads)
+    assert before > 0
     server.kubectl("label", "configmap", name, "seen=yes")
     page.get_by_text("seen=yes").wait_for()
-    assert sum(url.endswith(name) for url in reads) == before
+    assert sum(url.endswith(path) for url in reads) == before
 
 
 def test_what_happens_without_a_network_appears_later(
