@@ -48,7 +48,6 @@ VARIANTS: Final = (
 _CHECKOUT: Final = "kubernetes/apps/deployments/shop/checkout"
 _POD: Final = "kubernetes/core/pods/shop/orders-db-0"
 VIEWS: Final = {
-    "overview": "",
     **{name: f"kubernetes/core/{name}" for name in ("pods", "services", "nodes", "events")},
     "deployments": "kubernetes/apps/deployments",
     "deployment": _CHECKOUT,
@@ -73,6 +72,8 @@ VIEWS: Final = {
     "run": "runs/{run}",
     "key": "keys/greeting",
     **{name: name for name in ("keys", "leases", "snapshots", "standbys", "clusters", "sign-in")},
+    # Last, so that its charts have samples.
+    "overview": "",
 }
 _BAD_VERSION: Final = {
     "metadata": {"annotations": {"simulation.decube.io/outcome": "fail"}},
