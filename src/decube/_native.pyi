@@ -1,4 +1,4 @@
-"""The engine and its etcd listener, which only `decube.store.embedded` uses; HTTP; and gossip.
+"""The engine, its etcd listener and the client of a remote etcd; HTTP, protobuf and gossip.
 
 Every call releases the GIL while the engine works. Writes are queued with a ticket. Their results
 arrive through `Engine.take`, and `Engine.fileno` is readable when there are any.
@@ -15,6 +15,12 @@ from typing import Literal, Protocol, TypeAlias, final
 
 from decube._native_front_end import FrontEnd as FrontEnd
 from decube._native_gossip import Gossip as Gossip
+from decube._native_grpc import GrpcChannel as GrpcChannel
+from decube._native_grpc import GrpcClient as GrpcClient
+from decube._native_grpc import GrpcError as GrpcError
+from decube._native_grpc import GrpcStream as GrpcStream
+from decube._native_grpc import GrpcTask as GrpcTask
+from decube._native_grpc import TlsConnector as TlsConnector
 from decube._native_http import HttpExchange as HttpExchange
 from decube._native_http import HttpServer as HttpServer
 from decube._native_http import HttpTls as HttpTls
@@ -31,17 +37,29 @@ __all__ = [
     "EtcdListener",
     "FrontEnd",
     "Gossip",
+    "GrpcChannel",
+    "GrpcClient",
+    "GrpcError",
+    "GrpcStream",
+    "GrpcTask",
     "HttpExchange",
     "HttpServer",
     "HttpTls",
+    "KubernetesCodec",
     "LogQueue",
     "OfflineRestore",
     "PartsDigest",
     "RangeAnswer",
     "Replication",
     "StoreError",
+    "TlsConnector",
     "Watch",
     "__version__",
+    "decode_range_response",
+    "decode_txn_response",
+    "decode_watch_response",
+    "encode_range_request",
+    "encode_txn_request",
     "import_etcd_file",
     "read_log",
 ]
@@ -63,11 +81,12 @@ _Operator: TypeAlias = Literal["=", ">", "<", "!="]
 _KeyValue: TypeAlias = tuple[bytes, bytes, int, int, int, int]
 # key, range end, target, operator, operand (bytes for "value")
 _Compare: TypeAlias = tuple[bytes, bytes, _Target | str, _Operator | str, int | bytes]
+# key, range end, limit, revision, keys_only, count_only, serializable
+_Range: TypeAlias = tuple[Literal["range"], bytes, bytes, int, int, bool, bool, bool]
 _Operation: TypeAlias = (
     # key, value, lease, prev_kv
     tuple[Literal["put"], bytes, bytes, int, bool]
-    # key, range end, limit, revision, keys_only, count_only
-    | tuple[Literal["range"], bytes, bytes, int, int, bool, bool]
+    | _Range
     # key, range end, prev_kv
     | tuple[Literal["delete"], bytes, bytes, bool]
     # compares, success, failure
@@ -102,6 +121,25 @@ _WatchItem: TypeAlias = (
     # why the store ended the watch; the last item, and events may be missing
     | tuple[Literal["failed"], StoreError]
 )
+# revision, events, fragment, created, and if it was cancelled the reason and the compact revision
+_WatchResponse: TypeAlias = tuple[int, list[_Event], bool, bool, tuple[str, int] | None]
+
+def encode_range_request(request: _Range) -> bytes:
+    """Encode etcd's `RangeRequest`."""
+
+def encode_txn_request(
+    compares: list[_Compare], success: list[_Operation], failure: list[_Operation]
+) -> bytes:
+    """Encode etcd's `TxnRequest`."""
+
+def decode_range_response(message: bytes) -> tuple[int, list[_KeyValue], int, bool]:
+    """Decode etcd's `RangeResponse`: revision, records, count, more. Raises `ValueError`."""
+
+def decode_txn_response(message: bytes) -> _TxnResponse:
+    """Decode etcd's `TxnResponse`. Raises `ValueError`."""
+
+def decode_watch_response(message: bytes) -> _WatchResponse:
+    """Decode etcd's `WatchResponse`. Raises `ValueError`."""
 
 class _EngineOptions(Protocol):
     """See `decube.store.embedded.EmbeddedOptions`."""

@@ -15,6 +15,7 @@ mod engine;
 mod errors;
 mod front_end;
 mod gossip;
+mod grpc;
 mod http;
 mod inbox;
 mod installer;
@@ -37,11 +38,16 @@ use pyo3::prelude::*;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// The engine, its etcd listener, the HTTP server, and gossip.
+/// The engine, its etcd listener, the client of a remote etcd, HTTP, protobuf and gossip.
 #[pymodule]
 mod _native {
     use pyo3::prelude::*;
 
+    #[pymodule_export]
+    use crate::convert::wire::{
+        decode_range_response, decode_txn_response, decode_watch_response, encode_range_request,
+        encode_txn_request,
+    };
     #[pymodule_export]
     use crate::digest::PyPartsDigest;
     #[pymodule_export]
@@ -56,6 +62,10 @@ mod _native {
     use crate::front_end::PyFrontEnd;
     #[pymodule_export]
     use crate::gossip::PyGossip;
+    #[pymodule_export]
+    use crate::grpc::{
+        GrpcError, PyGrpcChannel, PyGrpcClient, PyGrpcStream, PyGrpcTask, PyTlsConnector,
+    };
     #[pymodule_export]
     use crate::http::{PyHttpExchange, PyHttpServer, PyHttpTls};
     #[pymodule_export]

@@ -66,13 +66,16 @@ impl Contents {
 }
 
 fn certificates(pem: &[u8], path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    parse_certificates(pem).map_err(|reason| invalid(path, "certificate", reason))
+}
+
+/// At least one certificate, or the reason.
+pub(crate) fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
     match found {
-        Ok(found) if found.is_empty() => {
-            Err(invalid(path, "certificate", reason(&PemError::NoItemsFound)))
-        }
+        Ok(found) if found.is_empty() => Err(reason(&PemError::NoItemsFound)),
         Ok(found) => Ok(found),
-        Err(error) => Err(invalid(path, "certificate", reason(&error))),
+        Err(error) => Err(reason(&error)),
     }
 }
 
@@ -81,7 +84,7 @@ pub(crate) fn invalid(path: &Path, what: &'static str, reason: String) -> TlsErr
 }
 
 /// Does not quote the file, which may contain a key.
-fn reason(error: &PemError) -> String {
+pub(crate) fn reason(error: &PemError) -> String {
     match error {
         PemError::NoItemsFound => "the file contains none in PEM format".to_owned(),
         PemError::MissingSectionEnd { .. } => "its end is missing".to_owned(),

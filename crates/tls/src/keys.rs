@@ -8,6 +8,9 @@ use x509_cert::der::asn1::{AnyRef, ObjectIdentifier};
 use crate::options::{TlsError, TlsFiles};
 use crate::reload::provider;
 
+pub(crate) const SUPPORTED_KEYS: &str = "supported are keys on the curves P-256 and P-384, \
+    Ed25519 keys, and RSA keys with 2048 to 8192 bits";
+
 /// Object identifiers (RFC 5480, RFC 8017 and SEC 2).
 const ELLIPTIC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");
 const RSA: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.113549.1.1.1");
@@ -28,11 +31,13 @@ pub(crate) fn check_usable(
     let loaded = provider().key_provider.load_private_key(key.clone_key());
     loaded.map(drop).map_err(|_unknown| TlsError::UnusableKey {
         key_file: files.key_file.clone(),
-        kind: chain
-            .first()
-            .and_then(|leaf| kind_of(leaf))
-            .unwrap_or("of an unknown kind".to_owned()),
+        kind: describe_key(chain),
     })
+}
+
+/// Completes "the key is", for the key of a chain's first certificate.
+pub(crate) fn describe_key(chain: &[CertificateDer<'_>]) -> String {
+    chain.first().and_then(|leaf| kind_of(leaf)).unwrap_or("of an unknown kind".to_owned())
 }
 
 /// The kind of a key, from its certificate: key files have a different format for each kind.

@@ -6,12 +6,15 @@
 //! [`TlsStatus`], and the previous pair stays in use. Open connections keep their certificate.
 //!
 //! [`ListenerTls`] is for HTTP listeners, whose owner reads the files itself.
+//! [`Connector`] is for servers that others operate.
 //!
 //! Versions: TLS 1.2 and 1.3. Key material is never logged or formatted.
 
 mod ca_bundle;
+mod ca_flag;
 mod client;
 mod client_name;
+mod connector;
 mod expiry;
 mod files;
 mod keys;
@@ -25,6 +28,7 @@ mod socket;
 
 pub use client::ClientTls;
 pub use client_name::ClientName;
+pub use connector::{Connector, PemKeyPair, UnusablePem};
 pub use listener::{ListenerTls, TlsMaterial, UnsupportedKey};
 pub use options::{ClientAuth, TlsError, TlsFiles, UnknownClientAuth};
 pub use reload::TlsStatus;

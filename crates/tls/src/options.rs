@@ -4,6 +4,8 @@ use std::io;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use crate::keys::SUPPORTED_KEYS;
+
 /// The PEM files with certificates and keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
@@ -57,10 +59,7 @@ pub enum TlsError {
     #[error("{path} does not contain a valid {what}: {reason}")]
     Invalid { path: PathBuf, what: &'static str, reason: String },
     /// The kind of the key is not supported.
-    #[error(
-        "the key in {key_file} is {kind}; supported are keys on the curves P-256 and P-384, \
-         Ed25519 keys, and RSA keys with 2048 to 8192 bits"
-    )]
+    #[error("the key in {key_file} is {kind}; {SUPPORTED_KEYS}")]
     UnusableKey { key_file: PathBuf, kind: String },
     /// The certificate and the key do not belong together.
     #[error("the key in {key_file} does not belong to the certificate in {cert_file}: {reason}")]

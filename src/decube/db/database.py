@@ -253,7 +253,7 @@ def connect(  # noqa: PLR0913 - all by name
     """
 
     async def opened() -> Database:
-        # grpcio takes longer to import than all the rest.
+        # Programs with an embedded store do not need protobuf.
         from decube.store.remote import (  # noqa: PLC0415
             Credentials,
             RemoteOptions,

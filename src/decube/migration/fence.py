@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import AlreadyExists, DecubeError, Exhausted, NotFound, Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.remote import methods
 from decube.store.types import Alarm, LeaseId
 
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ async def make_source_read_only(source: RemoteStore) -> AsyncIterator[None]:
         action=rpc.AlarmRequest.ACTIVATE, memberID=ALARM.member_id, alarm=rpc.NOSPACE
     )
     try:
-        await source.send(lambda member: member.maintenance.Alarm, message)
+        await source.send(methods.ALARM, message)
         yield
     except BaseException:
         try:

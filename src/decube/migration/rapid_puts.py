@@ -1,7 +1,7 @@
 """Puts the same key thousands of times, which raises the revision of any etcd by as much.
 
-Only a write raises etcd's revision, and only by one. A call of grpcio takes 250 µs of CPU time, one
-of this client 5 µs: all requests are the same bytes except for the stream id, and of the responses
+Only a write raises etcd's revision, and only by one. This client needs only 5 µs of CPU time
+for each: all requests are the same bytes except for the stream id, and of the responses
 it only needs to know whether they have a message (RFC 9113).
 """
 
@@ -52,13 +52,13 @@ class PipelinedPutClient:
         cls, endpoint: Endpoint, tls: TlsOptions | None
     ) -> AsyncIterator[PipelinedPutClient]:
         """Connect to an endpoint. Raises `Unavailable`."""
-        host, _, port = endpoint.target.rpartition(":")
+        host, port = endpoint.address
         context = name = None
         if endpoint.tls or tls is not None:
-            context, name = _create_tls_context(tls), (tls and tls.server_name) or host.strip("[]")
+            context, name = _create_tls_context(tls), (tls and tls.server_name) or host
         try:
             reader, writer = await asyncio.open_connection(
-                host.strip("[]"), int(port), ssl=context, server_hostname=name
+                host, port, ssl=context, server_hostname=name
             )
         except OSError as error:
             raise Unavailable(f"{endpoint.target} cannot be reached: {error}") from error

@@ -9,6 +9,7 @@ import msgspec
 
 from decube.migration.record import OWN_KEYS
 from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.remote import methods
 from decube.store.types import KeyRange
 
 if TYPE_CHECKING:
@@ -80,7 +81,7 @@ class PageReader:
         request = rpc.RangeRequest(
             key=start, range_end=self._range_end, limit=self._keys, revision=revision
         )
-        response = await self._store.send(lambda member: member.kv.Range, request)
+        response = await self._store.send(methods.RAW_RANGE, request)
         kvs = response.kvs
         if kvs:
             bytes_each = response.ByteSize() // len(kvs) + 1

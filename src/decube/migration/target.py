@@ -19,6 +19,7 @@ from decube.migration.record import FILLER_KEY, RECORD_KEY, MigrationRecord
 from decube.migration.tasks import for_each_concurrently
 from decube.model.reserved_keys import JOB_PREFIXES
 from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.remote import methods
 from decube.store.remote.errors import TOO_MANY_OPERATIONS
 from decube.store.types import KeyRange, LeaseId, Put, RangeRequest, Revision
 
@@ -74,7 +75,7 @@ class Target:
     async def remove_record(self) -> None:
         """Delete the migration's own keys, which ends the migration."""
         request = self._build_guarded_txn([(RECORD_KEY, None, 0), (FILLER_KEY, None, 0)])
-        await self.store.send(lambda member: member.kv.Txn, request)
+        await self.store.send(methods.RAW_TXN, request)
 
     async def compact(self) -> None:
         """Compact the target's history up to the last checkpoint."""
@@ -143,7 +144,7 @@ class Target:
     ) -> rpc.TxnResponse:
         """Send changes with a marker key, whose value names the oversized key `alone`."""
         request = self._build_guarded_txn([*batch, (FILLER_KEY, alone, 0)])
-        return await self.store.send(lambda member: member.kv.Txn, request)
+        return await self.store.send(methods.RAW_TXN, request)
 
     async def _put_without_transaction(self, key: bytes, value: bytes, lease: int) -> None:
         """Put a key that fits etcd's request limit only without the overhead of a transaction."""
@@ -162,7 +163,7 @@ class Target:
         value = msgspec.json.encode(record)
         request = self._build_guarded_txn([*batch, (RECORD_KEY, value, 0)])
         try:
-            response = await self.store.send(lambda member: member.kv.Txn, request)
+            response = await self.store.send(methods.RAW_TXN, request)
         except (TooLarge, Invalid, Denied):
             if not batch:
                 raise

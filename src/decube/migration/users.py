@@ -13,6 +13,7 @@ import msgspec
 from decube.kit.errors import DecubeError, Invalid, Unauthenticated, Unavailable, Unimplemented
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.pb.etcd.auth_pb2 import UserAddOptions
+from decube.store.remote import methods
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -35,23 +36,19 @@ class Users(msgspec.Struct, frozen=True):
 async def read_users(store: RemoteStore) -> Users:
     """Read all users and roles. A store without the service has none."""
     try:
-        listed = await store.send(lambda member: member.auth.UserList, rpc.AuthUserListRequest())
+        listed = await store.send(methods.USER_LIST, rpc.AuthUserListRequest())
     except Unimplemented:
         return Users()
-    roles = await store.send(lambda member: member.auth.RoleList, rpc.AuthRoleListRequest())
+    roles = await store.send(methods.ROLE_LIST, rpc.AuthRoleListRequest())
     users = {
-        name: await store.send(
-            lambda member: member.auth.UserGet, rpc.AuthUserGetRequest(name=name)
-        )
+        name: await store.send(methods.USER_GET, rpc.AuthUserGetRequest(name=name))
         for name in listed.users
     }
     return Users(
         await _is_auth_enabled(store),
         {name: list(user.roles) for name, user in users.items()},
         {
-            name: await store.send(
-                lambda member: member.auth.RoleGet, rpc.AuthRoleGetRequest(role=name)
-            )
+            name: await store.send(methods.ROLE_GET, rpc.AuthRoleGetRequest(role=name))
             for name in roles.roles
         },
     )
@@ -59,12 +56,12 @@ async def read_users(store: RemoteStore) -> Users:
 
 async def _is_auth_enabled(store: RemoteStore) -> bool:
     try:
-        status = await store.send(lambda member: member.auth.AuthStatus, rpc.AuthStatusRequest())
+        status = await store.send(methods.AUTH_STATUS, rpc.AuthStatusRequest())
     except Unimplemented:
         # etcd 3.4: only a request for a token shows it.
         request = rpc.AuthenticateRequest(name="-")
         try:
-            await store.send(lambda member: member.auth.Authenticate, request)
+            await store.send(methods.AUTHENTICATE, request)
         except Invalid as error:
             return error.message != _DISABLED
         except DecubeError:
@@ -96,7 +93,7 @@ async def check_target_supports_users(users: Users, target: RemoteStore) -> None
     if not (users.users or users.roles):
         return
     try:
-        await target.send(lambda member: member.auth.UserList, rpc.AuthUserListRequest())
+        await target.send(methods.USER_LIST, rpc.AuthUserListRequest())
     except Unimplemented as error:
         raise Invalid(
             f"the target cannot have users and roles: {error.message}",
@@ -110,7 +107,7 @@ async def _check_password(store: RemoteStore, name: str, password: str) -> None:
         return
     request = rpc.AuthenticateRequest(name=name, password=password)
     try:
-        await store.send(lambda member: member.auth.Authenticate, request)
+        await store.send(methods.AUTHENTICATE, request)
     except DecubeError as error:
         # The store reports a rejected user as an outage.
         cause = error.__cause__ if isinstance(error, Unavailable) else error
@@ -136,27 +133,23 @@ async def copy_users(users: Users, target: RemoteStore, passwords: Mapping[str, 
     }
     # Nothing shows whether a password has changed.
     for name in present.users.keys() - kept.keys():
-        await target.send(
-            lambda member: member.auth.UserDelete, rpc.AuthUserDeleteRequest(name=name)
-        )
+        await target.send(methods.USER_DELETE, rpc.AuthUserDeleteRequest(name=name))
     for name in present.roles.keys() - users.roles.keys() - {_ROOT}:
-        await target.send(
-            lambda member: member.auth.RoleDelete, rpc.AuthRoleDeleteRequest(role=name)
-        )
+        await target.send(methods.ROLE_DELETE, rpc.AuthRoleDeleteRequest(role=name))
     for name, role in users.roles.items():
         if name not in present.roles:
-            await target.send(lambda member: member.auth.RoleAdd, rpc.AuthRoleAddRequest(name=name))
+            await target.send(methods.ROLE_ADD, rpc.AuthRoleAddRequest(name=name))
         if name != _ROOT:
             await _copy_permissions(role, present.roles.get(name), name, target)
     for name in users.users.keys() - kept.keys():
         password = passwords[name]
         options = UserAddOptions(no_password=not password)
         user = rpc.AuthUserAddRequest(name=name, password=password, options=options)
-        await target.send(lambda member: member.auth.UserAdd, user)
+        await target.send(methods.USER_ADD, user)
     for name, roles in users.users.items():
         for role_name in set(roles).difference(kept.get(name, ())):
             join = rpc.AuthUserGrantRoleRequest(user=name, role=role_name)
-            await target.send(lambda member: member.auth.UserGrantRole, join)
+            await target.send(methods.USER_GRANT_ROLE, join)
 
 
 async def _copy_permissions(
@@ -171,12 +164,12 @@ async def _copy_permissions(
             revoke = rpc.AuthRoleRevokePermissionRequest(
                 role=role, key=permission.key, range_end=permission.range_end
             )
-            await target.send(lambda member: member.auth.RoleRevokePermission, revoke)
+            await target.send(methods.ROLE_REVOKE_PERMISSION, revoke)
     for permission in desired.perm:
         grant = rpc.AuthRoleGrantPermissionRequest(name=role, perm=permission)
-        await target.send(lambda member: member.auth.RoleGrantPermission, grant)
+        await target.send(methods.ROLE_GRANT_PERMISSION, grant)
 
 
 async def enable_authentication(target: RemoteStore) -> None:
     """Enable authentication. It may be enabled already."""
-    await target.send(lambda member: member.auth.AuthEnable, rpc.AuthEnableRequest())
+    await target.send(methods.AUTH_ENABLE, rpc.AuthEnableRequest())

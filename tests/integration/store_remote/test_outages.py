@@ -281,20 +281,3 @@ async def test_a_server_removes_the_watchers_of_closed_clients() -> None:
                     await asyncio.sleep(0.01)
         names = {task.get_name() for task in asyncio.all_tasks() - {asyncio.current_task()}}
     assert not {name for name in names if name.startswith("decube")}
-
-
-async def test_a_watch_continues_when_its_channel_is_replaced() -> None:
-    """It ended silently, and its consumer waited forever.
-
-    A server that rejects new calls on a connection can keep the streams on it. If the certificates
-    were renewed, the next call replaces the channel with these streams.
-    """
-    async with embedded() as served, serving(served) as address, remote(address) as store:
-        scene = Scene(store, "remote")
-        async with scene.watch() as batches:
-            (member,) = store._connection._members
-            replaced = member.channel
-            member._open_channel()
-            await replaced.close(None)
-            revision = await scene.put("a", b"1")
-            assert scene.describe(await take_events(batches, 1)) == [f"+a=1@{revision}"]

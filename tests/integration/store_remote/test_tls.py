@@ -6,8 +6,6 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ed25519
 from tests.support.node import ServerProcess
 from tests.support.peers import etcd_of
 from tests.support.tools import require
@@ -22,6 +20,10 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 SERVER_NAME = "etcd.test"
+
+
+def openssl(*arguments: str | Path) -> None:
+    subprocess.run([require("openssl"), *arguments], check=True, capture_output=True)
 
 
 class OpensslCa:
@@ -44,9 +46,8 @@ class OpensslCa:
 
     @staticmethod
     def _make(*arguments: str | Path) -> None:
-        openssl = require("openssl")
         curve = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2")
-        subprocess.run([openssl, "req", *curve, *arguments], check=True, capture_output=True)
+        openssl("req", *curve, *arguments)
 
 
 @pytest.fixture
@@ -170,18 +171,42 @@ async def test_a_new_connection_uses_the_renewed_certificates(
         await store.close()
 
 
-async def test_a_client_certificate_that_grpc_cannot_use_is_named(tmp_path: Path) -> None:
-    """Connections failed without a reason: Ed25519 certificates work with OpenSSL only."""
-    key = ed25519.Ed25519PrivateKey.generate()
-    key_file = tmp_path / "client.key"
-    key_file.write_bytes(
-        key.private_bytes(
-            serialization.Encoding.PEM,
-            serialization.PrivateFormat.PKCS8,
-            serialization.NoEncryption(),
-        )
+@pytest.mark.parametrize("algorithm", ["ed25519", "rsa:2048"])
+async def test_a_client_certificate_without_extensions_works(
+    algorithm: str, endpoint: str, ca: OpensslCa, tmp_path: Path
+) -> None:
+    """Before OpenSSL 3.2, such a certificate has version 1, which webpki cannot parse."""
+    request, certificate, key = (tmp_path / f"plain.{kind}" for kind in ("csr", "pem", "key"))
+    new_key = ("-newkey", algorithm, "-nodes", "-keyout", key)
+    openssl("req", *new_key, "-subj", "/CN=plain", "-out", request)
+    signing = ("-CA", ca.ca_file, "-CAkey", ca.ca_file.with_suffix(".key"), "-set_serial", "7")
+    openssl("x509", "-req", "-in", request, *signing, "-out", certificate)
+    tls = TlsOptions(
+        ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
     )
-    tls = TlsOptions(cert_file=key_file, key_file=key_file)
-    with pytest.raises(Invalid, match="Ed25519") as rejected:
-        await connect("https://127.0.0.1:1", tls)
+    await connect(endpoint, tls)
+
+
+async def test_a_ca_with_the_same_name_and_another_key_is_not_trusted(
+    endpoint: str, ca: OpensslCa, tmp_path: Path
+) -> None:
+    """The server's certificate has the CA flag, so its signature is checked in a special way."""
+    certificate, key = ca.issue("client.test")
+    (tmp_path / "namesake").mkdir()
+    namesake = OpensslCa(tmp_path / "namesake", "authority")
+    tls = TlsOptions(
+        ca_file=namesake.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
+    )
+    with pytest.raises(Unavailable, match="invalid peer certificate"):
+        await RemoteStore.connect(
+            RemoteOptions(endpoints=(endpoint,), tls=tls, patient=False, connect_timeout_s=10)
+        )
+
+
+async def test_a_key_of_another_certificate_is_named(ca: OpensslCa) -> None:
+    certificate, _ = ca.issue("client.test")
+    _, key = ca.issue("other.test")
+    tls = TlsOptions(ca_file=ca.ca_file, cert_file=certificate, key_file=key)
+    with pytest.raises(Invalid, match="does not belong") as rejected:
+        await connect(f"https://127.0.0.1:{free_port()}", tls)
     assert rejected.value.field == "key_file"

@@ -107,7 +107,7 @@ async def test_unusual_client_certificates_are_still_verified(tmp_path: Path) ->
 async def test_a_client_with_the_ca_flag_issues_only_what_its_ca_allows(
     tmp_path: Path, of_root: str, of_client: str, is_accepted: bool
 ) -> None:
-    """webpki ignores these constraints, so such a client could give itself any identity."""
+    """Webpki ignores these constraints, so such a client could give itself any identity."""
     ca = issue(tmp_path, "root", None, extension=of_root)
     client = issue(tmp_path, "client", ca, extension=of_client)
     admin = issue(tmp_path, "admin", client, usage="plain")

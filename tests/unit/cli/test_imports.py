@@ -44,9 +44,13 @@ STAGES = [
         [
             *(f"{name} --help" for name in app),
             *(f"apply -f /dev/null {NOWHERE}", f"snapshots restore a --yes {NOWHERE}"),
-            *("kv get a --endpoints 127.0.0.1:1 --timeout 100ms", "config check"),
-            *("certs issue --name a", f"pods watch {NOWHERE}"),
+            *("config check", "certs issue --name a", f"pods watch {NOWHERE}"),
         ],
+    ),
+    (
+        # The client of etcd is in the extension module.
+        (*(name for name in NEVER if name != "decube._native"), "prometheus_client", "grpc"),
+        ["kv get a --endpoints 127.0.0.1:1 --timeout 100ms"],
     ),
 ]
 """Forbidden modules and command lines. Each stage may import more, so one process runs them all."""

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import grpc
 import pytest
-from grpc.aio import AioRpcError, Metadata
 
 from decube.kit.errors import (
     AlreadyExists,
@@ -20,14 +18,14 @@ from decube.kit.errors import (
     Unavailable,
     Unimplemented,
 )
-from decube.store.remote.errors import cancelled_watch_error, translate
+from decube.store.remote.errors import RpcError, StatusCode, cancelled_watch_error, translate
 from decube.store.types import QUOTA_HINT
 
-CODE = grpc.StatusCode
+CODE = StatusCode
 
 
-def translated(code: grpc.StatusCode, text: str) -> DecubeError:
-    error = AioRpcError(code, Metadata(), Metadata(), details=text)
+def translated(code: StatusCode, text: str) -> DecubeError:
+    error = RpcError(code, text)
     return translate(error, request_bytes=7)
 
 
@@ -55,7 +53,7 @@ def translated(code: grpc.StatusCode, text: str) -> DecubeError:
     ],
 )
 def test_the_code_and_text_of_an_etcd_error_determine_its_class(
-    code: grpc.StatusCode, text: str, kind: type
+    code: StatusCode, text: str, kind: type
 ) -> None:
     assert type(translated(code, f"etcdserver: {text}")) is kind
 

@@ -67,7 +67,7 @@ fn txn(arguments: &TxnArguments<'_, '_>, size: &mut Size) -> PyResult<TxnRequest
     })
 }
 
-fn each<T>(
+pub(super) fn each<T>(
     list: &Bound<'_, PyList>,
     mut read: impl FnMut(&Bound<'_, PyTuple>) -> PyResult<T>,
 ) -> PyResult<Vec<T>> {

@@ -3,6 +3,7 @@
 
 mod command;
 mod response;
+pub(crate) mod wire;
 
 pub(crate) use command::{TxnArguments, read_txn};
 pub(crate) use response::{event, key_value, responses};

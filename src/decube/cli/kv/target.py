@@ -135,12 +135,11 @@ def _no_primary_error(endpoints: Sequence[str], chosen_by: str) -> Unavailable:
 
 
 def _diagnose_connection(endpoint: str, target: EtcdTarget, hint: str) -> None:
-    """Raise `Unavailable` with the cause of a failed connection, which gRPC does not report."""
+    """Raise `Unavailable` with the cause of a failed connection, and a hint for it."""
     from decube.store.remote.options import Endpoint
 
     parsed = Endpoint.parse(endpoint)
-    host, _, port = parsed.target.rpartition(":")
-    address = (host.strip("[]"), int(port))
+    address = parsed.address
     wait_s = min(target.timeout.seconds, _PROBE_S_MAX)
     try:
         with socket.create_connection(address, wait_s) as plain:

@@ -89,7 +89,7 @@ async def open_embedded(settings: Settings, data_directory: Path) -> EmbeddedSto
 
 async def open_remote(settings: Settings) -> RemoteStore:
     """Connect to the endpoints within `store.connect_timeout`. Raises `StartFailure`."""
-    from decube.store.remote import (  # noqa: PLC0415 - grpc
+    from decube.store.remote import (  # noqa: PLC0415 - protobuf
         Credentials,
         RemoteOptions,
         RemoteStore,

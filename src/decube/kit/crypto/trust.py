@@ -35,6 +35,13 @@ def client_context(ca_pem: str | None = None, *, ca_file: Path | None = None) ->
     return verifying_like_go(context)
 
 
+def system_ca_file() -> str | None:
+    """Return the bundle of the system's CAs, for TLS clients without Python's `ssl`."""
+    default = ssl.get_default_verify_paths().cafile
+    candidates = (os.environ.get("SSL_CERT_FILE"), *_SYSTEM_BUNDLES, default)
+    return next((path for path in candidates if path and Path(path).is_file()), None)
+
+
 def verifying_like_go(context: ssl.SSLContext) -> ssl.SSLContext:
     """Make a context accept what Go accepts, and return it."""
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT

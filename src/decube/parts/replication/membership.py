@@ -239,7 +239,7 @@ def replication_options(settings: Settings, listen: Address) -> ReplicationOptio
 
 
 def _store_of_primary(address: str, settings: Settings, local_store: EmbeddedStore) -> RemoteStore:
-    from decube.store.remote import RemoteOptions, RemoteStore, TlsOptions  # noqa: PLC0415 - grpc
+    from decube.store.remote import RemoteOptions, RemoteStore, TlsOptions  # noqa: PLC0415
 
     listener_tls = listener_tls_settings(settings, "etcd")
     tls = None

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Self
 
 from decube import _native
 from decube.kit.errors import Closed, Exhausted, NotFound
-from decube.store.embedded.codec import decode_key_values, decode_txn, encode_txn
+from decube.store.codec import decode_key_values, decode_txn, encode_txn
 from decube.store.embedded.dump import EmbeddedDump, install_dump
 from decube.store.embedded.errors import translate
 from decube.store.embedded.listener import EtcdListener

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Literal
 import msgspec
 
 from decube import _native
-from decube.store.embedded.codec import decode_key_value
+from decube.store.codec import decode_key_value
 from decube.store.embedded.errors import translate
 from decube.store.types import KeyValue, LeaseId, Revision
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from decube import _native
 from decube.kit.errors import Closed, Compacted, DecubeError
-from decube.store.embedded.codec import decode_event
+from decube.store.codec import decode_event
 from decube.store.embedded.errors import translate
 from decube.store.types import Revision, WatchBatch
 

@@ -6,27 +6,22 @@ learner, or without a leader). A write that was sent raises `Unavailable` instea
 
 from __future__ import annotations
 
-import asyncio
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar, cast
-
-import grpc
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Unauthenticated, Unavailable
-from decube.store.remote.errors import NOT_EXECUTED, translate
+from decube.store.remote.errors import NOT_EXECUTED, RpcError, translate
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from google.protobuf.message import Message
-
     from decube.kit.clock import Clock
     from decube.store.remote.connection import Connection
     from decube.store.remote.member import Member
+    from decube.store.remote.methods import Method
     from decube.store.remote.options import Metadata, RemoteOptions
 
-Request = TypeVar("Request", bound="Message")
+Request = TypeVar("Request")
 Response = TypeVar("Response")
 
 # With it, a member that is cut off from its cluster rejects a call at once.
@@ -46,7 +41,7 @@ class RpcCaller:
 
     async def unary(
         self,
-        method: Callable[[Member], grpc.aio.UnaryUnaryMultiCallable[Request, Response]],
+        method: Method[Request, Response],
         request: Request,
         *,
         idempotent: bool = False,
@@ -54,19 +49,21 @@ class RpcCaller:
     ) -> Response:
         """Send a request and return the response. Raises a `DecubeError`."""
 
-        async def send(member: Member, metadata: Metadata, timeout_s: float) -> Response:
+        def send(member: Member, metadata: Metadata, timeout_s: float) -> Awaitable[Response]:
             if needs_leader:
                 metadata += REQUIRE_LEADER
-            return await method(member)(request, timeout=timeout_s, metadata=metadata)
+            return member.unary(method, request, metadata, timeout_s)
 
-        return await self.run(send, request, idempotent=idempotent)
+        return await self.run(
+            send, idempotent=idempotent, request_bytes=lambda: len(method.encode(request))
+        )
 
     async def run(
         self,
         send: Callable[[Member, Metadata, float], Awaitable[Response]],
-        request: Message,
         *,
         idempotent: bool,
+        request_bytes: Callable[[], int] = lambda: 0,
     ) -> Response:
         """Call `send` with a member, metadata and timeout, retrying while that is safe."""
         deadline_s = self._clock.monotonic_s() + self._options.request_timeout_s
@@ -74,11 +71,9 @@ class RpcCaller:
         while True:
             member = await self._connection.wait_for_connected_member(deadline_s)
             try:
-                response = await self._connection.complete(
-                    self._send_with_token_renewal(member, send, deadline_s)
-                )
-            except grpc.aio.AioRpcError as error:
-                failure = translate(error, request_bytes=request.ByteSize())
+                response = await self._send_with_token_renewal(member, send, deadline_s)
+            except RpcError as error:
+                failure = translate(error, request_bytes=request_bytes())
                 failure.__cause__ = error
             except DecubeError as error:
                 failure = error
@@ -110,7 +105,7 @@ class RpcCaller:
         metadata = await session.metadata(self._seconds_until_deadline(deadline_s))
         try:
             return await send(member, metadata, self._seconds_until_deadline(deadline_s))
-        except grpc.aio.AioRpcError as error:
+        except RpcError as error:
             if not session.is_stale_token_error(error):
                 raise
         metadata = await session.metadata(
@@ -135,21 +130,3 @@ class RpcCaller:
 
     def _seconds_until_deadline(self, deadline_s: float) -> float:
         return max(0.0, deadline_s - self._clock.monotonic_s())
-
-
-async def write_and_read_stream(
-    call: grpc.aio.StreamStreamCall[Request, Response], request: Request
-) -> Response:
-    """Write to a stream and read the response."""
-    # grpcio raises this when the stream has ended; reading then raises the reason.
-    with suppress(asyncio.InvalidStateError):
-        await call.write(request)
-    return await read_stream_response(call)
-
-
-async def read_stream_response(call: grpc.aio.StreamStreamCall[Request, Response]) -> Response:
-    """Read the next response of a stream. Raises `Unavailable` at its end."""
-    response = await call.read()
-    if response is grpc.aio.EOF:
-        raise Unavailable("the store ended the stream")
-    return cast("Response", response)

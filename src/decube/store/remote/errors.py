@@ -7,9 +7,8 @@ etcd's messages are part of its contract (clients compare them), and one code ha
 from __future__ import annotations
 
 import re
+from enum import IntEnum
 from typing import TYPE_CHECKING, Final
-
-from grpc import StatusCode
 
 from decube.kit.errors import (
     AlreadyExists,
@@ -31,8 +30,6 @@ from decube.store.types import NOT_SENT, QUOTA, QUOTA_HINT, REQUEST_BYTES_MAX
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from grpc.aio import AioRpcError
-
 PREFIX = "etcdserver: "
 NO_LEADER = "no leader"
 UNHEALTHY = "unhealthy"
@@ -48,6 +45,38 @@ _UNKNOWN_REVISION = 0
 # A gRPC server of etcd accepts messages that are this much larger than its request limit.
 _GRPC_OVERHEAD_BYTES: Final = 512 * 1024
 _MESSAGE_TOO_LARGE: Final = re.compile(r"message larger than max \(\d+ vs\. (\d+)\)")
+
+
+class StatusCode(IntEnum):
+    """The status codes of gRPC, except OK."""
+
+    CANCELLED = 1
+    UNKNOWN = 2
+    INVALID_ARGUMENT = 3
+    DEADLINE_EXCEEDED = 4
+    NOT_FOUND = 5
+    ALREADY_EXISTS = 6
+    PERMISSION_DENIED = 7
+    RESOURCE_EXHAUSTED = 8
+    FAILED_PRECONDITION = 9
+    ABORTED = 10
+    OUT_OF_RANGE = 11
+    UNIMPLEMENTED = 12
+    INTERNAL = 13
+    UNAVAILABLE = 14
+    DATA_LOSS = 15
+    UNAUTHENTICATED = 16
+
+
+class RpcError(Exception):
+    """A failed call. `maybe_sent` is false only if the server has certainly not processed it."""
+
+    def __init__(self, code: int, message: str, *, maybe_sent: bool = True) -> None:
+        super().__init__(message)
+        self.code = code
+        self.message = message
+        self.maybe_sent = maybe_sent
+
 
 _USERS_HINT = (
     "the store has users: `etcdctl --user NAME` asks for a password, and `decube migrate` has "
@@ -82,7 +111,7 @@ _BY_TEXT: Mapping[str, Callable[[str], DecubeError]] = {
     "invalid auth token": Unavailable,
 }
 
-_BY_CODE: Mapping[StatusCode, Callable[[str], DecubeError]] = {
+_BY_CODE: Mapping[int, Callable[[str], DecubeError]] = {
     StatusCode.INVALID_ARGUMENT: Invalid,
     StatusCode.OUT_OF_RANGE: Invalid,
     StatusCode.FAILED_PRECONDITION: Invalid,
@@ -96,15 +125,17 @@ _BY_CODE: Mapping[StatusCode, Callable[[str], DecubeError]] = {
 }
 
 
-def translate(error: AioRpcError, *, request_bytes: int = 0) -> DecubeError:
+def translate(error: RpcError, *, request_bytes: int = 0) -> DecubeError:
     """Return our error for a failed call; `request_bytes` is the size of its message.
 
     An error that neither text nor code explains is `Unavailable`: transports report resets and
     timeouts, and etcd its internal failures, as `Unknown`, `Internal`, `Cancelled` and more. For
     all of them the only safe reading is that the request may or may not have been executed.
     """
-    code, details = error.code(), error.details() or ""
-    if code is StatusCode.DEADLINE_EXCEEDED:
+    code, details = error.code, error.message
+    if not error.maybe_sent:
+        return Unavailable(f"the store is unavailable: {details}", reason=NOT_SENT)
+    if code == StatusCode.DEADLINE_EXCEEDED:
         return Unavailable("the store did not respond in time")
     text = details.removeprefix(PREFIX)
     if text == "request is too large":

@@ -1,28 +1,32 @@
-"""One member of an etcd cluster: its gRPC channel, and what its version guarantees."""
+"""One member of an etcd cluster: its connection, and what its version guarantees."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+import asyncio
+import math
+from typing import TYPE_CHECKING, Final, TypeVar
 
-import grpc
-
+from decube.kit.errors import Closed
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.pb.etcd.rpc_pb2_grpc import AuthStub, KVStub, LeaseStub, MaintenanceStub, WatchStub
-from decube.store.remote.session import Session
-from decube.store.remote.tls import ConnectionCertificates
+from decube.store.remote import methods
+from decube.store.remote.errors import RpcError, StatusCode
+from decube.store.remote.session import NO_METADATA, Session
+from decube.store.remote.transport import Call, ConnectOptions
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Mapping
+    from contextlib import AbstractContextManager
 
+    from decube import _native
     from decube.kit.clock import Clock
-    from decube.pb.etcd.rpc_pb2_grpc import (
-        AuthAsyncStub,
-        KVAsyncStub,
-        LeaseAsyncStub,
-        MaintenanceAsyncStub,
-        WatchAsyncStub,
-    )
+    from decube.store.remote.methods import Method
     from decube.store.remote.options import Endpoint, Metadata, RemoteOptions
+    from decube.store.remote.tls import ConnectionCertificates
+    from decube.store.remote.transport import Stream, Transport
+
+Request = TypeVar("Request")
+Response = TypeVar("Response")
+
 # The first patch release of a minor version whose responses to progress requests do not overtake
 # events (https://github.com/etcd-io/etcd/issues/15220). Later minor versions have no such bug.
 _PROGRESS_PATCH_MIN: Final[Mapping[tuple[int, int], int]] = {(3, 4): 25, (3, 5): 8}
@@ -31,87 +35,122 @@ _DECUBE_VERSION: Final = "decube-version"
 
 
 class Member:
-    """A channel to one endpoint, replaced when the certificates for it are renewed."""
+    """One endpoint. It connects on demand; streams continue on a connection that was replaced."""
 
-    channel: grpc.aio.Channel
-    kv: KVAsyncStub
-    watch: WatchAsyncStub
-    lease: LeaseAsyncStub
-    maintenance: MaintenanceAsyncStub
-    auth: AuthAsyncStub
-
-    def __init__(self, endpoint: Endpoint, options: RemoteOptions, clock: Clock) -> None:
-        """Open the channel, without waiting. Raises `Invalid` for unusable certificates."""
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        certificates: ConnectionCertificates | None,
+        transport: Transport,
+        options: RemoteOptions,
+        clock: Clock,
+    ) -> None:
         self.endpoint = endpoint
-        self._arguments = _channel_arguments(options)
-        is_secure = endpoint.tls or options.tls is not None
-        self._certificates = ConnectionCertificates(options.tls) if is_secure else None
-        self.session = Session(endpoint, options, clock)
-        self._open_channel()
+        self.session = Session(endpoint, options, clock, self._authenticate)
+        self.connect_error = ""
+        """Why the last attempt to connect failed; empty if it succeeded."""
+        self._certificates = certificates
+        self._transport = transport
+        self._options = options
+        self._clock = clock
+        self._channel: _native.GrpcChannel | None = None
+        self._connecting: asyncio.Task[None] | None = None
+        self._next_attempt_s = -math.inf
 
-    async def renew_certificates(self) -> None:
-        """Reopen the gRPC channel if the certificates changed, since it cannot reload them.
+    @property
+    def is_connected(self) -> bool:
+        """Whether its connection accepts new calls."""
+        return self._channel is not None and self._channel.is_ready
 
-        Call this while the channel is not connected, so that no call is lost.
+    async def wait_until_connected(self, timeout_s: float) -> bool:
+        """Connect if necessary, and return whether that succeeded in time.
+
+        All callers share one attempt. It outlives them, because a name server can be slow.
         """
-        if self._certificates is None or not self._certificates.refresh():
-            return
-        replaced = self.channel
-        self._open_channel()
-        await replaced.close(None)
+        if self.is_connected:
+            return True
+        if self._connecting is None or self._connecting.done():
+            if self._clock.monotonic_s() < self._next_attempt_s:
+                return False
+            self._connecting = asyncio.create_task(self._connect(), name="decube remote connect")
+        await asyncio.wait([self._connecting], timeout=timeout_s)
+        return self.is_connected
 
-    def _open_channel(self) -> None:
-        if self._certificates is None:
-            channel = grpc.aio.insecure_channel(self.endpoint.target, options=self._arguments)
+    async def wait_until_closed(self) -> None:
+        """Wait for an attempt to connect, which ends when the transport is closed."""
+        if self._connecting is not None:
+            await asyncio.wait([self._connecting])
+
+    async def unary(
+        self,
+        method: Method[Request, Response],
+        request: Request,
+        metadata: Metadata,
+        timeout_s: float | None = None,
+    ) -> Response:
+        """Make one call. Raises `RpcError` and `Closed`."""
+        call = Call(method.path, method.encode(request), metadata, timeout_s)
+        response, _ = await self._transport.unary(self._require_channel(), call, method.decode)
+        return response
+
+    def stream(
+        self,
+        method: Method[Request, Response],
+        request: Request,
+        metadata: Metadata,
+        timeout_s: float | None = None,
+    ) -> AbstractContextManager[Stream[Response]]:
+        """Open a stream with its first request."""
+        call = Call(method.path, method.encode(request), metadata, timeout_s)
+        return self._transport.stream(self._require_channel(), call, method.decode)
+
+    async def status(
+        self, metadata: Metadata, timeout_s: float | None = None
+    ) -> tuple[rpc.StatusResponse, str]:
+        """Return the member's status, and its product with the version."""
+        method = methods.STATUS
+        call = Call(method.path, method.encode(rpc.StatusRequest()), metadata, timeout_s)
+        status, headers = await self._transport.unary(self._require_channel(), call, method.decode)
+        # DeCube's `version` is that of the etcd whose behaviour it has.
+        own = dict(headers).get(_DECUBE_VERSION)
+        return status, f"etcd {status.version}" if own is None else f"DeCube {own}"
+
+    async def _connect(self) -> None:
+        host, port = self.endpoint.address
+        options = self._options
+        connect_options = ConnectOptions(
+            host=host,
+            port=port,
+            tls=self._certificates.current_connector() if self._certificates else None,
+            server_name=options.tls.server_name if options.tls else None,
+            timeout_s=options.connect_timeout_s,
+            keep_alive_interval_s=options.keep_alive_interval_s,
+            keep_alive_timeout_s=options.keep_alive_timeout_s,
+        )
+        try:
+            self._channel = await self._transport.connect(connect_options)
+        except (RpcError, Closed) as error:
+            self.connect_error = error.message
+            self._next_attempt_s = self._clock.monotonic_s() + options.backoff.initial_s
         else:
-            channel = grpc.aio.secure_channel(
-                self.endpoint.target, self._certificates.credentials, options=self._arguments
-            )
-        self.channel = channel
-        self.kv = KVStub(channel)
-        self.watch = WatchStub(channel)
-        self.lease = LeaseStub(channel)
-        self.maintenance = MaintenanceStub(channel)
-        self.auth = AuthStub(channel)
-        self.session.open(channel)
+            self.connect_error = ""
 
+    async def _authenticate(self, request: rpc.AuthenticateRequest) -> rpc.AuthenticateResponse:
+        return await self.unary(methods.AUTHENTICATE, request, NO_METADATA)
 
-def _channel_arguments(options: RemoteOptions) -> list[tuple[str, int | str]]:
-    arguments: list[tuple[str, int | str]] = [
-        # Requests are limited before they are sent, responses by the server (etcd: 2 GiB).
-        ("grpc.max_send_message_length", -1),
-        ("grpc.max_receive_message_length", -1),
-        ("grpc.keepalive_time_ms", round(options.keep_alive_interval_s * 1000)),
-        ("grpc.keepalive_timeout_ms", round(options.keep_alive_timeout_s * 1000)),
-        ("grpc.initial_reconnect_backoff_ms", round(options.backoff.initial_s * 1000)),
-        ("grpc.min_reconnect_backoff_ms", round(options.connect_timeout_s * 1000)),
-        ("grpc.max_reconnect_backoff_ms", round(options.backoff.max_s * 1000)),
-        # Two stores in one process share no connection, so that closing one is final.
-        ("grpc.use_local_subchannel_pool", 1),
-        # An HTTP proxy in the environment is not meant for the store.
-        ("grpc.enable_http_proxy", 0),
-        ("grpc.service_config_disable_resolution", 1),
-    ]
-    if options.tls is not None and options.tls.server_name is not None:
-        arguments.append(("grpc.ssl_target_name_override", options.tls.server_name))
-    return arguments
-
-
-def server_product_and_version(version: str, metadata: Iterable[tuple[str, str | bytes]]) -> str:
-    """Return a server's product and version. DeCube sends its own in the metadata of `Status`."""
-    for name, value in metadata:
-        if name == _DECUBE_VERSION:
-            return f"DeCube {value if isinstance(value, str) else value.decode()}"
-    return f"etcd {version}"
+    def _require_channel(self) -> _native.GrpcChannel:
+        if self._channel is None:
+            raise RpcError(StatusCode.UNAVAILABLE, "not connected", maybe_sent=False)
+        return self._channel
 
 
 async def sends_progress_in_order(member: Member, user: Metadata) -> bool:
     """Return whether this member sends watch progress notifications after earlier events.
 
     Ask after the watch was created: if the member is replaced by another version in between, the
-    watch ends too. Raises `AioRpcError`.
+    watch ends too. Raises `RpcError`.
     """
-    status = await member.maintenance.Status(rpc.StatusRequest(), metadata=user)
+    status, _ = await member.status(user)
     return version_orders_watch_progress(status.version)
 
 

@@ -65,6 +65,12 @@ class Endpoint(msgspec.Struct, frozen=True):
         host = f"[{parts.hostname}]" if ":" in parts.hostname else parts.hostname
         return cls(f"{host}:{port}", parts.scheme == "https")
 
+    @property
+    def address(self) -> tuple[str, int]:
+        """The host, without brackets, and the port."""
+        host, _, port = self.target.rpartition(":")
+        return host.strip("[]"), int(port)
+
 
 class RemoteOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Endpoints of one etcd v3 cluster. One is used at a time, the next one when it fails.

@@ -30,8 +30,9 @@ from decube.kit.errors import (
     Unavailable,
 )
 from decube.model.reserved_keys import JOB_PREFIXES, SERVER_SECRETS
+from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.dumps import decode_dump_items
-from decube.store.remote.codec import encode_put, encode_txn
+from decube.store.remote import methods
 from decube.store.remote.errors import TOO_MANY_OPERATIONS
 from decube.store.types import (
     Compare,
@@ -91,14 +92,14 @@ async def check_largest_key_fits(store: RemoteStore, pieces: AsyncIterable[bytes
                 case ("put", (key, value, _, _, _, lease)) if (
                     len(key) + len(value) + _PUT_OVERHEAD_BYTES_MAX > largest_bytes
                 ):
-                    put = Put(key, value, LeaseId(lease))
-                    if (size := encode_put(put).ByteSize()) > largest_bytes:
-                        largest, largest_bytes = put, size
+                    size = rpc.PutRequest(key=key, value=value, lease=lease).ByteSize()
+                    if size > largest_bytes:
+                        largest, largest_bytes = Put(key, value, LeaseId(lease)), size
     if largest is None:
         return
     probe = Txn(compares=(_NEVER,), success=(largest,))
     # As large as the put alone, whose conditions and operations take no space.
-    excess = encode_txn(probe).ByteSize() - largest_bytes
+    excess = len(methods.TXN.encode(probe)) - largest_bytes
     shorter = msgspec.structs.replace(largest, value=largest.value[: -excess or None])
     try:
         await store.txn(Txn(compares=(_NEVER,), success=(shorter,)))

@@ -13,17 +13,16 @@ from __future__ import annotations
 import asyncio
 import logging
 import math
-from typing import TYPE_CHECKING, Any, Final
-
-import grpc
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.pb.etcd.rpc_pb2_grpc import AuthStub
-from decube.store.remote.errors import PREFIX, translate
+from decube.store.remote.errors import PREFIX, RpcError, translate
 from decube.store.types import NOT_SENT
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from decube.kit.clock import Clock
     from decube.store.remote.options import Credentials, Endpoint, Metadata, RemoteOptions
 
@@ -42,9 +41,16 @@ _log = logging.getLogger("decube.store")
 
 
 class Session:
-    """The auth token for one endpoint. Call `open` with each new channel."""
+    """The auth token for one endpoint."""
 
-    def __init__(self, endpoint: Endpoint, options: RemoteOptions, clock: Clock) -> None:
+    def __init__(
+        self,
+        endpoint: Endpoint,
+        options: RemoteOptions,
+        clock: Clock,
+        authenticate: Callable[[rpc.AuthenticateRequest], Awaitable[rpc.AuthenticateResponse]],
+    ) -> None:
+        self._authenticate = authenticate
         self._endpoint = endpoint
         self._extra_metadata = options.extra_metadata
         self._credentials = credentials = options.credentials
@@ -55,11 +61,6 @@ class Session:
         self._metadata: Metadata | None = None if credentials else NO_METADATA
         self._since_s = 0.0
         self._warned = False
-
-    def open(self, channel: grpc.aio.Channel) -> None:
-        """Use this gRPC channel for authentication requests."""
-        self._authenticate: Any = AuthStub(channel).Authenticate
-        self.forget()
 
     async def metadata(
         self,
@@ -81,21 +82,28 @@ class Session:
     ) -> Metadata:
         if self._credentials is None:
             return NO_METADATA if self._identify is None else await self._identify()
+        # The common case, without a timer and a lock.
+        if (cached := self._usable_token(age_s_max, rejected)) is not None:
+            return cached
         try:
             async with asyncio.timeout(timeout_s), self._renewing:
-                cached = self._metadata
-                is_old = self._clock.monotonic_s() - self._since_s > age_s_max
-                if cached is None or _was_token_sent(cached, rejected) or is_old:
+                if (cached := self._usable_token(age_s_max, rejected)) is None:
                     started_s = self._clock.monotonic_s()
+                    self._metadata = None
                     cached = self._metadata = await self._renew_token(self._credentials)
                     self._since_s = started_s
                 return cached
         except TimeoutError:
             raise Unavailable("the store did not respond in time", reason=NOT_SENT) from None
 
-    def is_stale_token_error(self, error: grpc.aio.AioRpcError) -> bool:
+    def _usable_token(self, age_s_max: float, rejected: Metadata | None) -> Metadata | None:
+        cached = self._metadata
+        is_old = self._clock.monotonic_s() - self._since_s > age_s_max
+        return None if cached is None or is_old or _was_token_sent(cached, rejected) else cached
+
+    def is_stale_token_error(self, error: RpcError) -> bool:
         """Return whether a call failed because of its token, and a new token can help."""
-        text = (error.details() or "").removeprefix(PREFIX)
+        text = error.message.removeprefix(PREFIX)
         return self._credentials is not None and text in _STALE
 
     def forget(self) -> None:
@@ -107,8 +115,8 @@ class Session:
         request = rpc.AuthenticateRequest(name=credentials.username, password=credentials.password)
         try:
             response = await self._authenticate(request)
-        except grpc.aio.AioRpcError as error:
-            if (error.details() or "").removeprefix(PREFIX) == _DISABLED:
+        except RpcError as error:
+            if error.message.removeprefix(PREFIX) == _DISABLED:
                 self._warn_auth_disabled(credentials)
                 return NO_METADATA
             failure = translate(error)

@@ -1,4 +1,4 @@
-"""The store on any etcd v3 endpoints, over grpcio."""
+"""The store on any etcd v3 endpoints, with the Rust core's gRPC client."""
 
 from __future__ import annotations
 
@@ -10,10 +10,15 @@ import msgspec
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, NotFound, Unimplemented
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.store.remote.calls import REQUIRE_LEADER, RpcCaller, write_and_read_stream
-from decube.store.remote.codec import decode_range, decode_txn, encode_put, encode_range, encode_txn
+from decube.store.codec import decode_txn
+from decube.store.remote import methods
+from decube.store.remote.calls import REQUIRE_LEADER, RpcCaller
 from decube.store.remote.connection import Connection
-from decube.store.remote.member import server_product_and_version, version_orders_watch_progress
+from decube.store.remote.dump import RemoteDump
+from decube.store.remote.member import (
+    Member,
+    version_orders_watch_progress,
+)
 from decube.store.remote.watch import RemoteWatch
 from decube.store.types import (
     NO_LEASE,
@@ -27,14 +32,12 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
-
-    import grpc
+    from collections.abc import AsyncIterator
 
     from decube.kit.clock import Clock
     from decube.store.protocol import StoreDump, Watch
     from decube.store.remote.calls import Request, Response
-    from decube.store.remote.member import Member
+    from decube.store.remote.methods import Method
     from decube.store.remote.options import Endpoint, Metadata, RemoteOptions, TlsOptions
     from decube.store.types import (
         Put,
@@ -85,24 +88,15 @@ class RemoteStore:
 
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read keys; see `Store.range`."""
-        response = await self._calls.unary(
-            lambda member: member.kv.Range,
-            encode_range(request),
-            idempotent=True,
-            needs_leader=not request.serializable,
+        return await self._calls.unary(
+            methods.RANGE, request, idempotent=True, needs_leader=not request.serializable
         )
-        return decode_range(response)
 
     async def txn(self, request: Txn) -> TxnResult:
         """Evaluate a transaction; see `Store.txn`."""
-        message = encode_txn(request)
-        return decode_txn(await self._calls.unary(lambda member: member.kv.Txn, message))
+        return decode_txn(request, await self._calls.unary(methods.TXN, request))
 
-    async def send(
-        self,
-        method: Callable[[Member], grpc.aio.UnaryUnaryMultiCallable[Request, Response]],
-        request: Request,
-    ) -> Response:
+    async def send(self, method: Method[Request, Response], request: Request) -> Response:
         """Send a raw, idempotent etcd RPC: for calls that `Store` lacks, and for bulk data."""
         return await self._calls.unary(method, request, idempotent=True)
 
@@ -115,7 +109,8 @@ class RemoteStore:
 
     async def put(self, put: Put) -> None:
         """Put a key without a transaction, for values that barely fit etcd's request limit."""
-        await self._calls.unary(lambda member: member.kv.Put, encode_put(put))
+        message = rpc.PutRequest(key=put.key, value=put.value, lease=put.lease)
+        await self._calls.unary(methods.PUT, message)
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
@@ -132,7 +127,7 @@ class RemoteStore:
     async def lease_grant(self, ttl_s: int, lease_id: LeaseId | None = None) -> LeaseGrant:
         """Grant a lease; see `Store.lease_grant`."""
         message = rpc.LeaseGrantRequest(TTL=ttl_s, ID=lease_id or NO_LEASE)
-        granted = await self._calls.unary(lambda member: member.lease.LeaseGrant, message)
+        granted = await self._calls.unary(methods.LEASE_GRANT, message)
         return LeaseGrant(LeaseId(granted.ID), granted.TTL)
 
     async def lease_keep_alive(self, lease_id: LeaseId) -> int:
@@ -142,15 +137,11 @@ class RemoteStore:
         async def renew(
             member: Member, metadata: Metadata, timeout_s: float
         ) -> rpc.LeaseKeepAliveResponse:
-            call = member.lease.LeaseKeepAlive(
-                timeout=timeout_s, metadata=metadata + REQUIRE_LEADER
-            )
-            try:
-                return await write_and_read_stream(call, message)
-            finally:
-                call.cancel()
+            metadata += REQUIRE_LEADER
+            with member.stream(methods.LEASE_KEEP_ALIVE, message, metadata, timeout_s) as stream:
+                return (await stream.read())[0]
 
-        renewed = await self._calls.run(renew, message, idempotent=True)
+        renewed = await self._calls.run(renew, idempotent=True)
         if renewed.TTL <= 0:
             raise lease_not_found_error(lease_id)
         return renewed.TTL
@@ -159,7 +150,7 @@ class RemoteStore:
         """End a lease; see `Store.lease_revoke`."""
         message = rpc.LeaseRevokeRequest(ID=lease_id)
         try:
-            revoked = await self._calls.unary(lambda member: member.lease.LeaseRevoke, message)
+            revoked = await self._calls.unary(methods.LEASE_REVOKE, message)
         except NotFound as error:
             raise lease_not_found_error(lease_id) from error
         return Revision(revoked.header.revision)
@@ -167,9 +158,7 @@ class RemoteStore:
     async def lease_status(self, lease_id: LeaseId, *, with_keys: bool = False) -> LeaseStatus:
         """Read the state of a lease; see `Store.lease_status`."""
         message = rpc.LeaseTimeToLiveRequest(ID=lease_id, keys=with_keys)
-        lease = await self._send_leaderless_request(
-            lambda member: member.lease.LeaseTimeToLive, message
-        )
+        lease = await self._send_leaderless_request(methods.LEASE_TIME_TO_LIVE, message)
         if lease.TTL < 0:
             raise lease_not_found_error(lease_id)
         return LeaseStatus(
@@ -178,22 +167,18 @@ class RemoteStore:
 
     async def leases(self) -> tuple[LeaseId, ...]:
         """List all live leases, in order; see `Store.leases`."""
-        listed = await self._send_leaderless_request(
-            lambda member: member.lease.LeaseLeases, rpc.LeaseLeasesRequest()
-        )
+        listed = await self._send_leaderless_request(methods.LEASE_LEASES, rpc.LeaseLeasesRequest())
         return tuple(sorted(LeaseId(lease.ID) for lease in listed.leases))
 
     async def compact(self, revision: Revision, *, physical: bool = False) -> None:
         """Delete history; see `Store.compact`. With `physical`, wait until its space is free."""
         message = rpc.CompactionRequest(revision=revision, physical=physical)
-        await self._calls.unary(lambda member: member.kv.Compact, message)
+        await self._calls.unary(methods.COMPACT, message)
 
     async def alarms(self) -> tuple[Alarm, ...]:
         """List the alarms that are raised."""
         message = rpc.AlarmRequest(action=rpc.AlarmRequest.GET)
-        response = await self._send_leaderless_request(
-            lambda member: member.maintenance.Alarm, message
-        )
+        response = await self._send_leaderless_request(methods.ALARM, message)
         return tuple(
             Alarm(raised.memberID, rpc.AlarmType.Name(raised.alarm)) for raised in response.alarms
         )
@@ -205,16 +190,13 @@ class RemoteStore:
             memberID=alarm.member_id,
             alarm=rpc.AlarmType.Value(alarm.name),
         )
-        await self._send_leaderless_request(lambda member: member.maintenance.Alarm, message)
+        await self._send_leaderless_request(methods.ALARM, message)
 
     @asynccontextmanager
     async def dump(self, *, history: bool = False) -> AsyncIterator[StoreDump]:
         """Open a dump, which is read page by page; see `Store.dump`."""
         if history:
             raise Unimplemented("etcd does not provide its history: take a dump of the live keys")
-        # Imports the extension module, which `decube kv put` does not need.
-        from decube.store.remote.dump import RemoteDump  # noqa: PLC0415
-
         dump = await RemoteDump.open(self, self._clock)
         try:
             yield dump
@@ -223,16 +205,7 @@ class RemoteStore:
 
     async def status(self) -> StoreStatus:
         """Return the status of the endpoint in use; see `Store.status`."""
-        message, program = rpc.StatusRequest(), ""
-
-        async def read(member: Member, metadata: Metadata, timeout_s: float) -> rpc.StatusResponse:
-            nonlocal program
-            call = member.maintenance.Status(message, timeout=timeout_s, metadata=metadata)
-            response = await call
-            program = server_product_and_version(response.version, await call.initial_metadata())
-            return response
-
-        response = await self._calls.run(read, message, idempotent=True)
+        response, program = await self._calls.run(Member.status, idempotent=True)
         return StoreStatus(
             backend=self._options.backend,
             program=program,
@@ -248,16 +221,14 @@ class RemoteStore:
         )
 
     async def close(self) -> None:
-        """Close the channels; calls and watches in progress end with `Closed`."""
+        """Close the connections; calls and watches in progress end with `Closed`."""
         self._connection.closed = True
         for watch in tuple(self._watches):
             await watch.close()
         await self._connection.close()
 
     async def _send_leaderless_request(
-        self,
-        method: Callable[[Member], grpc.aio.UnaryUnaryMultiCallable[Request, Response]],
-        request: Request,
+        self, method: Method[Request, Response], request: Request
     ) -> Response:
         """Send an idempotent request that a member without a leader can serve."""
         return await self._calls.unary(method, request, idempotent=True, needs_leader=False)

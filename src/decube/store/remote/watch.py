@@ -10,31 +10,35 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
-from typing import TYPE_CHECKING
-
-import grpc
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Closed, DecubeError, Denied, Internal, Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.store.remote.calls import REQUIRE_LEADER, read_stream_response, write_and_read_stream
-from decube.store.remote.codec import decode_event
-from decube.store.remote.errors import cancelled_watch_error, translate
+from decube.store.codec import decode_event
+from decube.store.remote import methods
+from decube.store.remote.calls import REQUIRE_LEADER
+from decube.store.remote.errors import RpcError, cancelled_watch_error, translate
 from decube.store.remote.member import sends_progress_in_order
 from decube.store.remote.session import STREAM_TOKEN_AGE_S_MAX
 from decube.store.types import Revision, WatchBatch
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from types import TracebackType
     from typing import Self
 
+    from decube._native import _WatchResponse
     from decube.kit.clock import Clock
     from decube.store.remote.connection import Connection
     from decube.store.remote.member import Member
     from decube.store.remote.options import RemoteOptions
+    from decube.store.remote.transport import Stream
     from decube.store.types import Event, WatchRequest
 
-    Call = grpc.aio.StreamStreamCall[rpc.WatchRequest, rpc.WatchResponse]
+_PROGRESS_REQUEST: Final = methods.WATCH.encode(
+    rpc.WatchRequest(progress_request=rpc.WatchProgressRequest())
+)
 
 
 class RemoteWatch:
@@ -47,8 +51,10 @@ class RemoteWatch:
         self._options = options
         self._clock = clock
         self._request = request
-        # The first revision that is not queued yet; 0 until the server returned the current one.
+        # The first revision that is not complete yet; 0 until the server returned the current one.
         self._next_revision: int = request.start_revision
+        # Events of whole revisions that are about to be queued.
+        self._complete: list[Event] = []
         # Events of a revision whose last fragment has not arrived yet.
         self._partial: list[Event] = []
         self._is_accepted = False
@@ -114,7 +120,7 @@ class RemoteWatch:
         while True:
             self._is_accepted = False
             try:
-                await self._connection.complete(self._read_stream(deadline_s))
+                await self._read_stream(deadline_s)
             except Unavailable as error:
                 now_s = self._clock.monotonic_s()
                 if self._is_accepted:
@@ -145,20 +151,20 @@ class RemoteWatch:
         member = await self._connection.wait_for_connected_member(deadline_s)
         left_s = max(0.0, deadline_s - self._clock.monotonic_s())
         user = await member.session.metadata(left_s, age_s_max=STREAM_TOKEN_AGE_S_MAX)
-        call: Call = member.watch.Watch(metadata=user + REQUIRE_LEADER)
+        metadata = user + REQUIRE_LEADER
         progress: asyncio.Task[None] | None = None
         self._partial.clear()
         try:
-            async with asyncio.timeout(left_s):
-                self._handle_created(
-                    await write_and_read_stream(call, self._create_request()), member
-                )
-                requests = self._request.progress and await sends_progress_in_order(member, user)
-            if requests:
-                progress = asyncio.create_task(self._request_progress(call))
-            while True:
-                await self._handle_response(await read_stream_response(call))
-        except grpc.aio.AioRpcError as error:
+            with member.stream(methods.WATCH, self._create_request(), metadata) as stream:
+                async with asyncio.timeout(left_s):
+                    created, *responses = await stream.read()
+                    self._handle_created(created, member)
+                    if self._request.progress and await sends_progress_in_order(member, user):
+                        progress = asyncio.create_task(self._request_progress(stream))
+                while True:
+                    await self._handle_responses(responses)
+                    responses = await stream.read()
+        except RpcError as error:
             self._connection.fail_over(member)
             if member.session.is_stale_token_error(error):
                 raise Unavailable("etcd does not accept the token any more") from error
@@ -167,7 +173,6 @@ class RemoteWatch:
             self._connection.fail_over(member)
             raise Unavailable(f"the watch was lost: {error}") from error
         finally:
-            call.cancel()
             if progress is not None:
                 progress.cancel()
                 await asyncio.wait([progress])
@@ -185,44 +190,52 @@ class RemoteWatch:
             )
         )
 
-    def _handle_created(self, response: rpc.WatchResponse, member: Member) -> None:
-        if response.canceled:
-            failure = cancelled_watch_error(response.cancel_reason, response.compact_revision)
+    def _handle_created(self, response: _WatchResponse, member: Member) -> None:
+        revision, _, _, is_created, cancellation = response
+        if cancellation is not None:
+            failure = cancelled_watch_error(*cancellation)
             if isinstance(failure, Denied) and not self._was_denied:
                 # The token may be older than the present users: try once with a new one.
                 self._was_denied = True
                 member.session.forget()
                 raise Unavailable(failure.message)
             raise failure
-        if not response.created:
+        if not is_created:
             raise Unavailable("the store responded to a new watch with another message")
         if self._next_revision == 0:
-            self._next_revision = response.header.revision + 1
+            self._next_revision = revision + 1
         self._is_accepted, self._was_denied = True, False
         if not self._accepted.done():
             self._accepted.set_result(None)
 
-    async def _handle_response(self, response: rpc.WatchResponse) -> None:
-        if response.canceled:
-            raise cancelled_watch_error(response.cancel_reason, response.compact_revision)
-        if not response.events:
-            await self._handle_progress(response.header.revision)
-            return
+    async def _handle_responses(self, responses: list[_WatchResponse]) -> None:
+        """Queue the events of responses that arrived together as one batch."""
+        for revision, events, is_fragment, _, cancellation in responses:
+            if events:
+                self._add_events(map(decode_event, events), is_fragment=is_fragment)
+                continue
+            await self._queue_complete_events()
+            if cancellation is not None:
+                raise cancelled_watch_error(*cancellation)
+            await self._handle_progress(revision)
+        await self._queue_complete_events()
+
+    def _add_events(self, events: Iterable[Event], *, is_fragment: bool) -> None:
         # Events that were delivered before a reconnect are not delivered twice.
-        self._partial += [
-            decode_event(event)
-            for event in response.events
-            if event.kv.mod_revision >= self._next_revision
-        ]
+        self._partial += [event for event in events if event.kv.mod_revision >= self._next_revision]
         whole = self._partial
-        if response.fragment:
-            unfinished = response.events[-1].kv.mod_revision
+        if is_fragment and whole:
+            unfinished = whole[-1].kv.mod_revision
             whole = [event for event in whole if event.kv.mod_revision < unfinished]
-        self._partial = self._partial[len(whole) :]
         if whole:
-            revision = whole[-1].kv.mod_revision
-            await self._queue.put(WatchBatch(revision, tuple(whole)))
-            self._next_revision = revision + 1
+            self._complete += whole
+            self._next_revision = whole[-1].kv.mod_revision + 1
+            self._partial = self._partial[len(whole) :]
+
+    async def _queue_complete_events(self) -> None:
+        events, self._complete = tuple(self._complete), []
+        if events:
+            await self._queue.put(WatchBatch(events[-1].kv.mod_revision, events))
 
     async def _handle_progress(self, revision: int) -> None:
         """Advance to a progress notification's revision, unless the watch starts later."""
@@ -232,14 +245,11 @@ class RemoteWatch:
             await self._queue.put(WatchBatch(Revision(revision)))
         self._next_revision = revision + 1
 
-    async def _request_progress(self, call: Call) -> None:
+    async def _request_progress(self, stream: Stream[_WatchResponse]) -> None:
         """Send a progress request periodically, and whenever the consumer asks for one."""
-        request = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest())
-        # The reader handles a broken stream.
-        with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):
-            while True:
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(self._options.watch_progress_interval_s):
-                        await self._wants_progress.wait()
-                self._wants_progress.clear()
-                await call.write(request)
+        while True:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(self._options.watch_progress_interval_s):
+                    await self._wants_progress.wait()
+            self._wants_progress.clear()
+            stream.send_unless_blocked(_PROGRESS_REQUEST)

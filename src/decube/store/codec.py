@@ -1,4 +1,4 @@
-"""Converts between the store's types and the tuples of the extension module."""
+"""Converts between the store's types and the tuples of the extension module, for both stores."""
 
 from __future__ import annotations
 
@@ -46,17 +46,22 @@ def _encode_operation(operation: Operation) -> _native._Operation:
         return ("put", operation.key, operation.value, operation.lease, operation.prev_kv)
     if isinstance(operation, Txn):
         return ("txn", *encode_txn(operation))
-    keys = operation.range
     if isinstance(operation, Delete):
-        return ("delete", keys.key, keys.end, operation.prev_kv)
+        return ("delete", operation.range.key, operation.range.end, operation.prev_kv)
+    return encode_range(operation)
+
+
+def encode_range(request: RangeRequest) -> _native._Range:
+    """Convert a range request."""
     return (
         "range",
-        keys.key,
-        keys.end,
-        operation.limit,
-        operation.revision,
-        operation.keys_only,
-        operation.count_only,
+        request.range.key,
+        request.range.end,
+        request.limit,
+        request.revision,
+        request.keys_only,
+        request.count_only,
+        request.serializable,
     )
 
 
@@ -69,7 +74,7 @@ def _encode_compare(compare: Compare) -> _native._Compare:
 
 
 def decode_txn(request: Txn, response: _native._TxnResponse) -> TxnResult:
-    """Convert the engine's response to a transaction, including nested ones."""
+    """Convert the response to a transaction, including nested ones."""
     return _decode_txn(request, response, Revision(response[0]))
 
 
@@ -78,7 +83,7 @@ def _decode_txn(request: Txn, response: _native._TxnResponse, revision: Revision
     _, succeeded, results = response
     operations = request.success if succeeded else request.failure
     if len(operations) != len(results):
-        raise Internal("the engine returned another number of operations")
+        raise Internal("the store returned another number of operations")
     decoded = map(_decode_result, operations, results, repeat(revision))
     return TxnResult(revision, succeeded, tuple(decoded))
 
@@ -99,7 +104,7 @@ def _decode_result(
     if result[0] == "delete":
         _, revision, deleted, previous = result
         return DeleteResult(Revision(revision), deleted, decode_key_values(previous))
-    raise Internal("the engine returned another kind of operation")
+    raise Internal("the store returned another kind of operation")
 
 
 def _decode_key_only(record: _native._KeyValue) -> KeyValue:
@@ -108,7 +113,7 @@ def _decode_key_only(record: _native._KeyValue) -> KeyValue:
 
 
 def decode_key_value(record: _native._KeyValue) -> KeyValue:
-    """Convert a key-value tuple of the engine to a `KeyValue`."""
+    """Convert a key-value tuple to a `KeyValue`."""
     key, value, create_revision, mod_revision, version, lease = record
     return KeyValue(
         key, value, Revision(create_revision), Revision(mod_revision), version, LeaseId(lease)
@@ -116,11 +121,11 @@ def decode_key_value(record: _native._KeyValue) -> KeyValue:
 
 
 def decode_key_values(records: list[_native._KeyValue]) -> tuple[KeyValue, ...]:
-    """Convert key-value tuples of the engine to `KeyValue`s."""
+    """Convert key-value tuples to `KeyValue`s."""
     return tuple(map(decode_key_value, records))
 
 
 def decode_event(event: _native._Event) -> Event:
-    """Convert a watch event tuple of the engine to an `Event`."""
+    """Convert a watch event tuple to an `Event`."""
     record, deleted, previous = event
     return Event(decode_key_value(record), deleted, previous and decode_key_value(previous))

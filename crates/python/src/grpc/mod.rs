@@ -1,0 +1,177 @@
+//! The gRPC client of a remote store: a thread that runs its connections and calls.
+//!
+//! Python starts each task with a ticket. Results return through the inbox, with one wake-up of the
+//! event loop for all that arrived in between.
+
+mod inbox;
+mod options;
+mod stream;
+
+use std::os::fd::RawFd;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
+
+use decube_grpc_client::{Channel, Metadata, Request, Status, with_timeout};
+use parking_lot::Mutex;
+use pyo3::prelude::*;
+use pyo3::types::{PyBytes, PyList};
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
+use tokio::task::AbortHandle;
+
+pub(crate) use self::inbox::GrpcError;
+use self::inbox::{Inbox, Outcome, Reply};
+pub(crate) use self::options::PyTlsConnector;
+use self::options::{connect_options, timeout};
+pub(crate) use self::stream::PyGrpcStream;
+use crate::errors;
+use crate::owned::Owned;
+
+#[pyclass(name = "GrpcClient", module = "decube._native", frozen)]
+pub(crate) struct PyGrpcClient(Owned<Client>);
+
+#[pyclass(name = "GrpcChannel", module = "decube._native", frozen)]
+pub(crate) struct PyGrpcChannel(Owned<Channel>);
+
+#[pyclass(name = "GrpcTask", module = "decube._native", frozen)]
+pub(crate) struct PyGrpcTask(AbortHandle);
+
+/// Path, first message, metadata and timeout in seconds.
+type RequestTuple<'py> = (String, Bound<'py, PyBytes>, Metadata, Option<f64>);
+
+struct Client {
+    runtime: Handle,
+    inbox: Arc<Inbox>,
+    /// The thread ends when the sender is dropped.
+    thread: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
+}
+
+#[pymethods]
+impl PyGrpcClient {
+    #[new]
+    fn new(py: Python<'_>) -> PyResult<Self> {
+        let client = py.detach(Client::start).map_err(|error| errors::of_system(&error))?;
+        Ok(Self(Owned::new(client)))
+    }
+
+    fn fileno(&self) -> PyResult<RawFd> {
+        Ok(self.0.get()?.inbox.descriptor())
+    }
+
+    fn take<'py>(&self, py: Python<'py>) -> PyResult<Bound<'py, PyList>> {
+        let inbox = &self.0.get()?.inbox;
+        let list = PyList::empty(py);
+        for (ticket, outcome) in py.detach(|| inbox.take()) {
+            list.append((ticket, outcome.into_python(py)?))?;
+        }
+        Ok(list)
+    }
+
+    fn connect(&self, ticket: u64, options: &Bound<'_, PyAny>) -> PyResult<PyGrpcTask> {
+        let (py, options) = (options.py(), connect_options(options)?);
+        self.spawn(py, ticket, |reply| async move {
+            reply.finish(match Channel::connect(options).await {
+                Ok(channel) => Ok(Outcome::Connected(channel)),
+                Err(error) => Err(Status::not_sent(error.to_string())),
+            });
+        })
+    }
+
+    fn unary(
+        &self,
+        ticket: u64,
+        channel: &Bound<'_, PyGrpcChannel>,
+        request: RequestTuple<'_>,
+    ) -> PyResult<PyGrpcTask> {
+        let (py, channel) = (channel.py(), channel.get().0.get()?.clone());
+        let request = read_request(request);
+        self.spawn(py, ticket, |reply| async move {
+            let response = with_timeout(request.timeout, channel.unary(request)).await;
+            reply.finish(response.map(|(message, metadata)| Outcome::Response(message, metadata)));
+        })
+    }
+
+    fn stream(
+        &self,
+        ticket: u64,
+        channel: &Bound<'_, PyGrpcChannel>,
+        request: RequestTuple<'_>,
+    ) -> PyResult<(PyGrpcTask, PyGrpcStream)> {
+        let (py, channel) = (channel.py(), channel.get().0.get()?.clone());
+        let request = read_request(request);
+        let (stream, relay) = stream::pair();
+        let task = self.spawn(py, ticket, |reply| async move {
+            let ended = with_timeout(request.timeout, relay.run(channel, request, &reply)).await;
+            reply.finish(ended.map(|()| Outcome::Ended));
+        })?;
+        Ok((task, stream))
+    }
+
+    fn close(&self, py: Python<'_>) -> PyResult<()> {
+        let client = self.0.get()?;
+        py.detach(|| client.stop());
+        Ok(())
+    }
+}
+
+impl PyGrpcClient {
+    fn spawn<F: Future<Output = ()> + Send + 'static>(
+        &self,
+        py: Python<'_>,
+        ticket: u64,
+        task: impl FnOnce(Reply) -> F,
+    ) -> PyResult<PyGrpcTask> {
+        let client = self.0.get()?;
+        let task = task(Reply::new(Arc::clone(&client.inbox), ticket));
+        Ok(PyGrpcTask(py.detach(|| client.runtime.spawn(task).abort_handle())))
+    }
+}
+
+#[pymethods]
+impl PyGrpcChannel {
+    #[getter]
+    fn is_ready(&self) -> PyResult<bool> {
+        Ok(self.0.get()?.is_ready())
+    }
+}
+
+#[pymethods]
+impl PyGrpcTask {
+    fn cancel(&self, py: Python<'_>) {
+        py.detach(|| self.0.abort());
+    }
+}
+
+impl Client {
+    fn start() -> std::io::Result<Self> {
+        const NAME: &str = "etcd-client";
+        let inbox = Arc::new(Inbox::new()?);
+        let runtime = Builder::new_current_thread().enable_all().thread_name(NAME).build()?;
+        let handle = runtime.handle().clone();
+        let (stop, stopped) = oneshot::channel();
+        let thread = thread::Builder::new().name(NAME.to_owned()).spawn(move || {
+            let _ = runtime.block_on(stopped);
+            // Drops all tasks, but does not wait for a name server.
+            runtime.shutdown_background();
+        })?;
+        Ok(Self { runtime: handle, inbox, thread: Mutex::new(Some((stop, thread))) })
+    }
+
+    fn stop(&self) {
+        if let Some((stop, thread)) = self.thread.lock().take() {
+            drop(stop);
+            let _ = thread.join();
+        }
+    }
+}
+
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.stop();
+    }
+}
+
+fn read_request((path, message, metadata, timeout_s): RequestTuple<'_>) -> Request {
+    let message = message.as_bytes().to_vec();
+    Request { path, metadata, timeout: timeout_s.map(timeout), message }
+}

@@ -1,0 +1,116 @@
+"""The methods of etcd's API that we call, with the codecs of their messages.
+
+The Rust core converts ranges, transactions and watch events. The other calls are small or rare, and
+use the generated messages.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, Generic, TypeVar
+
+from decube import _native
+from decube.pb.etcd import rpc_pb2 as rpc
+from decube.store.codec import decode_key_values, encode_range, encode_txn
+from decube.store.types import RangeResult, Revision
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from google.protobuf.message import Message
+
+    from decube.store.types import RangeRequest, Txn
+
+Request = TypeVar("Request")
+Response = TypeVar("Response")
+RequestMessage = TypeVar("RequestMessage", bound="Message")
+ResponseMessage = TypeVar("ResponseMessage", bound="Message")
+
+
+@dataclass(frozen=True, slots=True)
+class Method(Generic[Request, Response]):
+    """A gRPC method."""
+
+    path: str
+    encode: Callable[[Request], bytes]
+    decode: Callable[[bytes], Response]
+
+
+def _generated(
+    name: str, request: type[RequestMessage], response: type[ResponseMessage]
+) -> Method[RequestMessage, ResponseMessage]:
+    return Method(f"/etcdserverpb.{name}", request.SerializeToString, response.FromString)
+
+
+def _encode_range_request(request: RangeRequest) -> bytes:
+    return _native.encode_range_request(encode_range(request))
+
+
+def _decode_range_response(message: bytes) -> RangeResult:
+    revision, kvs, count, more = _native.decode_range_response(message)
+    return RangeResult(Revision(revision), decode_key_values(kvs), count, more)
+
+
+def _encode_txn_request(request: Txn) -> bytes:
+    return _native.encode_txn_request(*encode_txn(request))
+
+
+RANGE: Final = Method("/etcdserverpb.KV/Range", _encode_range_request, _decode_range_response)
+TXN: Final = Method("/etcdserverpb.KV/Txn", _encode_txn_request, _native.decode_txn_response)
+WATCH: Final[Method[rpc.WatchRequest, _native._WatchResponse]] = Method(
+    "/etcdserverpb.Watch/Watch", rpc.WatchRequest.SerializeToString, _native.decode_watch_response
+)
+
+# For migrations, which need fields that the store's types lack.
+RAW_RANGE: Final = _generated("KV/Range", rpc.RangeRequest, rpc.RangeResponse)
+RAW_TXN: Final = _generated("KV/Txn", rpc.TxnRequest, rpc.TxnResponse)
+
+PUT: Final = _generated("KV/Put", rpc.PutRequest, rpc.PutResponse)
+COMPACT: Final = _generated("KV/Compact", rpc.CompactionRequest, rpc.CompactionResponse)
+ALARM: Final = _generated("Maintenance/Alarm", rpc.AlarmRequest, rpc.AlarmResponse)
+STATUS: Final = _generated("Maintenance/Status", rpc.StatusRequest, rpc.StatusResponse)
+
+LEASE_GRANT: Final = _generated("Lease/LeaseGrant", rpc.LeaseGrantRequest, rpc.LeaseGrantResponse)
+LEASE_KEEP_ALIVE: Final = _generated(
+    "Lease/LeaseKeepAlive", rpc.LeaseKeepAliveRequest, rpc.LeaseKeepAliveResponse
+)
+LEASE_REVOKE: Final = _generated(
+    "Lease/LeaseRevoke", rpc.LeaseRevokeRequest, rpc.LeaseRevokeResponse
+)
+LEASE_TIME_TO_LIVE: Final = _generated(
+    "Lease/LeaseTimeToLive", rpc.LeaseTimeToLiveRequest, rpc.LeaseTimeToLiveResponse
+)
+LEASE_LEASES: Final = _generated(
+    "Lease/LeaseLeases", rpc.LeaseLeasesRequest, rpc.LeaseLeasesResponse
+)
+
+AUTHENTICATE: Final = _generated(
+    "Auth/Authenticate", rpc.AuthenticateRequest, rpc.AuthenticateResponse
+)
+AUTH_ENABLE: Final = _generated("Auth/AuthEnable", rpc.AuthEnableRequest, rpc.AuthEnableResponse)
+AUTH_STATUS: Final = _generated("Auth/AuthStatus", rpc.AuthStatusRequest, rpc.AuthStatusResponse)
+USER_ADD: Final = _generated("Auth/UserAdd", rpc.AuthUserAddRequest, rpc.AuthUserAddResponse)
+USER_GET: Final = _generated("Auth/UserGet", rpc.AuthUserGetRequest, rpc.AuthUserGetResponse)
+USER_LIST: Final = _generated("Auth/UserList", rpc.AuthUserListRequest, rpc.AuthUserListResponse)
+USER_DELETE: Final = _generated(
+    "Auth/UserDelete", rpc.AuthUserDeleteRequest, rpc.AuthUserDeleteResponse
+)
+USER_GRANT_ROLE: Final = _generated(
+    "Auth/UserGrantRole", rpc.AuthUserGrantRoleRequest, rpc.AuthUserGrantRoleResponse
+)
+ROLE_ADD: Final = _generated("Auth/RoleAdd", rpc.AuthRoleAddRequest, rpc.AuthRoleAddResponse)
+ROLE_GET: Final = _generated("Auth/RoleGet", rpc.AuthRoleGetRequest, rpc.AuthRoleGetResponse)
+ROLE_LIST: Final = _generated("Auth/RoleList", rpc.AuthRoleListRequest, rpc.AuthRoleListResponse)
+ROLE_DELETE: Final = _generated(
+    "Auth/RoleDelete", rpc.AuthRoleDeleteRequest, rpc.AuthRoleDeleteResponse
+)
+ROLE_GRANT_PERMISSION: Final = _generated(
+    "Auth/RoleGrantPermission",
+    rpc.AuthRoleGrantPermissionRequest,
+    rpc.AuthRoleGrantPermissionResponse,
+)
+ROLE_REVOKE_PERMISSION: Final = _generated(
+    "Auth/RoleRevokePermission",
+    rpc.AuthRoleRevokePermissionRequest,
+    rpc.AuthRoleRevokePermissionResponse,
+)
