@@ -73,8 +73,9 @@ class ForwardingStore(DelegatingStore):
         self._leader = leader or None
         if primary == self._address:
             return
-        replaced, self._address = self._primary, primary
-        self._primary = self._connect(primary) if primary else None
+        # If this raises, as during the renewal of a key pair, the next call tries again.
+        connected = self._connect(primary) if primary else None
+        replaced, self._primary, self._address = self._primary, connected, primary
         if replaced is not None:
             await replaced.close()
 
