@@ -65,6 +65,9 @@ impl Channel {
 async fn connect_to(address: SocketAddr, options: ConnectOptions) -> io::Result<Channel> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
+    // An unacknowledged request reveals a dead server long before the next ping does.
+    #[cfg(target_os = "linux")]
+    socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(options.keep_alive.timeout))?;
     let name = options.server_name.as_ref().unwrap_or(&options.host);
     let (scheme, socket) = match &options.tls {
         Some(tls) => (Scheme::HTTPS, tls.connect(name, stream).await?),

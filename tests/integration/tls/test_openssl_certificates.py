@@ -28,7 +28,7 @@ def openssl(directory: Path, arguments: str) -> None:
     subprocess.run(["openssl", *arguments.split()], cwd=directory, check=True, capture_output=True)
 
 
-def issue(
+def issue(  # noqa: PLR0913 - options of openssl
     directory: Path,
     name: str,
     ca: Pair | None,
@@ -105,9 +105,9 @@ async def test_unusual_client_certificates_are_still_verified(tmp_path: Path) ->
     ],
 )
 async def test_a_client_with_the_ca_flag_issues_only_what_its_ca_allows(
-    tmp_path: Path, of_root: str, of_client: str, is_accepted: bool
+    tmp_path: Path, of_root: str, of_client: str, *, is_accepted: bool
 ) -> None:
-    """Webpki ignores these constraints, so such a client could give itself any identity."""
+    """These constraints were ignored, so such a client could give itself any identity."""
     ca = issue(tmp_path, "root", None, extension=of_root)
     client = issue(tmp_path, "client", ca, extension=of_client)
     admin = issue(tmp_path, "admin", client, usage="plain")
