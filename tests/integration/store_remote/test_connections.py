@@ -47,11 +47,11 @@ async def test_pings_move_a_watch_from_a_silent_connection_to_the_next_endpoint(
         await store.close()
 
 
-async def test_a_watch_that_is_not_read_delays_no_call_and_loses_no_event() -> None:
+async def test_watches_that_are_not_read_delay_no_call_and_lose_no_event() -> None:
     """The events exceed the queue, the unread messages and the stream's window together."""
     async with embedded() as served, serving(served) as address, remote(address) as store:
         scene = Scene(store, "remote-decube")
-        async with scene.watch() as batches:
+        async with scene.watch() as batches, scene.watch(), scene.watch():
             written = [await scene.put("a", b"x" * 200_000) for _ in range(60)]
             events = await take_events(batches, len(written))
     assert [event.kv.mod_revision for event in events] == written
