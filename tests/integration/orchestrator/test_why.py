@@ -161,8 +161,9 @@ def test_the_root_cause_is_named(cli: InnerCli, target: str, root_cause: str) ->
 
 @pytest.mark.parametrize("target", ["deploy/fine", "svc/fine", "deploy/idle", "svc/idle"])
 def test_healthy_and_idle_objects_have_no_problem(cli: InnerCli, target: str) -> None:
-    done = cli("why", target)
-    assert (done.returncode, "has no known problem" in done.stdout) == (0, True)
+    # Pods are unschedulable until the new node has lost its taint.
+    wait_until(lambda: cli("why", target).returncode == 0, f"{target} is healthy")
+    assert "has no known problem" in cli("why", target).stdout
 
 
 def test_kinds_and_names_are_completed(cli: InnerCli) -> None:
@@ -193,3 +194,6 @@ def test_a_taint_and_a_cordon_are_named(server: Orchestrator, cli: InnerCli) -> 
     server.kubectl("cordon", "simulated-0")
     server.kubectl("run", "cordoned", "--image=any")
     check(cli, "pod/cordoned", "were unschedulable")
+    # The other tests can run after this one.
+    server.kubectl("uncordon", "simulated-0")
+    server.kubectl("taint", "nodes", "--all", "team-")

@@ -34,11 +34,12 @@ _CONTAINERS: Final = [{"name": "main", "image": "any"}]
 
 @asynccontextmanager
 async def evaluator_of(
-    objects: Sequence[Stored], clock: Clock | None = None
+    objects: Sequence[Stored], clock: Clock | None = None, unreadable: Sequence[bytes] = ()
 ) -> AsyncIterator[HealthEvaluator]:
     """Yield an evaluator for a store with these objects, by default at the time `NOW`."""
     async with embedded() as store, asyncio.TaskGroup() as tasks:
         puts = [Put(kind.key(*key_of(obj)), encode_for_storage(kind, obj)) for kind, obj in objects]
+        puts += [Put(key, b"not JSON") for key in unreadable]
         for start in range(0, len(puts), _PUTS_MAX):
             await store.txn(Txn(success=tuple(puts[start : start + _PUTS_MAX])))
         watch_caches = WatchCacheManager(store)

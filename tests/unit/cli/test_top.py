@@ -1,4 +1,4 @@
-"""`decube top` against a server of an earlier release."""
+"""`decube top` against a server that cannot list the problems of pods."""
 
 from __future__ import annotations
 
@@ -7,12 +7,21 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from typing import TYPE_CHECKING, Any
 
+import pytest
 from tests.support.cli import InnerCli
 
 if TYPE_CHECKING:
     from pathlib import Path
 
 NODE = {"node_id": "old", "leader_addr": "", "is_leader": True}
+FAILED = {
+    "kind": "Check",
+    "resource": "problems",
+    "name": "kubernetes",
+    "severity": "warning",
+    "reason": "CheckFailed",
+    "message": "unknown",
+}
 RESPONSES: dict[str, Any] = {
     "/api/v1/live": {
         "type": "STATE",
@@ -37,15 +46,28 @@ class OlderServer(BaseHTTPRequestHandler):
         self.wfile.write(json.dumps(body).encode() + b"\n")
 
 
-def test_top_works_with_a_server_that_lists_no_problems(tmp_path: Path) -> None:
+def run_top(tmp_path: Path) -> list[str]:
     with HTTPServer(("127.0.0.1", 0), OlderServer) as server:
         threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
         environment = {"DECUBE_ADDRESS": f"127.0.0.1:{server.server_port}", "HOME": str(tmp_path)}
         done = InnerCli(environment)("top")
         server.shutdown()
     assert done.returncode == 0, done.stderr
-    assert done.stdout.splitlines() == [
+    return done.stdout.splitlines()
+
+
+def test_top_works_with_a_server_that_lists_no_problems(tmp_path: Path) -> None:
+    assert run_top(tmp_path) == [
         "old: healthy",
         "pods: 3, 1 unhealthy",
         "problems: unknown: the server is too old to list them",
     ]
+
+
+@pytest.mark.parametrize("unknown", [{"hidden_sources": ["kubernetes"]}, {"problems": [FAILED]}])
+def test_pods_whose_problems_are_unknown_do_not_count_as_healthy(
+    unknown: dict[str, Any], tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listed = {"problems": [], "errors": 0, "warnings": 0, "hidden_sources": []}
+    monkeypatch.setitem(RESPONSES, "/api/v1/problems", listed | unknown)
+    assert "pods: 3, 1 unhealthy" in run_top(tmp_path)

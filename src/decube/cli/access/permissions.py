@@ -28,7 +28,7 @@ GROUPS: Final = {
         (
             *("access", "clusters", "executors", "jobs", "keys", "leases", "metrics", "nodeinfo"),
             *("replication", "runs", "schedules", "signedtokens", "snapshots", "tokens"),
-            "triggers",
+            *("problems", "triggers"),
         ),
         "decube",
     ),

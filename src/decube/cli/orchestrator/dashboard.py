@@ -138,15 +138,15 @@ def _read_table(client: RestClient, resource: str) -> list[dict[str, str]]:
 
 
 def _unhealthy_pods(client: RestClient, pods: list[dict[str, str]]) -> list[dict[str, str]]:
-    """Return the rows of the pods with a problem. For an older server, the columns must do."""
+    """Return the rows of the pods with a problem. If the server cannot tell, the columns do."""
     query = {"resource": "pods", "limit": str(_PROBLEMS_MAX)}
-    try:
-        problems = client.call("GET", PROBLEMS, query=query)["problems"]
-    except Unimplemented:
-        unready = (pod for pod in pods if len(set(pod["Ready"].split("/"))) > 1)
-        return [pod for pod in unready if pod["Status"] not in ("Completed", "Terminating")]
-    keys = {(problem.get("namespace"), problem["name"]) for problem in problems}
-    return [pod for pod in pods if (pod["Namespace"], pod["Name"]) in keys]
+    with suppress(DecubeError):
+        listed = msgspec.convert(client.call("GET", PROBLEMS, query=query), ProblemList)
+        if not listed.hidden_sources and all(each.kind == "Pod" for each in listed.problems):
+            keys = {(problem.namespace, problem.name) for problem in listed.problems}
+            return [pod for pod in pods if (pod["Namespace"], pod["Name"]) in keys]
+    unready = (pod for pod in pods if len(set(pod["Ready"].split("/"))) > 1)
+    return [pod for pod in unready if pod["Status"] not in ("Completed", "Terminating")]
 
 
 def _format_overview_lines(overview: dict[str, Any]) -> list[str]:

@@ -31,7 +31,6 @@ from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.parts.orchestrator.identity.token_key import derive_token_signing_key
 from decube.parts.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
-from decube.parts.orchestrator.problem_source import ObjectProblems
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.service import Registry
@@ -120,7 +119,7 @@ class KubernetesControlPlanePart(Part):
         self._drain = drain
         router = self._new_api_router(guard, links, registrar)
         self._revision_times = router.history.revision_times
-        self._problems = ObjectProblems(self._watch_caches, router.access, self._clock)
+        self._diagnosis = router.diagnosis
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
         self.servers = ApiServerDiscovery(store, self._clock)
@@ -180,7 +179,7 @@ class KubernetesControlPlanePart(Part):
         """Return the source `kubernetes`."""
         source = PerUserProblemSource(
             name="kubernetes",
-            find=self._problems.find,
+            find=self._diagnosis.problems,
             policy_version=lambda: self._guard.policy_version,
         )
         return (source,)

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+from collections import Counter
 from dataclasses import dataclass
 from functools import partial
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from msgspec.structs import replace
 
@@ -50,6 +51,14 @@ class ProblemQuery:
         return self.namespace in ("", problem.namespace) or problem.reason == CHECK_FAILED
 
 
+class _EvaluationKey(NamedTuple):
+    source: PerUserProblemSource
+    user: User
+    resource: str
+    policy_version: Hashable
+    """No result outlives the roles with which it was found."""
+
+
 class Problems:
     """The problems of a server. Those of equal severity are in the order of `sources`."""
 
@@ -62,7 +71,7 @@ class Problems:
             for source in self._sources
             if isinstance(source, ProblemSource)
         }
-        self._per_user: dict[Hashable, SharedEvaluation] = {}
+        self._per_user: dict[_EvaluationKey, SharedEvaluation] = {}
         """The least recently used is first."""
 
     async def list(self, user: User, query: ProblemQuery) -> ProblemList:
@@ -111,15 +120,19 @@ class Problems:
     ) -> Sequence[Problem]:
         if isinstance(source, ProblemSource):
             return await self._shared[source].problems()
-        # No result outlives the roles with which it was found.
-        key = (source, user, resource, source.policy_version())
+        key = _EvaluationKey(source, user, resource, source.policy_version())
         evaluation = self._per_user.pop(key, None) or SharedEvaluation(
             source.name, partial(source.find, user, resource), source.interval_s, self._clock
         )
         self._per_user[key] = evaluation
         if len(self._per_user) > PER_USER_EVALUATIONS_MAX:
-            await self._per_user.pop(next(iter(self._per_user))).close()
+            await self._evict_evaluation()
         return await evaluation.problems()
+
+    async def _evict_evaluation(self) -> None:
+        """Drop the oldest of the user who has the most, so that nobody displaces the others."""
+        counts = Counter(key.user.name for key in self._per_user)
+        await self._per_user.pop(max(self._per_user, key=lambda key: counts[key.user.name])).close()
 
     def _may_read(self, user: User, source: AnyProblemSource) -> bool:
         if isinstance(source, PerUserProblemSource):

@@ -14,7 +14,12 @@ from decube.kit.clock import ManualClock
 from decube.kit.errors import Invalid, Unavailable
 from decube.model.problems import Problem
 from decube.parts.problems.evaluation import WAIT_S
-from decube.parts.problems.service import LIMIT_MAX, ProblemQuery, Problems
+from decube.parts.problems.service import (
+    LIMIT_MAX,
+    PER_USER_EVALUATIONS_MAX,
+    ProblemQuery,
+    Problems,
+)
 from decube.serving.problem_source import PerUserProblemSource, ProblemSource
 
 ALL = ProblemQuery()
@@ -83,3 +88,19 @@ async def test_a_users_result_is_shared_with_nobody_and_ends_with_the_roles() ->
     await problems.list(ann, ALL)
     assert calls == [OWNER.name, "ann", "ann"]
     assert (await problems.list(ANONYMOUS, ALL)).hidden_sources == ["objects"]
+
+
+async def test_one_user_cannot_displace_the_results_of_others() -> None:
+    calls = []
+
+    async def find(user: User, _resource: str) -> list[Problem]:
+        calls.append(user.name)
+        return []
+
+    source = PerUserProblemSource(name="objects", find=find, policy_version=lambda: 1)
+    problems, ann = Problems([source], OpenGuard(), ManualClock()), User(name="ann", method="token")
+    await problems.list(OWNER, ALL)
+    for index in range(PER_USER_EVALUATIONS_MAX):
+        await problems.list(ann, ProblemQuery(resource=str(index)))
+    await problems.list(OWNER, ALL)
+    assert calls.count(OWNER.name) == 1

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
+from decube.parts.orchestrator.diagnosis.findings import Finding, Subject
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, STORAGE_CLASSES
 from decube.parts.orchestrator.model.metadata import annotations_of
@@ -62,7 +62,7 @@ def _pending_claim(
         storage_class = view.get(STORAGE_CLASSES, "", name)
         if storage_class is None:
             hint = "create it, or use one of `decube get storageclasses`"
-            cause = missing(Subject(STORAGE_CLASSES, "", name), hint)
+            cause = view.absence(Subject(STORAGE_CLASSES, "", name), hint)
             return Finding(subject, "Unbound", "is not bound", cause=cause)
         is_delayed = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
         if is_delayed and SELECTED_NODE not in annotations_of(claim):

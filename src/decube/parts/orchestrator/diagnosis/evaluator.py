@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.parts.orchestrator.diagnosis.findings import Diagnosis, NotVisible
+from decube.parts.orchestrator.diagnosis.findings import Diagnosis, NotVisible, Subject
 from decube.parts.orchestrator.diagnosis.rules import RULES, diagnose
 from decube.parts.orchestrator.diagnosis.services import INGRESSES, SELECTABLE_WORKLOADS
 from decube.parts.orchestrator.diagnosis.view import ClusterView, decode
@@ -48,42 +48,55 @@ class HealthEvaluator:
     def __init__(self, watch_caches: WatchCacheManager, clock: Clock) -> None:
         self._watch_caches = watch_caches
         self._clock = clock
+        self._listing = asyncio.Lock()
+        """Concurrent lists would add up their time slices and the memory of their indexes."""
 
     async def diagnose(
         self, kind: ResourceKind, namespace: str, name: str, may_read: MayRead
     ) -> Diagnosis:
         """Return the chain of causes of one object. Raises `StatusError`."""
-        # Rules know one version of each built-in kind.
-        kind = self._watch_caches.catalogue.find_by_kind(kind.group, kind.kind) or kind
+        kind = self._preferred_version(kind)
+        await self._wait_until_synced([kind])
         view = await self._new_view([kind], may_read, namespace)
         try:
-            if (obj := view.get(kind, namespace, name)) is None:
-                raise not_found(kind, name)
-            return Diagnosis.of(diagnose(view, kind, obj))
+            if (obj := view.get(kind, namespace, name)) is not None:
+                return Diagnosis.of(diagnose(view, kind, obj))
+            if unreadable := view.unreadable(Subject(kind, namespace, name)):
+                return Diagnosis.of(unreadable)
+            raise not_found(kind, name)
         except NotVisible as error:
             return Diagnosis(stopped=str(error))
 
-    async def problems(self, may_read: MayRead) -> list[Problem]:
-        """Return the problems of all objects. A readable workload stands for what it owns."""
-        catalogue = self._watch_caches.catalogue
-        custom = [
-            kind
-            for kind in catalogue.custom_kinds()
-            if catalogue.find_by_kind(kind.group, kind.kind) is kind
-        ]
-        listed = (*RULES, kinds.NAMESPACES, *custom)
-        view = await self._new_view(listed, may_read)
-        is_listed = cache(partial(self._is_listed_workload, view.may_read))
-        problems: list[Problem] = []
-        slice_start_s = self._clock.monotonic_s()
-        for kind in listed:
-            for entry in list(self._watch_caches.for_kind(kind).cache.entries()):
-                if not _is_covered(entry, is_listed) and (found := _problem_of(view, kind, entry)):
-                    problems.append(found)
-                if self._clock.monotonic_s() - slice_start_s > _TIME_SLICE_S:
-                    await asyncio.sleep(0)
-                    slice_start_s = self._clock.monotonic_s()
-        return problems
+    async def problems(self, may_read: MayRead, kind: ResourceKind | None = None) -> list[Problem]:
+        """Return the problems of each object of a kind, or of all kinds. Raises `StatusError`.
+
+        Among all kinds, a readable workload stands for what it owns.
+        """
+        listed = [self._preferred_version(kind)] if kind else self._kinds_that_can_fail()
+        await self._wait_until_synced(listed)
+        async with self._listing:
+            view = await self._new_view(listed, may_read)
+            is_listed = cache(partial(self._is_listed_workload, view.may_read))
+            problems: list[Problem] = []
+            slice_start_s = self._clock.monotonic_s()
+            for each in listed:
+                for entry in list(self._watch_caches.for_kind(each).cache.entries()):
+                    is_covered = kind is None and _is_covered(entry, is_listed)
+                    if not is_covered and (found := _problem_of(view, each, entry)):
+                        problems.append(found)
+                    if self._clock.monotonic_s() - slice_start_s > _TIME_SLICE_S:
+                        await asyncio.sleep(0)
+                        slice_start_s = self._clock.monotonic_s()
+            return problems
+
+    def _preferred_version(self, kind: ResourceKind) -> ResourceKind:
+        """Return the version of a kind that its rule knows."""
+        return self._watch_caches.catalogue.find_by_kind(kind.group, kind.kind) or kind
+
+    def _kinds_that_can_fail(self) -> list[ResourceKind]:
+        custom = self._watch_caches.catalogue.custom_kinds()
+        preferred = (kind for kind in custom if self._preferred_version(kind) is kind)
+        return [*RULES, kinds.NAMESPACES, *preferred]
 
     def _is_listed_workload(
         self, may_read: MayRead, namespace: str, owner: OwnerReferenceView
@@ -107,7 +120,6 @@ class HealthEvaluator:
         def cache_of(kind: ResourceKind) -> Cache[IndexedFields]:
             return self._watch_caches.for_kind(kind).cache
 
-        await self._wait_until_synced(needed)
         view = ClusterView(cache_of, cache(may_read), self._clock.now())
         if any(kind is not kinds.NODES for kind in needed):
             await view.indexes.add_events(entries_of(kinds.EVENTS))
@@ -133,13 +145,18 @@ def _is_covered(
     owner = entry.view.controller_reference
     if owner is None or not is_listed(entry.view.metadata.namespace, owner):
         return False
-    return b'"deletionTimestamp"' not in entry.row.value
+    return not _may_be_terminating(entry)
+
+
+def _may_be_terminating(entry: Entry[IndexedFields]) -> bool:
+    return b'"deletionTimestamp"' in entry.row.value
 
 
 def _problem_of(
     view: ClusterView, kind: ResourceKind, entry: Entry[IndexedFields]
 ) -> Problem | None:
-    if not view.may_read(kind, entry.view.metadata.namespace, ""):
+    can_fail = kind in RULES or kind.custom is not None or _may_be_terminating(entry)
+    if not can_fail or not view.may_read(kind, entry.view.metadata.namespace, ""):
         return None
     try:
         finding = diagnose(view, kind, decode(kind, entry))

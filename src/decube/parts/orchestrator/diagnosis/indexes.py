@@ -1,7 +1,7 @@
 """What rules search by and the watch caches do not index: labels, and the warnings of objects.
 
 Rules cannot yield to the event loop, so these indexes are built before them, for one request.
-They ignore permissions: only `ClusterView` reads them.
+They leave out what the user may not list, so a user without permissions causes little work.
 """
 
 from __future__ import annotations
@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.kit.tasks import cooperative_batches
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.kinds import EVENTS, PODS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from decube.objects.cache_storage import Entry
+    from decube.parts.orchestrator.diagnosis.view import MayRead
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.storage.selection import IndexedFields
 
@@ -36,7 +37,8 @@ class WarningEvent(NamedTuple):
 class Indexes:
     """The keys of objects by the labels of their pods, and warnings by the uid of their object."""
 
-    def __init__(self) -> None:
+    def __init__(self, may_read: MayRead) -> None:
+        self._may_read = may_read
         self._keys: dict[tuple[ResourceKind, str], dict[tuple[str, str], set[bytes]]] = {}
         self._warnings: dict[tuple[str, str], list[WarningEvent]] = defaultdict(list)
 
@@ -45,6 +47,8 @@ class Indexes:
         async for batch in cooperative_batches(entries, _BATCH_SIZE):
             for entry in batch:
                 scope = (kind, entry.view.metadata.namespace)
+                if not self._may_read(*scope, ""):
+                    continue
                 if (by_label := self._keys.get(scope)) is None:
                     by_label = self._keys[scope] = defaultdict(set)
                 labels = entry.view.labels if kind is PODS else _template_labels(entry.row.value)
@@ -56,6 +60,8 @@ class Indexes:
         async for batch in cooperative_batches(entries, _BATCH_SIZE):
             for entry in batch:
                 if b'"Warning"' not in entry.row.value:  # Most events need no decoding.
+                    continue
+                if not self._may_read(EVENTS, entry.view.metadata.namespace, ""):
                     continue
                 event = msgspec.json.decode(entry.row.value)
                 target, message = event.get("involvedObject", {}), event.get("message", "").strip()

@@ -6,7 +6,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.diagnosis.cluster import diagnose_claim, diagnose_node
-from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
+from decube.parts.orchestrator.diagnosis.findings import Finding, Subject
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds, pods
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -105,7 +105,7 @@ def _claim_findings(view: ClusterView, pod: Pod) -> Iterator[Finding]:
         if name := pods.pvc_name_of_pod_volume(pod, volume):
             claim = view.get(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
             if claim is None:
-                yield missing(Subject(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name))
+                yield view.absence(Subject(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name))
             elif finding := diagnose_claim(view, claim):
                 yield finding
 
@@ -169,7 +169,7 @@ def _missing_reference(view: ClusterView, pod: Pod, error: str) -> Finding | Non
     for resource, namespace, name in sorted(pods.objects_referenced_by_pod(pod)):
         kind = referable.get(resource)
         if kind and f'"{name}"' in error and view.get(kind, namespace, name) is None:
-            return missing(Subject(kind, namespace, name))
+            return view.absence(Subject(kind, namespace, name))
     return None
 
 

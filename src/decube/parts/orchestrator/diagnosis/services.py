@@ -6,7 +6,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.diagnosis import workloads
-from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
+from decube.parts.orchestrator.diagnosis.findings import Finding, Subject
 from decube.parts.orchestrator.diagnosis.pods import first_pod_finding
 from decube.parts.orchestrator.model import kinds, pods
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -115,7 +115,7 @@ def _failing_backend(
     subject = Subject(kinds.SERVICES, namespace, name)
     service = view.get(kinds.SERVICES, namespace, name)
     if service is None:
-        return missing(subject)
+        return view.absence(subject)
     ports = service["spec"].get("ports", ())
     if ports and all(port not in (each["port"], each.get("name")) for each in ports):
         return Finding(subject, "NoSuchPort", f"has no port {port}", "correct the backend's port")

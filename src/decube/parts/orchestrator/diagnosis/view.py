@@ -12,18 +12,20 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.diagnosis.findings import NotVisible
+from decube.parts.orchestrator.diagnosis.findings import Finding, NotVisible, missing
 from decube.parts.orchestrator.diagnosis.indexes import Indexes
 from decube.parts.orchestrator.model.kinds import EVENTS, PODS
 from decube.parts.orchestrator.model.metadata import AnyObjectT, metadata_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_active
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.storage.unreadable import REMEDY
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
+    from decube.parts.orchestrator.diagnosis.findings import Subject
     from decube.parts.orchestrator.diagnosis.indexes import WarningEvent
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -69,7 +71,7 @@ class ClusterView:
         self.now = now
         self.may_read = may_read
         self._cache_of = cache_of
-        self.indexes = Indexes()
+        self.indexes = Indexes(may_read)
         """Filled by the creator of the view, before rules run."""
 
     def age_s(self, timestamp: str | None) -> float:
@@ -81,10 +83,22 @@ class ClusterView:
         return self.age_s(metadata_of(obj).get("creationTimestamp")) < STARTUP_S
 
     def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
-        """Return an object, None if it does not exist."""
+        """Return an object, None if it does not exist or is unreadable."""
         self._require(kind, namespace, name)
         entry = self._cache_of(kind).get(kind.key(namespace, name))
         return None if entry is None else decode(kind, entry)
+
+    def unreadable(self, subject: Subject) -> Finding | None:
+        """Return a finding if an object is stored, but cannot be decoded."""
+        kind, namespace, name = subject
+        self._require(kind, namespace, name)
+        if kind.key(namespace, name) not in self._cache_of(kind).unreadable:
+            return None
+        return Finding(subject, "Unreadable", "is unreadable in the store", REMEDY)
+
+    def absence(self, subject: Subject, hint: str = "") -> Finding:
+        """Explain why `get` has returned None."""
+        return self.unreadable(subject) or missing(subject, hint)
 
     def owned(self, kind: ResourceKind[AnyObjectT], owner: AnyObject) -> Iterator[AnyObjectT]:
         """Return the objects of a kind that an object owns."""

@@ -27,6 +27,8 @@ if TYPE_CHECKING:
 
 CHANGES_MAX: Final = 200
 _DEPTH_MAX: Final = 32
+_PATH_LENGTH_MAX: Final = 256
+"""A field with a longer path changes as a whole: each of its children would repeat that path."""
 _STATUS_ANNOTATIONS: Final = (
     "control-plane.alpha.kubernetes.io/leader",
     "deployment.kubernetes.io/",
@@ -104,7 +106,8 @@ def _to_change(kind: ResourceKind, path: str, before: JsonValue, after: JsonValu
 def _compare(path: str, before: JsonValue, after: JsonValue, depth: int) -> Iterator[_Difference]:
     if before == after:
         return
-    children = _pair_children(path, before, after) if depth < _DEPTH_MAX else None
+    is_whole = depth >= _DEPTH_MAX or len(path) > _PATH_LENGTH_MAX
+    children = None if is_whole else _pair_children(path, before, after)
     if children is None:
         yield path, before, after
         return

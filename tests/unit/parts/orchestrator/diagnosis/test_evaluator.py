@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 
 import pytest
@@ -12,9 +13,11 @@ from tests.support.orchestrator.diagnosis import (
     evaluator_of,
     pod,
     stored,
+    warning,
     workload,
 )
 
+from decube.parts.orchestrator.diagnosis.services import INGRESSES
 from decube.parts.orchestrator.model import kinds
 
 WEB = workload(kinds.DEPLOYMENTS, "web")
@@ -63,3 +66,43 @@ async def test_the_work_is_linear_in_services_and_workloads() -> None:
             return await calls_on_loop(problems)
 
     assert await calls(100) < 5 * await calls(25)
+
+
+async def test_the_list_of_one_kind_has_the_objects_that_a_workload_stands_for() -> None:
+    async with evaluator_of([WEB, REPLICAS, pod("a", REPLICAS, **crashed())]) as evaluator:
+        problems = await evaluator.problems(lambda *_: True, kinds.PODS)
+    assert [problem.subject for problem in problems] == ["Pod default/a"]
+
+
+async def test_lists_are_evaluated_one_after_the_other() -> None:
+    askers: list[str] = []
+
+    def may_read(user: str, *_: object) -> bool:
+        askers.append(user)
+        return True
+
+    async with evaluator_of([WEB, REPLICAS, pod("a", REPLICAS, **crashed())]) as evaluator:
+        await evaluator.problems(lambda *_: True)  # It loads the caches.
+        await asyncio.gather(*(evaluator.problems(partial(may_read, user)) for user in "ab"))
+    assert askers == sorted(askers)
+
+
+async def test_nothing_is_indexed_for_a_user_without_permissions() -> None:
+    events = [warning(WEB, "FailedCreate", str(index)) for index in range(100)]
+
+    async def calls(objects: list[Stored]) -> int:
+        async with evaluator_of(objects) as evaluator:
+            problems = partial(evaluator.problems, lambda *_: False)
+            await problems()
+            return await calls_on_loop(problems)
+
+    assert await calls([WEB, *events]) - await calls([WEB, events[0]]) < 2 * len(events)
+
+
+async def test_an_unreadable_object_is_not_reported_as_missing() -> None:
+    backend = {"service": {"name": "web", "port": {"number": 80}}}
+    ingress = stored(INGRESSES, "web", spec={"defaultBackend": backend})
+    async with evaluator_of([ingress], unreadable=[kinds.SERVICES.key("default", "web")]) as found:
+        for kind in (INGRESSES, kinds.SERVICES):
+            root = (await found.diagnose(kind, "default", "web", lambda *_: True)).causes[-1]
+            assert (root.kind, root.reason) == ("Service", "Unreadable")

@@ -10,6 +10,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.apiserver.http.request_info import (
     QueryParameters,
     ResourceRequest,
@@ -22,6 +23,7 @@ from decube.parts.orchestrator.model.errors import StatusError, bad_request
 if TYPE_CHECKING:
     from decube.access.users import User
     from decube.kit.clock import Clock
+    from decube.model.problems import Problem
     from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -55,6 +57,20 @@ class DiagnosisHandler:
         self._access.authorize(user, target)
         may_read = partial(self._may_read, user)
         return json_response(await self._evaluator.diagnose(target.kind, *target.key, may_read))
+
+    async def problems(self, user: User, resource: str) -> list[Problem]:
+        """Return the problems of a resource like `deployments.apps`, or of all for "".
+
+        It is the source `kubernetes` of `GET /api/v1/problems`. Raises `Unavailable`.
+        """
+        stored = (kind for kind in self._catalogue if "watch" in kind.verbs)
+        kind = next((kind for kind in stored if kind.group_resource == resource), None)
+        if resource and kind is None:
+            return []
+        try:
+            return await self._evaluator.problems(partial(self._may_read, user), kind)
+        except StatusError as error:
+            raise Unavailable(error.message) from error
 
     def _may_read(self, user: User, kind: ResourceKind, namespace: str, name: str) -> bool:
         target = ResourceRequest(kind, "get" if name else "list", namespace, name)
