@@ -23,6 +23,7 @@ from decube.client.routes import SNAPSHOTS
 from decube.config.describe import nested_values
 from decube.config.keys import keys, setting_value
 from decube.doctor.checks.machine import installed_units
+from decube.doctor.checks.problems import WORKLOADS_CHECK
 from decube.doctor.checks.secret import secret_files
 from decube.doctor.findings import describe
 from decube.doctor.metrics import read_metrics
@@ -53,7 +54,9 @@ _EVENT_FIELDS: Final = ("lastTimestamp", "type", "reason", "involvedObject", "me
 
 def write_bundle(file: Path, target: Target, findings: Sequence[Finding]) -> None:
     """Create the archive, readable only by this user. Raises `AlreadyExists` and `Invalid`."""
-    sources = {"findings.json": lambda: findings, **dict(_sources(target))}
+    # The problem of a workload can quote the last output of its container.
+    shared = [finding for finding in findings if finding.check != WORKLOADS_CHECK]
+    sources = {"findings.json": lambda: shared, **dict(_sources(target))}
     with ThreadPoolExecutor(len(sources)) as pool:
         contents = list(pool.map(partial(_collect, redactor_for(target)), sources.items()))
     buffer = io.BytesIO()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import tarfile
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -18,6 +19,7 @@ from decube.client.routes import PROBLEMS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
 
 class Server(Orchestrator):
@@ -33,7 +35,14 @@ class Server(Orchestrator):
         owner = f"unix:{self.directory}/data/rest.sock"
         client = RestClient(self.rest_address if token else owner, 60)
         client.token = token
-        return list(client.call("GET", PROBLEMS, query=query)["problems"])
+        found: list[dict[str, Any]] = []
+
+        def is_evaluated() -> bool:
+            found[:] = client.call("GET", PROBLEMS, query=query)["problems"]
+            return all(problem["reason"] != "CheckFailed" for problem in found)
+
+        wait_until(is_evaluated, "the evaluation has finished")
+        return found
 
     def token_of(self, user: str) -> dict[str, Any]:
         return dict(json.loads(self.cli("access", "tokens", "create", user, "-o", "json")))
@@ -99,6 +108,15 @@ def test_top_lists_problems_and_escapes_what_a_terminal_would_obey(server: Serve
 def test_doctor_warns_about_workloads(server: Server) -> None:
     text = server.cli("doctor", "cluster/workloads", "--data-dir", str(server.directory / "data"))
     assert "warning  cluster/workloads  Deployment shop/web: has 0 of 2 pods ready" in text
+
+
+def test_a_bundle_has_no_messages_of_workloads(server: Server, tmp_path: Path) -> None:
+    file, data = tmp_path / "bundle.tar.gz", str(server.directory / "data")
+    assert "<b>" in server.cli("doctor", "cluster/workloads", "--data-dir", data, f"--file={file}")
+    with tarfile.open(file) as archive:
+        findings = archive.extractfile("decube-doctor/findings.json")
+        assert findings is not None
+        assert b"<b>" not in findings.read()
 
 
 def test_the_page_counts_links_and_marks_problems_until_they_are_gone(server: Server) -> None:

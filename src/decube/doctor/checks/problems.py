@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
     from decube.doctor.target import Target
 
+WORKLOADS_CHECK: Final = "cluster/workloads"
 _SOURCES: Final = ("kubernetes", "schedules", "runs")
 """Other checks apply the rules of the other sources, and of nodes, also without a server."""
 _READ_MAX: Final = 1000
@@ -41,4 +42,4 @@ def check_workloads(target: Target) -> Iterator[Result]:
     yield from ok_unless(results, "no workload, schedule or run needs attention")
 
 
-CHECKS: Final = (Check("cluster/workloads", check_workloads),)
+CHECKS: Final = (Check(WORKLOADS_CHECK, check_workloads),)

@@ -15,10 +15,9 @@ from decube.kit.tasks import cooperative_batches
 from decube.parts.orchestrator.model.kinds import EVENTS, PODS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from decube.objects.cache_storage import Entry
-    from decube.parts.orchestrator.diagnosis.view import MayRead
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.storage.selection import IndexedFields
 
@@ -37,7 +36,7 @@ class WarningEvent(NamedTuple):
 class Indexes:
     """The keys of objects by the labels of their pods, and warnings by the uid of their object."""
 
-    def __init__(self, may_read: MayRead) -> None:
+    def __init__(self, may_read: Callable[[ResourceKind, str, str], bool]) -> None:
         self._may_read = may_read
         self._keys: dict[tuple[ResourceKind, str], dict[tuple[str, str], set[bytes]]] = {}
         self._warnings: dict[tuple[str, str], list[WarningEvent]] = defaultdict(list)
