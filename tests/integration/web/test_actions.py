@@ -14,7 +14,7 @@ from tests.support.orchestrator.server import Orchestrator
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from playwright.sync_api import Browser, Page
+    from playwright.sync_api import Browser, Page, Route
 
 CLICKS_MAX = 5
 MANIFESTS = """\
@@ -212,7 +212,9 @@ def test_a_deployment_is_scaled_paused_restarted_and_deleted(
     page.get_by_role("dialog").get_by_label("Replicas").fill("2")
     press(page, "Scale")
     see(page, "2 of 2 replicas ready")
-    press(page, "Pause", "Resume")
+    press(page, "Pause")
+    see(page, "wait until you resume")
+    press(page, "Resume")
     see(page, "Resumed.")
     press(page, "Restart…", "Restart")
     see(page, "Restarted. 2 of 2 pods available")
@@ -251,6 +253,7 @@ def test_an_edited_object_is_saved_or_rejected(server: Orchestrator, page: Page)
         press(page, "Review changes…")
 
     server.kubectl("create", "deployment", "idle", "--image=idle:1", "--replicas=0")
+    server.kubectl("rollout", "status", "deployment/idle")
     go(page, "kubernetes/apps/deployments/default/idle?tab=yaml")
     page.get_by_role("button", name="Discard").wait_for()
     review_replicas("0", "many")
@@ -281,6 +284,35 @@ def test_an_edit_keeps_other_changes_and_reports_a_conflict(
     press(page, "Overwrite")
     see(page, "Saved.")
     assert field(server, "configmap/flags", ".data") == '{"a":"mine","b":"new"}'
+
+
+@pytest.mark.slow
+def test_a_dialog_does_not_pass_to_a_new_object_of_the_same_name(
+    server: Orchestrator, page: Page
+) -> None:
+    """A page that missed the deletion kept the dialog, which then changed the new object."""
+
+    def set_hidden(*, is_hidden: bool) -> None:
+        page.evaluate(
+            """(value) => {
+              Object.defineProperty(document, "hidden", { value, configurable: true });
+              document.dispatchEvent(new Event("visibilitychange"));
+            }""",
+            is_hidden,
+        )
+
+    create = ("create", "deployment", "twice", "--image=a", "--replicas=0")
+    server.kubectl(*create)
+    with page.expect_websocket(lambda socket: "metadata.name%3Dtwice" in socket.url) as watch:
+        go(page, "kubernetes/apps/deployments/default/twice?tab=yaml")
+    press(page, "Restart…")
+    page.get_by_role("dialog").wait_for()
+    with watch.value.expect_event("close"):
+        set_hidden(is_hidden=True)
+    server.kubectl("delete", "deployment", "twice")
+    server.kubectl(*create)
+    set_hidden(is_hidden=False)
+    page.get_by_role("dialog").wait_for(state="detached")
 
 
 def test_a_user_sees_only_the_actions_that_a_role_allows(
@@ -377,8 +409,12 @@ def test_a_drain_waits_for_a_disruption_budget_and_can_be_stopped(
     roll_out(server, cache, workload("DaemonSet", "logs"))
     server.kubectl("create", "pdb", "cache", "--selector=app=cache", "--min-available=1")
     go(page, "kubernetes/core/nodes/-/simulated-1")
+    held: list[Route] = []
+    # Playwright cannot wrap a built-in method.
+    page.route("**/nodes/simulated-1?*", lambda route: held.append(route), times=1)  # noqa: PLW0108
     press(page, "Cordon", "Drain…")
     see(page, "Pods of DaemonSets and static pods stay")
+    held.pop().continue_()
     page.get_by_label("Delete the emptyDir data of 1 pod").check()
     press(page, "Drain")
     see(page, "The disruption budget cache needs 1 healthy pods")

@@ -26,9 +26,7 @@ const NAME_REQUIRED = ["/namespaces", "apiextensions.k8s.io/customresourcedefini
 
 /** @param {import("./progress.js").DialogProps} props */
 export function DeleteDialog({ kind, object, onClose, onStart }) {
-  const { name, namespace, ownerReferences = [] } = object.metadata;
-  // The page follows the name, which a new object can take while the dialog is open.
-  const [uid] = useState(object.metadata.uid);
+  const { name, namespace, uid, ownerReferences = [] } = object.metadata;
   const [typed, setTyped] = useState("");
   const resource = `${kind.group}/${kind.resource}`;
   const needsName = NAME_REQUIRED.includes(resource);

@@ -113,11 +113,11 @@ function merge(base, mine, theirs, path, conflicts) {
   return mine;
 }
 
-/** Whether lists, such as those of containers, have the same named items in the same order. */
+/** Whether lists, such as those of containers, have the same unique names in the same order. */
 function haveSameNames(lists) {
   if (!lists.every((list) => Array.isArray(list) && list.every((item) => item?.name))) return false;
   const [first, ...others] = lists.map((list) => list.map(({ name }) => name));
-  return others.every((names) => isEqual(names, first));
+  return new Set(first).size === first.length && others.every((names) => isEqual(names, first));
 }
 
 function isMapping(value) {

@@ -35,7 +35,8 @@ const BY_RESOURCE = {
 
 /** @param {{kind: Kind, object: any}} props */
 export function Actions({ kind, object }) {
-  const [openId, setOpenId] = useState("");
+  const { uid } = object.metadata;
+  const [opened, setOpened] = useState(/** @type {{id: string, uid: string} | null} */ (null));
   const [progress, setProgress] = useState(/** @type {{render: any} | null} */ (null));
   const task = useTask();
   /** @type {Action[]} */
@@ -46,24 +47,23 @@ export function Actions({ kind, object }) {
   ].map((describe) => describe(kind, object));
   const follow = (render) => setProgress({ render });
   /** @param {Action} action */
-  const start = ({ id, run }) =>
-    task.run(async () => {
-      setProgress(null);
-      if (run) follow(await run());
-      else setOpenId(id);
-    });
-  const Dialog = actions.find(({ id }) => id === openId)?.Dialog;
+  const start = ({ id, run }) => {
+    setProgress(null);
+    if (!run) setOpened({ id, uid });
+    // Without a request, this only clears the last error.
+    void task.run(async () => run && follow(await run()));
+  };
+  // The page follows the name, which a new object can take while a dialog is open.
+  const Dialog = actions.find(({ id }) => id === opened?.id && uid === opened.uid)?.Dialog;
+  // A request can outlast its dialog, and must not close the next one.
+  const close = () => setOpened((current) => (current === opened ? null : current));
   return html`<div class="actions">
     <div class="buttons" role="group" aria-label="Actions">${actions.map(
       (action) => html`<${ActionButton} key=${action.id} action=${action} onClick=${start} />`,
     )}</div>
     <p class="progress" role="status">${progress?.render(object)}</p>
     ${task.failure && html`<${Problem} failure=${task.failure} />`}
-    ${
-      Dialog &&
-      html`<${Dialog} kind=${kind} object=${object} onStart=${follow}
-        onClose=${() => setOpenId("")} />`
-    }
+    ${Dialog && html`<${Dialog} kind=${kind} object=${object} onStart=${follow} onClose=${close} />`}
   </div>`;
 }
 

@@ -44,8 +44,9 @@ function CreateForm() {
     <p class="soft">Objects of any kind, as YAML or JSON. Separate them with <code>---</code>.</p>
     <div class="filters"><label>Default namespace
       <input type="text" placeholder="default" autocapitalize="off" value=${namespace}
-        onInput=${(event) => setNamespace(event.target.value)} /></label></div>
-    <${YamlField} text=${text ?? ""} onEdit=${setText} errors=${errors} onErrors=${setErrors} />
+        readonly=${task.isRunning} onInput=${(event) => setNamespace(event.target.value)} /></label></div>
+    <${YamlField} text=${text ?? ""} onEdit=${setText} isReadOnly=${task.isRunning}
+      errors=${errors} onErrors=${setErrors} />
     <div class="buttons"><button class="primary" disabled=${!text} aria-busy=${task.isRunning}
       onClick=${() => task.run(review)}>Review…</button></div>
     <div role="status"><ul class="results">${created.map(

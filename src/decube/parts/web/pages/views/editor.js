@@ -46,8 +46,8 @@ export function Editor({ kind, object }) {
   };
   return html`
     <div onFocusIn=${() => setAtFocus(object)} onFocusOut=${() => setAtFocus(null)}>
-      <${YamlField} text=${draft?.text ?? originalText} onEdit=${edit} isReadOnly=${!mayUpdate}
-        errors=${errors} onErrors=${setErrors} /></div>
+      <${YamlField} text=${draft?.text ?? originalText} onEdit=${edit}
+        isReadOnly=${!mayUpdate || task.isRunning} errors=${errors} onErrors=${setErrors} /></div>
     ${mayUpdate === false && html`<p class="soft">You may read this object, but not update it.</p>`}
     ${
       mayUpdate &&
