@@ -191,6 +191,19 @@ def test_a_wrong_token_is_rejected_also_without_access_control(
     page.close()
 
 
+def test_a_service_account_stays_signed_in_although_jobs_reject_it(
+    server: Orchestrator, chromium: Browser
+) -> None:
+    server.kubectl("create", "serviceaccount", "reader")
+    token = server.kubectl("create", "token", "reader").strip()
+    with chromium.new_page() as page:
+        page.goto(f"http://{server.rest_address}/#/sign-in")
+        page.get_by_label("Its code, or your token").fill(token)
+        page.get_by_role("button", name="Sign in").click()
+        page.locator(".card", has_text="Job runs").get_by_role("link", name="Sign in").wait_for()
+        assert page.get_by_role("button", name="Sign out").is_visible()
+
+
 def test_the_link_of_a_banner_fills_in_its_code(server: Orchestrator, chromium: Browser) -> None:
     code = cli_of(server)("login", "--web", "-o", "name").stdout.strip()
     page = chromium.new_page()

@@ -34,6 +34,9 @@ export function isServerError(error) {
 /** The paths that need a session, also while access control is off. */
 const CLOSED = /^(kubernetes|api\/v1\/(jobs|runs|schedules|executors|uploads))\b/;
 
+const USER = "api/v1/access/user";
+const DISCOVERY = "kubernetes/api";
+
 /** Throw a failure if the server would reject a request without a session. @param {string} path */
 export function checkOpen(path) {
   if (!token() && CLOSED.test(path)) throw new Failure(401, "this needs a sign-in");
@@ -75,8 +78,27 @@ export async function request(path, { method = "GET", body, type, accept, signal
   }
   if (response.ok) return response;
   const failure = await failureOf(response);
-  if (response.status === 401 && used && token() === used) setToken("");
+  if (response.status === 401 && used && token() === used) {
+    if (path === USER || path === DISCOVERY) setToken("");
+    // Other APIs also reject valid tokens: without access control, jobs are only for the owner.
+    else await checkToken().catch(() => {});
+  }
   throw failure;
+}
+
+/** End the session if the server does not accept its token. Throws `Failure`. */
+export async function checkToken() {
+  const used = token();
+  const { is_on: isOn, method } = await call(USER);
+  if (isOn || method !== "anonymous") return;
+  try {
+    // Only the Kubernetes API knows the tokens of service accounts.
+    await request(DISCOVERY);
+  } catch (error) {
+    if (/** @type {Failure} */ (error).status !== 404) throw error;
+    if (token() === used) setToken("");
+    throw new Failure(401, "access control is off, so there are no tokens");
+  }
 }
 
 /** @param {string} path @param {Options} [options] @returns {Promise<any>} */

@@ -1,9 +1,8 @@
 // Signs this tab in: at an identity provider, or by a code of the command line or a token.
-import { call, Failure } from "../core/api.js";
+import { call, checkToken } from "../core/api.js";
 import { focused, html, useEffect, useState } from "../core/html.js";
 import { finish, hasReturned, leaveFor, providers } from "../core/provider.js";
 import { go } from "../core/router.js";
-import { has } from "../core/server.js";
 import { setToken } from "../core/session.js";
 import { Heading, Problem } from "../show/basics.js";
 
@@ -19,11 +18,7 @@ async function useCode(code) {
 async function useToken(text) {
   setToken(text);
   try {
-    const { is_on: isOn, method } = await call("api/v1/access/user");
-    if (isOn || method !== "anonymous") return;
-    // Only the Kubernetes API knows the tokens of service accounts.
-    if (!has("kubernetes")) throw new Failure(401, "access control is off, so there are no tokens");
-    await call("kubernetes/api");
+    await checkToken();
   } catch (error) {
     setToken("");
     throw error;
