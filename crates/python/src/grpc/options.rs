@@ -18,8 +18,10 @@ pub(crate) struct PyTlsConnector(Connector);
 impl PyTlsConnector {
     #[new]
     fn new(py: Python<'_>, cas: &[u8], pair: Option<(Vec<u8>, Vec<u8>)>) -> PyResult<Self> {
-        let pair = pair.as_ref().map(|(chain, key)| PemKeyPair { chain, key });
-        py.detach(|| Connector::new(cas, pair)).map(Self).map_err(|error| match error {
+        let connector = py.detach(move || {
+            Connector::new(cas, pair.as_ref().map(|(chain, key)| PemKeyPair { chain, key }))
+        });
+        connector.map(Self).map_err(|error| match error {
             UnusablePem::Cas(reason) => errors::bad_argument("ca_file", reason),
             UnusablePem::Chain(reason) => errors::bad_argument("cert_file", reason),
             UnusablePem::Key(reason) => errors::bad_argument("key_file", reason),
