@@ -7,7 +7,7 @@ use std::mem;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::Response;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
@@ -52,7 +52,7 @@ struct Inbound {
 #[derive(Default)]
 struct Outbound {
     head: Option<Box<Response<()>>>,
-    bytes: Vec<u8>,
+    bytes: BytesMut,
     progress: Progress,
     /// Whether the response needs no more bytes, as for HEAD.
     is_discarded: bool,
@@ -205,18 +205,22 @@ impl Exchange {
         Poll::Ready(state.outbound.head.take().map(|head| *head))
     }
 
-    /// Takes everything that the application has written.
+    /// Takes written bytes. A large write leaves in parts, so that the application waits for it.
     pub(crate) fn poll_chunk(&self, context: &Context<'_>) -> Poll<Chunk> {
         let mut state = self.state.lock();
-        let bytes = Bytes::from(mem::take(&mut state.outbound.bytes));
-        if bytes.len() >= BUFFER_BYTES {
+        let written = &mut state.outbound.bytes;
+        let was_full = written.len() >= BUFFER_BYTES;
+        let is_all = written.len() <= BUFFER_BYTES;
+        let bytes =
+            if is_all { mem::take(written) } else { written.split_to(BUFFER_BYTES) }.freeze();
+        if was_full && written.len() < BUFFER_BYTES {
             self.notify_if_awaited(&mut state);
         }
         match state.outbound.progress {
-            Progress::Complete => Poll::Ready(Chunk::Last(bytes)),
+            Progress::Complete if is_all => Poll::Ready(Chunk::Last(bytes)),
             _ if !bytes.is_empty() => Poll::Ready(Chunk::More(bytes)),
             Progress::Aborted => Poll::Ready(Chunk::Aborted),
-            Progress::Unstarted | Progress::Started => {
+            _ => {
                 state.register(context);
                 Poll::Pending
             }
@@ -227,7 +231,7 @@ impl Exchange {
     pub(crate) fn discard_body(&self) {
         let mut state = self.state.lock();
         state.outbound.is_discarded = true;
-        state.outbound.bytes = Vec::new();
+        state.outbound.bytes = BytesMut::new();
         self.notify_if_awaited(&mut state);
     }
 
@@ -280,8 +284,9 @@ impl State {
 
 impl Outbound {
     fn of(rejection: &Rejection) -> Self {
-        let (head, bytes) = rejection.response().into_parts();
+        let (head, body) = rejection.response().into_parts();
         let head = Some(Box::new(Response::from_parts(head, ())));
+        let bytes = body.as_slice().into();
         Self { head, bytes, progress: Progress::Complete, is_discarded: false }
     }
 

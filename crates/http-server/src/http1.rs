@@ -262,8 +262,11 @@ impl Body for ResponseBody {
         match chunk {
             Chunk::More(bytes) | Chunk::Last(bytes) => Poll::Ready(Some(Ok(Frame::data(bytes)))),
             Chunk::Aborted => {
-                // After an error, hyper would not flush.
-                self.connection.phase.set(Phase::Flushing { then: AfterResponse::Close });
+                // After an error hyper would not flush. It does when it is polled again.
+                if self.connection.phase.get() == Phase::Responding {
+                    self.connection.phase.set(Phase::Flushing { then: AfterResponse::Close });
+                    context.waker().wake_by_ref();
+                }
                 Poll::Pending
             }
         }
