@@ -47,15 +47,7 @@ impl ClientCertVerifier for LenientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let leaf = &Normalized::new(end_entity)?;
-        let on_original: Vec<_> =
-            self.algorithms.all.iter().map(|&algorithm| OnOriginal { algorithm, leaf }).collect();
-        let algorithms: Vec<_> = on_original.iter().map(|algorithm| algorithm as _).collect();
-        let (roots, usage) = (&self.roots.roots, KeyUsage::client_auth());
-        EndEntityCert::try_from(&leaf.certificate)
-            .map_err(|_| CertificateError::BadEncoding)?
-            .verify_for_usage(&algorithms, roots, intermediates, now, usage, None, None)
-            .map_err(|error| reason(&error))?;
+        verify_path(end_entity, intermediates, &self.roots, now, KeyUsage::client_auth())?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -92,7 +84,27 @@ impl ClientCertVerifier for LenientVerifier {
     }
 }
 
-/// Selects the alert for the client.
+/// Verifies that one of `roots` has issued a certificate, whatever its version and CA flag.
+pub(crate) fn verify_path(
+    end_entity: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    roots: &RootCertStore,
+    now: UnixTime,
+    usage: KeyUsage,
+) -> Result<(), CertificateError> {
+    let leaf = &Normalized::new(end_entity)?;
+    let supported = provider().signature_verification_algorithms.all;
+    let on_original: Vec<_> =
+        supported.iter().map(|&algorithm| OnOriginal { algorithm, leaf }).collect();
+    let algorithms: Vec<_> = on_original.iter().map(|algorithm| algorithm as _).collect();
+    EndEntityCert::try_from(&leaf.certificate)
+        .map_err(|_| CertificateError::BadEncoding)?
+        .verify_for_usage(&algorithms, &roots.roots, intermediates, now, usage, None, None)
+        .map(drop)
+        .map_err(|error| reason(&error))
+}
+
+/// Selects the alert for the peer.
 fn reason(error: &webpki::Error) -> CertificateError {
     match error {
         webpki::Error::CertExpired { .. } => CertificateError::Expired,
