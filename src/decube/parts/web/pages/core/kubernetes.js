@@ -243,7 +243,7 @@ export class WatchedObject extends Source {
     // Not from the revision of the object, which is compacted unless it has just changed.
     const query = new URLSearchParams({
       watch: "1",
-      fieldSelector: `metadata.name=${this.name}`,
+      fieldSelector: selectorOfName(this.name),
       allowWatchBookmarks: "true",
       ...FROM_NOW,
     });
@@ -265,4 +265,9 @@ export class WatchedObject extends Source {
     this.failure = null;
     this.changed();
   }
+}
+
+/** Return the field selector for a name. Those of roles can have its punctuation. @param {string} name */
+export function selectorOfName(name) {
+  return `metadata.name=${name.replace(/[\\,=]/g, "\\$&")}`;
 }

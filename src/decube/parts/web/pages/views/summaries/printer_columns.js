@@ -1,6 +1,6 @@
 // The columns that `kubectl get` shows for an object, also those of a custom resource.
 import { html } from "../../core/html.js";
-import { table } from "../../core/kubernetes.js";
+import { selectorOfName, table } from "../../core/kubernetes.js";
 import { useSource } from "../../core/source.js";
 import { DescriptionList } from "../../show/basics.js";
 
@@ -8,7 +8,7 @@ const SHOWN_ELSEWHERE = ["Name", "Age", "Created At", "Containers", "Images", "S
 
 /** @param {{kind: import("../../core/kubernetes.js").Kind, object: any}} props */
 export function PrinterColumns({ kind, object: { metadata } }) {
-  const source = useSource(table(kind, metadata.namespace, "", `metadata.name=${metadata.name}`));
+  const source = useSource(table(kind, metadata.namespace, "", selectorOfName(metadata.name)));
   const [row] = source.list;
   if (!row) return null;
   return html`<${DescriptionList} entries=${source.columns
