@@ -18,15 +18,20 @@ def imported(path: Path) -> set[str]:
     return names
 
 
-GOSSIP = "parts/etcd_clusters/peers/gossip.py"
+BRIDGES = (
+    "store/",
+    "parts/etcd_clusters/peers/gossip.py",
+    "serving/certificate.py",
+    "serving/rest/transport/",
+)
 
 
-def test_only_the_store_and_gossip_import_the_extension_module() -> None:
+def test_only_the_bridges_import_the_extension_module() -> None:
     importers = {
         str(path.relative_to(SOURCE))
         for path in SOURCE.rglob("*.py")
         if "decube._native" in imported(path)
     }
     assert importers, "nobody imports it: this test looks in the wrong place"
-    outside = {name for name in importers if not name.startswith("store/")} - {GOSSIP}
+    outside = {name for name in importers if not name.startswith(BRIDGES)}
     assert not outside

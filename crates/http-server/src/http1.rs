@@ -120,13 +120,13 @@ async fn run_hyper(socket: &Socket, connection: &Rc<Connection>) -> (Result<(), 
         .serve_connection(TokioIo::new(io), service_fn(|request| connection.begin(request)));
     let mut draining = pin!(server.shared.draining.cancelled());
     let (mut is_draining, mut timer) = (false, Timer::default());
-    let served = poll_fn(|context| {
+    let ended = poll_fn(|context| {
         if !is_draining && draining.as_mut().poll(context).is_ready() {
             is_draining = true;
             Pin::new(&mut hyper).graceful_shutdown();
         }
-        if let Poll::Ready(served) = hyper.poll_without_shutdown(context) {
-            return Poll::Ready(served.map_err(Failure::Hyper));
+        if let Poll::Ready(ended) = hyper.poll_without_shutdown(context) {
+            return Poll::Ready(ended.map_err(Failure::Hyper));
         }
         if let Poll::Ready(Err(_)) = socket.poll_send(context) {
             return Poll::Ready(Err(Failure::Socket));
@@ -144,7 +144,7 @@ async fn run_hyper(socket: &Socket, connection: &Rc<Connection>) -> (Result<(), 
         }
     })
     .await;
-    (served, hyper.into_parts().read_buf)
+    (ended, hyper.into_parts().read_buf)
 }
 
 fn explain(error: &hyper::Error, unparsed: &[u8], header_bytes_max: usize) -> Rejection {
