@@ -21,6 +21,7 @@ def imported(path: Path) -> set[str]:
 BRIDGES = (
     "store/",
     "parts/etcd_clusters/peers/gossip.py",
+    "parts/orchestrator/model/schema/protobuf.py",
     "serving/certificate.py",
     "serving/rest/transport/",
 )
