@@ -24,6 +24,7 @@ from decube._native_grpc import TlsConnector as TlsConnector
 from decube._native_http import HttpExchange as HttpExchange
 from decube._native_http import HttpServer as HttpServer
 from decube._native_http import HttpTls as HttpTls
+from decube._native_kubernetes import KubernetesCodec as KubernetesCodec
 from decube._native_listener import EtcdListenerOptions
 from decube._native_offline import OfflineRestore as OfflineRestore
 from decube._native_offline import import_etcd_file as import_etcd_file
@@ -555,20 +556,6 @@ class DumpDecoder:
 
     def origin(self) -> tuple[int, int, float] | None:
         """Return cluster, member and wall time of creation; None before the header is read."""
-
-@final
-class KubernetesCodec:
-    """Converts Kubernetes objects. Raises `ValueError`, and `KeyError` for an unknown kind."""
-
-    def __new__(cls, table: bytes) -> KubernetesCodec: ...
-    def object_to_json(self, content: bytes) -> bytes:
-        """Convert an object from protobuf to JSON."""
-
-    def object_to_protobuf(self, content: bytes) -> bytes:
-        """Convert an object or a list from JSON to protobuf."""
-
-    def watch_events_to_protobuf(self, content: bytes) -> bytes:
-        """Convert the JSON lines of a watch to protobuf frames."""
 
 @final
 class PartsDigest:
