@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import fcntl
 import os
 import subprocess
 import sys
@@ -20,7 +21,10 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     programs = ROOT / ".venv" / "bin"
     environment = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}"}
     build = [programs / "python", ROOT / "tools" / "build_backend.py", dist]
-    subprocess.run(build, env=environment, check=True, capture_output=True, text=True)
+    # Each worker builds one, and maturin moves the library within the shared `target`.
+    with (ROOT / "Cargo.lock").open() as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        subprocess.run(build, env=environment, check=True, capture_output=True, text=True)
     (built,) = dist.glob("*.whl")
     return built
 
