@@ -28,6 +28,7 @@ from decube.parts.etcd_clusters.part import EtcdClustersPart
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
 from decube.parts.pods.part import PodsPart
+from decube.parts.problems.part import ProblemsPart
 from decube.parts.replication.part import ReplicationPart
 from decube.parts.snapshots.dependencies import ServerRole
 from decube.parts.snapshots.part import SnapshotsPart
@@ -120,6 +121,7 @@ async def parts_over(store: Store, metrics: CollectorRegistry) -> AsyncIterator[
                 ReplicationPart(store, None, NODE, metrics),
                 AccessPart(store, unreadable, control, "embedded"),
                 EtcdClustersPart(ClusterStatusCache(None, (), SystemClock())),
+                ProblemsPart((), (), control),
                 WebPart(LiveUpdates(store, NODE, metrics, SystemClock()), _sessions(), control),
             )
         finally:

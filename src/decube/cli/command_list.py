@@ -73,7 +73,7 @@ _COMMANDS: Final = {
         ),
         "top": (
             "orchestrator.top",
-            "Show the live state of a server: its store, unhealthy pods, nodes and failed runs.",
+            "Show the live state of a server: its store, nodes, pods, runs and problems.",
         ),
         "doctor": (
             "doctor.commands",
