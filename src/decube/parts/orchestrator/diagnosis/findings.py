@@ -123,4 +123,5 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
 
 def missing(subject: Subject, hint: str = "") -> Finding:
     """Return the finding that a referenced object does not exist."""
-    return Finding(subject, "NotFound", "does not exist", hint or "create it, or correct the name")
+    reason = f"{subject.kind.kind}NotFound"
+    return Finding(subject, reason, "does not exist", hint or "create it, or correct the name")

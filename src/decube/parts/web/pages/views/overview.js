@@ -193,7 +193,7 @@ function Nodes() {
     <ul class="list">${all.slice(0, LINES_MAX).map(
       (node) => html`<li key=${node.name}><a href=${to([...path, "-", node.name])}>${node.name}</a>
         ${!isReady(node) && html`<${State}>${node.status}<//>`}
-        ${isCounted && html`<span class="soft">${count(node.pods)} pods</span>`}</li>`,
+        ${isCounted && html`<span class="soft">${count(node.pods)} ${node.pods === 1 ? "pod" : "pods"}</span>`}</li>`,
     )}</ul><//>`;
 }
 

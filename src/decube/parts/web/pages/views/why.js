@@ -23,17 +23,20 @@ export function Why({ kind, object: { metadata } }) {
   }, [path, metadata.resourceVersion, now]);
   if (!diagnosis?.causes.length) return null;
   const { causes, next_step: step, stopped } = diagnosis;
+  const alternative = causes[0].next_step;
   return html`<section class="note diagnosis ${causes[0].severity}"><h2>Why</h2>
     <ol>${causes.map((cause, index) => html`<${Cause} key=${index} cause=${cause} isFirst=${!index} />`)}</ol>
     ${stopped && html`<p class="soft">The search stopped: ${stopped}.</p>`}
     ${step && html`<p><strong>Next step:</strong> ${withCommands(step)}</p>`}
+    ${alternative && alternative !== step && html`<p><strong>Or:</strong> ${withCommands(alternative)}</p>`}
   </section>`;
 }
 
 /** @param {{cause: any, isFirst: boolean}} props */
 function Cause({ cause: { kind, group, resource, namespace, name, reason, message }, isFirst }) {
   const href = to(["kubernetes", group || "core", resource, namespace || "-", name]);
-  const subject = isFirst || reason === "NotFound" ? name : html`<a href=${href}>${name}</a>`;
+  const subject =
+    isFirst || reason === `${kind}NotFound` ? name : html`<a href=${href}>${name}</a>`;
   return html`<li>${isFirst ? "" : "because "}${kind} ${subject} ${message}</li>`;
 }
 
