@@ -22,7 +22,7 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     environment = {**os.environ, "PATH": f"{programs}:{os.environ['PATH']}"}
     build = [programs / "python", ROOT / "tools" / "build_backend.py", dist]
     # Each worker builds one, and maturin moves the library within the shared `target`.
-    with (ROOT / "Cargo.lock").open() as lock:
+    with Path(__file__).open() as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         subprocess.run(build, env=environment, check=True, capture_output=True, text=True)
     (built,) = dist.glob("*.whl")
