@@ -278,7 +278,7 @@ def test_a_node_has_the_number_of_its_unfinished_pods(server: Orchestrator, page
     """A node with many finished pods looked like the busiest."""
     open_view(page, "Overview")
     node = page.locator(".card li").filter(has_text="simulated-0")
-    before = node.get_by_text("pods").inner_text()
+    before = node.get_by_text(" pod").inner_text()
     template = {
         "metadata": {"annotations": {"simulation.decube.io/outcome": "succeed"}},
         "spec": {"nodeName": "simulated-0"},
