@@ -18,6 +18,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     Response,
     add_warning_headers,
     encode_watch_error_event,
+    encode_watch_event,
     json_response,
 )
 from decube.parts.orchestrator.apiserver.tables.convertor import (
@@ -25,7 +26,6 @@ from decube.parts.orchestrator.apiserver.tables.convertor import (
     stored_objects_to_table,
 )
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.cache.node_listing import open_list_iterator
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
@@ -313,11 +313,7 @@ class _WatchEncoder:
             if not self._sends_columns:
                 obj["columnDefinitions"] = None
             self._sends_columns = False
-        return self._encode_event(event_type, obj)
-
-    def _encode_event(self, event_type: str, obj: object) -> bytes:
-        line = msgspec.json.encode({"type": event_type, "object": obj}) + b"\n"
-        return protobuf.watch_events_from_json(line) if self._is_protobuf else line
+        return encode_watch_event(event_type, obj, is_protobuf=self._is_protobuf)
 
     def encode_bookmark(self, revision: int, *, is_initial_end: bool = False) -> bytes:
         metadata: dict[str, Any] = {"resourceVersion": str(revision), "creationTimestamp": None}
@@ -332,7 +328,7 @@ class _WatchEncoder:
             rows = [{"cells": [], "object": partial_object_metadata(obj)}] if is_initial_end else []
             obj = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata}
             obj |= {"columnDefinitions": None, "rows": rows}
-        return self._encode_event("BOOKMARK", obj)
+        return encode_watch_event("BOOKMARK", obj, is_protobuf=self._is_protobuf)
 
 
 async def _single_chunk_stream(line: bytes) -> AsyncGenerator[bytes]:

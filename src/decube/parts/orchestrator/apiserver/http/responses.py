@@ -81,10 +81,15 @@ def error_response(error: StatusError) -> Response:
     return response
 
 
+def encode_watch_event(event_type: str, obj: object, *, is_protobuf: bool) -> bytes:
+    """Return a watch event as a JSON line or a protobuf frame."""
+    line = msgspec.json.encode({"type": event_type, "object": obj}) + b"\n"
+    return protobuf.watch_events_from_json(line) if is_protobuf else line
+
+
 def encode_watch_error_event(error: StatusError, *, is_protobuf: bool = False) -> bytes:
     """Return the `ERROR` event that ends a failed watch."""
-    line = msgspec.json.encode({"type": "ERROR", "object": error.status()}) + b"\n"
-    return protobuf.watch_events_from_json(line) if is_protobuf else line
+    return encode_watch_event("ERROR", error.status(), is_protobuf=is_protobuf)
 
 
 def add_warning_headers(response: Response, warnings: Iterable[str]) -> Response:
