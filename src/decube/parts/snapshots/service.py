@@ -151,6 +151,9 @@ class Snapshots:
         snapshot_id = await self.find(snapshot_id)
         activity = self._activities.newest(snapshot_id)
         unfinished = activity if activity in self._activities.unfinished_creations() else None
+        # The manifest exists a moment before the creation ends, when a deletion would conflict.
+        if unfinished is not None and unfinished.outcome == "running":
+            return unfinished.view()
         try:
             return view_of(await self.index.get(snapshot_id))
         except (NotFound, Unavailable):
@@ -173,8 +176,9 @@ class Snapshots:
         views = {manifest.id: view_of(manifest) for manifest in page.manifests}
         for activity in unfinished:
             is_on_page = not continue_token or activity.id <= continue_token
-            if is_on_page and activity.id > page.next_id:
-                views.setdefault(activity.id, activity.view())
+            is_pending = activity.outcome == "running" or activity.id not in views
+            if is_on_page and is_pending and activity.id > page.next_id:
+                views[activity.id] = activity.view()
         ids = sorted(views, reverse=True)
         next_token = ids[limit] if len(ids) > limit else page.next_id
         return SnapshotPage([views[name] for name in ids[:limit]], next_token, page.unreadable)
