@@ -204,6 +204,11 @@ class ManagedMachine:
         """Whether the manager has logged a text."""
         return text in self.log.read_text(errors="replace")
 
+    def logged_errors(self) -> list[str]:
+        """Return the lines that the manager has logged as errors."""
+        lines = self.log.read_text(errors="replace").splitlines()
+        return [line for line in lines if '"level": "error"' in line]
+
     def close(self) -> None:
         """End all processes of the machine."""
         if self._manager is not None and self._manager.poll() is None:

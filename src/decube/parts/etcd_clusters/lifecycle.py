@@ -235,7 +235,7 @@ class MemberLifecycle:
         try:
             while not exited.done():
                 is_running = await self._poll_etcd_status()
-                self._logs.forward()
+                self._logs.forward(stopping=self._restart is not None)
                 if self._restart is None and self._orders.must_set_data_aside():
                     # The next start sets the data aside.
                     self._restart = _RestartRequest()
