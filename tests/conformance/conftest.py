@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from functools import cache
 from typing import TYPE_CHECKING
 
@@ -11,7 +11,7 @@ from tests.support.node import QuickEtcd
 from tests.support.store.backends import BACKENDS, PROGRESS_INTERVAL_S, Scene, opened, remote
 from tests.support.store.tikv import TikvStandIn
 
-from decube.kit.errors import Closed
+from decube.kit.errors import Closed, NotFound
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
@@ -76,4 +76,5 @@ async def scene(
 async def _end_leases(store: Store) -> None:
     """Revoke a test's leases on a shared store: expiry would add revisions to a later test."""
     for lease in await store.leases():
-        await store.lease_revoke(lease)
+        with suppress(NotFound):  # it has just expired
+            await store.lease_revoke(lease)

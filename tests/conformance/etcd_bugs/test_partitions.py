@@ -60,7 +60,7 @@ def test_a_paused_node_reads_what_it_acknowledged(node: NodeProcess) -> None:
         granted = client.lease.LeaseGrant(pb.LeaseGrantRequest(TTL=2))
         request = pb.PutRequest(key=b"held", lease=granted.ID)
         revision = client.kv.Put(request).header.revision
-        with other.watch(key=b"held") as watch:
+        with other.watch(key=b"held", start_revision=revision + 1) as watch:
             pause(node.pid)
             writing = client.kv.Put.future(pb.PutRequest(key=b"waits"))
             with pytest.raises(grpc.FutureTimeoutError):

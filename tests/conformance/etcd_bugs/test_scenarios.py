@@ -50,10 +50,11 @@ def test_a_crash_during_writes_and_defragmentation_keeps_acknowledged_writes(
                 until_killed=True,
             )
             with defragment:
-                for value in itertools.islice(values, WRITES):
+                enough = len(acknowledged) + WRITES
+                while len(acknowledged) < enough or not defragment.times:
+                    value = next(values)
                     acknowledged[client.put(f"key-{len(value)}", value)] = value
                 node.kill()
-            assert defragment.times > 0, "nothing was defragmented during the writes"
         node.ensure_started()
         with Client(node.etcd_address) as client:
             check_every_revision(client, acknowledged)

@@ -6,6 +6,7 @@ import subprocess
 from typing import TYPE_CHECKING
 
 from tests.conformance.etcd_files.test_snapshots import restored_etcd
+from tests.conformance.etcdctl.typist import LONG_TIMEOUTS
 from tests.support.cli import Cli
 from tests.support.node import NodeProcess
 from tests.support.peers import peer
@@ -43,7 +44,7 @@ def each(address: str, commands: str) -> list[tuple[int, str]]:
     """Run a command of etcdctl for each line."""
     found = []
     for line in commands.strip().splitlines():
-        command = [peer("etcdctl"), f"--endpoints={address}", *line.split()]
+        command = [peer("etcdctl"), f"--endpoints={address}", *LONG_TIMEOUTS, *line.split()]
         done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=60)
         found.append((done.returncode, done.stdout))
     return found

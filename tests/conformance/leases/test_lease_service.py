@@ -125,13 +125,15 @@ async def test_a_renewal_with_another_ttl_keeps_id_token_and_name(
 ) -> None:
     lease, _ = await leases.create(draft(name=name, metadata={"a": "1"}))
     for ttl_s in (LONG_TTL_S * 2, 30):
+        began = SystemClock().now()
         renewed = await leases.renew(lease.id, ttl_s)
         assert (renewed.id, renewed.name) == (lease.id, name)
         assert (renewed.ttl_seconds, renewed.metadata) == (ttl_s, {"a": "1"})
         assert renewed.fencing_token == lease.fencing_token
         found = await leases.get(lease.id)
         assert found.ttl_seconds == ttl_s
-        assert abs(moment(found.expires_at) - moment(renewed.expires_at)) <= TIME_ERROR
+        elapsed = SystemClock().now() - began
+        assert abs(moment(found.expires_at) - moment(renewed.expires_at)) <= TIME_ERROR + elapsed
     with pytest.raises(AlreadyExists):
         await leases.create(draft("b", name=name))
     with pytest.raises(NotFound):  # the first store lease was revoked
@@ -164,6 +166,7 @@ async def test_renewals_at_the_same_time_all_succeed(leases: Leases, name: str) 
 
 
 async def test_a_name_has_one_holder(leases: Leases, scene: Scene, name: str) -> None:
+    began = SystemClock().now()
     held, _ = await leases.create(draft("a", name=name))
     before = len(await scene.store.leases())
     with pytest.raises(AlreadyExists, match=f"{name} is held by a until") as rejected:
@@ -171,7 +174,8 @@ async def test_a_name_has_one_holder(leases: Leases, scene: Scene, name: str) ->
     details = rejected.value.details
     assert (details["holder"], details["id"], details["name"]) == ("a", held.id, name)
     expires_at = moment(str(details["expires_at"]))
-    assert abs(expires_at - moment(held.expires_at)) <= TIME_ERROR
+    elapsed = SystemClock().now() - began
+    assert abs(expires_at - moment(held.expires_at)) <= TIME_ERROR + elapsed
     assert len(await scene.store.leases()) == before
     await leases.delete(held.id)
     successor, _ = await leases.create(draft("b", name=name))
@@ -197,7 +201,9 @@ async def test_a_cancelled_call_leaves_no_lease(leases: Leases, scene: Scene, na
         for number in range(8)
     ]
     async with asyncio.timeout(WAIT_S_MAX):
-        while not set(await scene.store.leases()) - before:  # noqa: ASYNC110 - there is no event
+        while not all(call.done() for call in calls):
+            if set(await scene.store.leases()) - before:
+                break
             await asyncio.sleep(0)
         for call in calls:
             call.cancel()

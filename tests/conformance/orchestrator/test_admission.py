@@ -114,7 +114,7 @@ async def test_webhooks_get_the_object_of_a_subresource(
             assert real.send(request).status == 201
             assert (await own.send(request)).status == 201
         # The real server learns its configurations after a moment.
-        while len(webhooks.received) < 2:
+        while {path for path, _ in webhooks.received} != {"/change", "/check"}:
             real.send(PROBE)
         for send in (partial(send_and_await_cache, real), own.send):
             webhooks.received.clear()

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import time
+from contextlib import suppress
+
 import pytest
 from tests.support.store.backends import Scene, take_events
 
 from decube.kit.errors import AlreadyExists, Invalid, NotFound
 from decube.kit.ids import RandomIds
-from decube.store.types import LEASE_TTL_S_MAX, LeaseId, Put, RangeRequest, format_lease_id
+from decube.store.types import LEASE_TTL_S_MAX, LeaseId, Put, format_lease_id
 
 LONG_TTL_S = 600
 
@@ -53,7 +56,8 @@ async def test_a_negative_lease_id_is_allowed(scene: Scene) -> None:
 async def test_a_short_ttl_is_raised_and_one_above_the_limit_rejected(scene: Scene) -> None:
     lease = await scene.store.lease_grant(1)
     assert lease.ttl_s == 2
-    await scene.store.lease_revoke(lease.id)
+    with suppress(NotFound):  # it has expired
+        await scene.store.lease_revoke(lease.id)
     with pytest.raises(Invalid) as rejected:
         await scene.store.lease_grant(LEASE_TTL_S_MAX + 1)
     assert rejected.value.field == "ttl_s"
@@ -92,9 +96,8 @@ async def test_a_key_leaves_its_lease_when_written_without_it(scene: Scene) -> N
 
 async def test_an_expired_lease_deletes_its_keys_and_watchers_see_it(scene: Scene) -> None:
     lease = await scene.store.lease_grant(2)
-    for name in "ab":
-        await scene.put(name, lease=lease.id)
-    async with scene.watch() as batches:
+    written = await scene.do(*(Put(scene.key(name), b"v", lease.id) for name in "ab"))
+    async with scene.watch(written.revision + 1) as batches:
         events = await take_events(batches, 2)
     assert all(event.deleted for event in events)
     assert len({event.kv.mod_revision for event in events}) == 1
@@ -103,18 +106,24 @@ async def test_an_expired_lease_deletes_its_keys_and_watchers_see_it(scene: Scen
 
 
 async def test_only_a_renewed_lease_survives(scene: Scene) -> None:
+    renewed_s = time.monotonic()
     kept, left = [await scene.store.lease_grant(2) for _ in range(2)]
-    await scene.put("kept", lease=kept.id)
-    await scene.put("left", lease=left.id)
-    async with scene.watch() as batches:
-        gone = False
-        while not gone:
+    try:
+        await scene.put("kept", lease=kept.id)
+        written = await scene.put("left", lease=left.id)
+        while await scene.get("left") is not None:
+            sent_s = time.monotonic()
             assert await scene.store.lease_keep_alive(kept.id) == 2
-            read = await scene.store.range(RangeRequest(range=scene.all, count_only=True))
-            gone = read.count < 2
-        (event,) = await take_events(batches, 1)
-    assert event.kv.key == scene.key("left")
-    await scene.store.lease_revoke(kept.id)
+            renewed_s = sent_s
+        revoked = await scene.store.lease_revoke(kept.id)
+    except NotFound:
+        # A busy machine can delay a renewal until it is too late.
+        assert time.monotonic() - renewed_s >= 2, "a lease ended within its TTL"
+    else:
+        async with scene.watch(written + 1) as batches:
+            events = await take_events(batches, 2)
+        assert [event.kv.key for event in events] == [scene.key("left"), scene.key("kept")]
+        assert events[1].kv.mod_revision == revoked
 
 
 async def test_an_unknown_lease_is_not_found(scene: Scene) -> None:

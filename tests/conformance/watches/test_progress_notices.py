@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 INTERVAL = "100ms"
-NOTICES = 4
+NOTICES_EACH = 2
 SECONDS_MAX = 30.0
 
 
@@ -50,7 +50,11 @@ def test_idle_watchers_get_requested_progress_notices(
         def notices() -> list[pb.WatchResponse]:
             return [r for r in stream.responses if not r.created]
 
-        assert stream.wait_until(lambda: len(notices()) >= NOTICES, SECONDS_MAX)
+        def have_both_notices() -> bool:
+            ids = [notice.watch_id for notice in notices()]
+            return min(ids.count(0), ids.count(2)) >= NOTICES_EACH
+
+        assert stream.wait_until(have_both_notices, SECONDS_MAX)
         received = notices()
         assert {notice.watch_id for notice in received} == {0, 2}
         assert all(notice.header.revision == revision for notice in received)

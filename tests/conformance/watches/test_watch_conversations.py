@@ -8,6 +8,7 @@ import pytest
 from tests.conformance.watches.conversation import Conversation, DifferenceError, Pair
 from tests.conformance.watches.scripts import SCRIPTS, Talk, put, txn
 from tests.support.node import NodeProcess, QuickEtcd
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.pb.etcd import rpc_pb2 as pb
 
@@ -62,8 +63,8 @@ def test_different_streams_are_reported(pair: Pair) -> None:
     """An additional watcher on one server is a difference."""
     with Conversation(pair) as conversation:
         conversation.create(key=b"a")
-        conversation.streams[0].send(
-            pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"a"))
-        )
+        ours = conversation.streams[0]
+        ours.send(pb.WatchRequest(create_request=pb.WatchCreateRequest(key=b"a")))
+        assert ours.wait_until(lambda: len(ours.responses) == 2, WAIT_S_MAX)
         with pytest.raises(DifferenceError, match=r"watcher 1, ours: .* created: true"):
             conversation.write(txn(put(b"a")))
