@@ -58,9 +58,11 @@ async def calls_on_loop(work: Work) -> int:
         nonlocal count
         count += 1
 
+    gc.disable()  # a collection calls the finalizers of what other tests have left
     sys.setprofile(count_event)
     try:
         await work()
     finally:
         sys.setprofile(None)
+        gc.enable()
     return count

@@ -8,15 +8,21 @@ import sys
 import pytest
 from tools.servers import ROOT
 
-PORTS = 1_200  # more than two blocks
-PROGRAM = f"""\
+PORTS = 120  # more than two blocks
+# Late in a run, the processes of other tests hold most blocks of the usual range.
+START = """\
+from tools import ports
 from tools.ports import free_port
+ports._PORTS, ports._BLOCK = range(61_000, 65_000), 50
+"""
+PROGRAM = f"""\
+{START}
 print(*(free_port() for _ in range({PORTS})))
 input()
 """
 AFTER_ANOTHER_NETWORK = f"""\
 from tests.support.network.loopback_only import LoopbackOnly
-from tools.ports import free_port
+{START}
 with LoopbackOnly().entered():
     free_port()
 {PROGRAM}"""

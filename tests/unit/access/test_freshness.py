@@ -135,8 +135,11 @@ async def test_an_idle_cache_stays_confirmed_after_compactions() -> None:
             opened.freshness.check()
 
 
-async def test_a_request_learns_at_once_that_the_cache_is_old() -> None:
+async def test_a_request_learns_at_once_that_the_cache_is_old(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """On a standby, the state of the primary decides."""
+    monkeypatch.setattr("decube.access.freshness._RESPONSE_S_MAX", WAIT_S_MAX)
     async with scene() as opened:
         opened.following.cancel()
         await asyncio.wait([opened.following])

@@ -135,7 +135,7 @@ async def test_a_leader_without_a_connection_stops_before_its_lease_expires_and_
 ) -> None:
     async with AsyncExitStack() as server:
         address = await server.enter_async_context(serving(store))
-        async with remote(address, request_timeout_s=0.2) as away:
+        async with remote(address) as away:
             node = Member(away, "a")
             async with running(node):
                 await wait_until(lambda: node.leads, "it leads")
@@ -166,11 +166,11 @@ async def test_after_a_pause_of_the_process_it_is_not_leader_before_any_task_run
 
 
 async def test_a_follower_without_a_connection_reports_no_leader(store: EmbeddedStore) -> None:
-    leader = Member(store, "a")
-    async with AsyncExitStack() as server, running(leader):
-        await wait_until(lambda: leader.leads, "a leads")
+    lease = await store.lease_grant(600)
+    await Election(store).claim(Candidate("a", "a:8080"), lease.id)
+    async with AsyncExitStack() as server:
         address = await server.enter_async_context(serving(store))
-        async with remote(address, request_timeout_s=0.2) as away:
+        async with remote(address) as away:
             follower = Member(away, "b")
             async with running(follower):
                 await wait_until(lambda: follower.leadership.leader_address == "a:8080", "b knows")
@@ -296,11 +296,13 @@ async def holders(store: Store) -> int:
 
 
 async def advance_until(node: Member, holds: Callable[[], object], what: str) -> None:
-    """Advance the candidate's clock until a condition holds."""
+    """Advance the candidate's clock during its pauses, until a condition holds."""
 
     async def advance() -> None:
         while True:
-            await node.clock.advance(0.1)
+            # Time that passes during a campaign shortens the term.
+            if node.clock.sleepers:
+                await node.clock.advance(0.1)
             await asyncio.sleep(0.005)
 
     advancing = asyncio.create_task(advance())

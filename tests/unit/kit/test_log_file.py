@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import ManualClock
 from decube.kit.log_file import LINES_WAITING_MAX, LogFileHandler, RotatedFile, Rotation
@@ -29,7 +30,10 @@ def path(tmp_path: Path) -> Path:
 
 
 @pytest.fixture
-def handler(path: Path) -> Iterator[Callable[[Rotation], logging.Logger]]:
+def handler(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> Iterator[Callable[[Rotation], logging.Logger]]:
+    monkeypatch.setattr("decube.kit.log_file.CLOSE_S_MAX", WAIT_S_MAX)  # also the limit of `flush`
     handlers = []
     logger = logging.getLogger("a test of log files")
     logger.propagate = False
@@ -187,7 +191,8 @@ def test_logging_never_waits_for_the_disk(
     read = b""
     while read.count(b"\n") < lines - lost:
         read += os.read(reader, 1 << 16)
-    numbers = [int(line) for line in read.splitlines() if line.isdigit()]
+    *complete, _ = read.split(b"\n")
+    numbers = [int(line) for line in complete if line.isdigit()]
     assert numbers == sorted(set(numbers)), "written lines are out of order or repeated"
     os.close(reader)
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 import structlog
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit import logging as logs
 from decube.kit.errors import Invalid
@@ -20,7 +21,8 @@ if TYPE_CHECKING:
 
 
 @pytest.fixture(autouse=True)
-def restored() -> Iterator[None]:
+def restored(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    monkeypatch.setattr("decube.kit.log_file.CLOSE_S_MAX", WAIT_S_MAX)  # also the limit of `flush`
     root = logging.getLogger()
     before = (list(root.handlers), root.level, logging.raiseExceptions)
     yield

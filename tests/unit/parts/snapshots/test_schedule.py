@@ -46,6 +46,7 @@ class FlakyDirectory(DirectoryLocation):
         super().__init__(root)
         self.may_read = asyncio.Event()
         self.may_read.set()
+        self.has_waited = False
 
     async def write(self, key: str, pieces: AsyncIterator[bytes]) -> None:
         if self.unavailable:
@@ -59,6 +60,7 @@ class FlakyDirectory(DirectoryLocation):
 
     async def read(self, key: str, offset: int, length: int) -> bytes:
         if "chunk" in key:
+            self.has_waited |= not self.may_read.is_set()
             await self.may_read.wait()
         return await super().read(key, offset, length)
 
@@ -202,6 +204,7 @@ async def test_an_old_snapshot_that_is_being_read_is_deleted_later(
     oldest = (await scene.service.list()).snapshots[-1]
     scene.location.may_read.clear()
     verifying = asyncio.create_task(scene.service.verify(oldest.id))
+    await scene.wait_until(lambda: scene.location.has_waited)
     await scene.write("2")
     await scene.pass_time(1.1 * HOUR_S)
     assert await scene.kinds() == ["automatic"] * 3

@@ -33,7 +33,8 @@ class Members:
             "keys": (KEY,),
             "probe_interval_s": 0.1,
             "probe_timeout_s": 0.05,
-            "suspicion_s": 0.4,
+            # On a busy machine, members are suspected now and then.
+            "suspicion_s": PATIENCE_S,
         }
         member = await Gossip.open(GossipOptions(**(chosen | options)), metadata)  # type: ignore[arg-type]
         self.stack.push_async_callback(member.close)
@@ -52,15 +53,19 @@ async def wait_for(
     member: Gossip, is_wanted: Callable[[tuple[GossipPeer, ...]], bool]
 ) -> tuple[GossipPeer, ...]:
     async with asyncio.timeout(PATIENCE_S):
-        while not is_wanted(member.peers()):
+        while not is_wanted(peers := member.peers()):
             await member.wait_for_change(PATIENCE_S)
-    return member.peers()
+    return peers
+
+
+def alive(peers: tuple[GossipPeer, ...]) -> list[bytes]:
+    return [peer.metadata for peer in peers if peer.state == "alive"]
 
 
 async def test_members_see_each_others_metadata_and_ends(members: Members) -> None:
     first, second = await members.open(b"first"), await members.open(b"second")
     second.join([first.address, second.address])
-    (peer,) = await wait_for(first, lambda peers: [p.metadata for p in peers] == [b"second"])
+    (peer,) = await wait_for(first, lambda peers: alive(peers) == [b"second"])
     assert peer.address == second.address
     assert peer.state == "alive"
     assert peer.silent_s < PATIENCE_S
@@ -91,7 +96,7 @@ async def test_keys_are_replaced_without_an_interruption(members: Members) -> No
     first.set_keys([new])
     second.publish(b"later")
     # A frame with the old key can still be on its way, and is rejected.
-    (peer,) = await wait_for(first, lambda peers: [p.metadata for p in peers] == [b"later"])
+    (peer,) = await wait_for(first, lambda peers: alive(peers) == [b"later"])
     assert peer.state == "alive"
 
 

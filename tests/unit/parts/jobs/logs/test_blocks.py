@@ -95,10 +95,12 @@ async def test_a_missing_or_damaged_file_affects_only_its_logs(tmp_path: Path) -
     clock = ManualClock()
     logs = logs_in(DirectoryLocation(tmp_path), clock=clock)
     other = LogId(RUN, 2)
+    files: list[Path] = []
     for log in (LOG, other, LogId(RUN, 3)):
         await logs.writer.append(log, 0, b"text")
         await logs.writer.flush()
-    damaged, missing, _ = sorted(_files(tmp_path), key=lambda path: path.stat().st_mtime_ns)
+        files += set(_files(tmp_path)) - set(files)
+    damaged, missing, _ = files
     damaged.write_bytes(b"something else")
     missing.unlink()
     await clock.advance(61)

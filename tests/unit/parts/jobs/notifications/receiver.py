@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
@@ -19,10 +19,11 @@ async def receiver(response: bytes) -> AsyncIterator[tuple[str, list[bytes]]]:
     ended = asyncio.Event()
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        head = await reader.readuntil(b"\r\n\r\n")
-        length = int(head.lower().partition(b"content-length: ")[2].split(b"\r\n")[0])
-        received.append(head + await reader.readexactly(length))
-        with suppress(ConnectionError):
+        # A client with a short timeout can leave, and end its test, before this has its request.
+        with closing(writer), suppress(ConnectionError, EOFError):
+            head = await reader.readuntil(b"\r\n\r\n")
+            length = int(head.lower().partition(b"content-length: ")[2].split(b"\r\n")[0])
+            received.append(head + await reader.readexactly(length))
             writer.write(response)
             if not response:
                 await reader.read()

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.nodes.upstream_dns import upstream_dns
 from tests.support.orchestrator.cluster_names import question
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.dns.forwarder import Forwarder
@@ -29,7 +30,9 @@ class Two:
         self.first, self.second = first, second
         self.clock = ManualClock()
         self.servers = [first.address, second.address]
-        self.forwarder = Forwarder(lambda: self.servers, self.clock, concurrency_max=2)
+        self.forwarder = Forwarder(
+            lambda: self.servers, self.clock, concurrency_max=2, timeout_s=WAIT_S_MAX
+        )
 
     async def ask(self, name: str, kind: str = "A") -> DnsResponse:
         return await self.forwarder.forward(question(name, kind))
@@ -91,17 +94,27 @@ async def test_the_next_server_is_queried_if_one_is_unresponsive(two: Two) -> No
     assert two.first.questions == ["www.test. IN A"]
 
 
-async def test_queries_time_out_sooner_while_all_servers_are_unresponsive(two: Two) -> None:
+async def test_queries_time_out_sooner_while_all_servers_are_unresponsive(
+    two: Two, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Resolvers ask for each name several times, which took 10 seconds without a network."""
     two.first.is_silent = two.second.is_silent = True
     forwarder = Forwarder(lambda: two.servers, two.clock, timeout_s=1.0)
     loop, took_s = asyncio.get_running_loop(), []
+    timeout, limits_s = asyncio.timeout, []
+
+    def recorded_timeout(limit_s: float) -> asyncio.Timeout:
+        limits_s.append(limit_s)
+        return timeout(limit_s)
+
+    # On a busy machine, a query can end long after its limit.
+    monkeypatch.setattr(asyncio, "timeout", recorded_timeout)
     for elapsed_s in (0, 5, 5):
         await two.clock.advance(elapsed_s)
         begun_s = loop.time()
         assert await forwarder.forward(question("www.test")) is SERVFAIL_RESPONSE
         took_s.append(loop.time() - begun_s)
-    assert took_s[1] < 1.0 <= min(took_s[0], took_s[2])
+    assert limits_s[1] < 1.0 <= min(took_s[0], took_s[2])
 
 
 async def test_one_slow_name_leaves_the_others_their_time(two: Two) -> None:

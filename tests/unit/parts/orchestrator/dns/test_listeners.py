@@ -13,6 +13,7 @@ import dns.rcode
 import pytest
 from tests.support.nodes.upstream_dns import upstream_dns
 from tests.support.orchestrator.cluster_names import service, texts, zone_of
+from tools.ports import free_port
 
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.dns.forwarder import Forwarder
@@ -36,7 +37,7 @@ async def serving(upstream: UpstreamDns) -> AsyncIterator[int]:
     """Run both servers; yield their port."""
     zone = zone_of((service("web", clusterIP="10.96.0.7"), []))
     answers = Resolver(zone, Forwarder(lambda: [upstream.address], ManualClock()))
-    datagrams, stream = bind_udp_and_tcp_sockets("127.0.0.1", 0)
+    datagrams, stream = bind_udp_and_tcp_sockets("127.0.0.1", free_port())
     with datagrams, stream:
         tasks = [
             asyncio.create_task(UdpListener(datagrams, answers, pending_max=10).run()),

@@ -141,6 +141,8 @@ async def test_a_limit_holds_for_two_servers(store: EmbeddedStore) -> None:
                 strict=True,
             ):
                 running += [(executor, assignment) for assignment in found.assignments]
+                # Without a report, an assignment is sent again after 5 seconds.
+                await executor.report_all(found.assignments, "RUNNING")
             assert len(running) <= 3
             if running:
                 executor, assignment = running.pop()
