@@ -49,8 +49,7 @@ def test_a_pause_stops_changes_until_it_ends(tmp_path: Path) -> None:
 
 def test_a_replaced_leader_joins_as_a_new_member(tmp_path: Path) -> None:
     with managed_cluster(tmp_path) as cluster:
-        cluster.start()
-        cluster.wait_until_complete()
+        cluster.form()
         machine = cluster.leader
         machine.put("greeting", "hello")
         old = machine.ask("status")["machines"]
@@ -103,8 +102,9 @@ def test_a_cluster_grows_to_three_members(tmp_path: Path) -> None:
 
 def test_a_cluster_shrinks_to_its_leader(tmp_path: Path) -> None:
     with managed_cluster(tmp_path) as cluster:
-        cluster.start()
-        cluster.wait_until_complete()
+        # The leader must stay for the 5 s after the start in which etcd rejects a removal.
+        cluster.common["etcd"] = {**cluster.etcd, "electionTimeout": 5000}
+        cluster.form()
         leader = cluster.leader
         leader.put("greeting", "hello")
         assert "--yes is required" in leader.run("resize", "1", code=2)

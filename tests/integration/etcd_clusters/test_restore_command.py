@@ -11,7 +11,7 @@ from tests.support.etcd_clusters.managed_cluster import (
     ManagedMachine,
     managed_cluster,
 )
-from tests.support.waiting import wait_until
+from tests.support.waiting import pause, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -20,6 +20,11 @@ if TYPE_CHECKING:
 def encrypted(cluster: ManagedCluster) -> None:
     """Encrypt the gossip, so that machines follow the orders of others."""
     cluster.common["gossip"] = {"keys": ["a secret of the test machines"]}
+
+
+def wait_until_all_are_known(machine: ManagedMachine) -> None:
+    """Wait until a machine has heard that the others have data, and of which cluster."""
+    machine.wait_until_planned("restore", "--empty", "--replace-data", text="data on m1, m2, m3 by")
 
 
 def restored(machine: ManagedMachine) -> bool:
@@ -49,9 +54,9 @@ def test_a_snapshot_is_created_and_listed(tmp_path: Path) -> None:
 def test_a_running_cluster_goes_back_to_a_backup(tmp_path: Path) -> None:
     with managed_cluster(tmp_path) as cluster:
         encrypted(cluster)
-        cluster.start()
-        cluster.wait_until_complete()
+        cluster.form()
         machine = cluster.machines[0]
+        wait_until_all_are_known(machine)
         machine.put("kept", "yes")
         backup = machine.ask("snapshot")["id"]
         last = machine.put("late", "lost")
@@ -79,10 +84,13 @@ def test_one_surviving_disk_is_enough(tmp_path: Path) -> None:
     """Two of three disks are lost at once: no member can be added, because there is no majority."""
     with managed_cluster(tmp_path) as cluster:
         encrypted(cluster)
-        cluster.start()
-        cluster.wait_until_complete()
+        cluster.form()
         survivor, *lost = cluster.machines
+        wait_until_all_are_known(survivor)
         survivor.put("kept", "yes")
+        # Otherwise the first can be a member again before the second is lost.
+        for machine in lost:
+            pause(machine.etcd_pid)
         for machine in lost:
             machine.lose_disk()
         wait_until(lambda: not survivor.ask("status", code=7)["healthy"], "the majority is lost")
@@ -99,8 +107,7 @@ def test_a_restarted_survivor_is_enough(tmp_path: Path, version: str) -> None:
     """An etcd that starts without a majority never responds, so its data could not be read."""
     with managed_cluster(tmp_path, etcd_version=version) as cluster:
         encrypted(cluster)
-        cluster.start()
-        cluster.wait_until_complete()
+        cluster.form()
         survivor, *lost = cluster.machines
         survivor.put("kept", "yes")
         wait_until(lambda: survivor.get("kept"), "the survivor has the data")
@@ -122,9 +129,9 @@ def test_a_restarted_survivor_is_enough(tmp_path: Path, version: str) -> None:
 def test_a_machine_that_was_off_follows_when_it_comes_back(tmp_path: Path) -> None:
     with managed_cluster(tmp_path) as cluster:
         encrypted(cluster)
-        cluster.start()
-        cluster.wait_until_complete()
+        cluster.form()
         first, second, absent = cluster.machines
+        wait_until_all_are_known(first)
         first.put("kept", "yes")
         backup = first.ask("snapshot")["id"]
         first.put("late", "lost")
@@ -148,9 +155,9 @@ def test_a_machine_that_was_off_follows_when_it_comes_back(tmp_path: Path) -> No
 def test_without_encryption_each_machine_needs_the_command(tmp_path: Path) -> None:
     """Anyone in the network can forge plain gossip, and must not be able to remove data."""
     with managed_cluster(tmp_path) as cluster:
-        cluster.start()
-        cluster.wait_until_complete()
+        cluster.form()
         first, *others = cluster.machines
+        wait_until_all_are_known(first)
         first.put("kept", "yes")
         backup = first.ask("snapshot")["id"]
         first.put("late", "lost")
@@ -160,7 +167,9 @@ def test_without_encryption_each_machine_needs_the_command(tmp_path: Path) -> No
         wait_until(lambda: first.logged("must set the old data aside first"), "m1 waits")
         assert all(machine.get("late") == "lost" for machine in others)
         for machine in others:
-            assert "it joins the cluster that m1 bootstraps again" in machine.run(*arguments)
+            joins = "it joins the cluster that m1 bootstraps again"
+            machine.wait_until_planned(*arguments, text=joins)
+            assert joins in machine.run(*arguments)
         for member in cluster.machines:
             wait_until(
                 lambda member=member: restored(member), f"{member.name} has the restored data"
@@ -171,8 +180,7 @@ def test_a_lost_cluster_waits_for_the_decision(tmp_path: Path) -> None:
     with managed_cluster(tmp_path) as cluster:
         cluster.common["snapshot"] = {"location": str(tmp_path / "backups")}
         (tmp_path / "backups").mkdir()
-        cluster.start()
-        cluster.wait_until_complete()
+        cluster.form()
         cluster.machines[0].put("kept", "yes")
         cluster.machines[0].run("snapshot")
         for machine in cluster.machines:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import http.client
 import json
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -86,22 +87,28 @@ def test_load_balancers_find_the_leader_and_the_replicas(tmp_path: Path) -> None
         ports = {machine.name: free_port() for machine in cluster.machines}
         for machine in cluster.machines:
             machine.settings["apiAddr"] = f"127.0.0.1:{ports[machine.name]}"
-        cluster.start()
-        cluster.wait_until_complete()
-        leader = cluster.leader
-        for machine in cluster.machines:
+        cluster.form()
+
+        def tells_roles(machine: ManagedMachine) -> bool:
+            leader = cluster.leader
             port, leads = ports[machine.name], machine is leader
             expected = {"/primary": leads, "/leader": leads, "/replica": not leads}
             expected |= {"/health": True, "/readiness": True, "/liveness": True}
             expected["/replica?lag=1000"] = not leads
-            for path, holds in expected.items():
-                assert status_of(port, "GET", path) == (200 if holds else 503), path
-                assert status_of(port, "HEAD", path) == (200 if holds else 503), path
+            return response_of(port, "/cluster")["leader"] == leader.name and all(
+                status_of(port, method, path) == (200 if holds else 503)
+                for path, holds in expected.items()
+                for method in ("GET", "HEAD")
+            )
+
+        for machine in cluster.machines:
+            # On a busy machine, another member can be elected between two requests.
+            wait_until(partial(tells_roles, machine), f"{machine.name} tells the roles")
+            port = ports[machine.name]
             assert status_of(port, "OPTIONS", "/primary") == 200
             assert status_of(port, "POST", "/primary") == 405
             assert status_of(port, "GET", "/replica?lag=much") == 400
             assert status_of(port, "GET", "/secrets") == 404
-            assert response_of(port, "/cluster")["leader"] == leader.name
             assert len(response_of(port, "/members")) == 3
 
 

@@ -11,11 +11,13 @@ import base64
 import http.client
 import json
 import threading
+from contextlib import suppress
 from dataclasses import dataclass, field
 from random import Random  # noqa: TID251 - seeded
 from typing import TYPE_CHECKING, Any, Final, Self
 
 from tests.support.effort import tries
+from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     import ssl
@@ -202,7 +204,15 @@ def keys_at(url: str, prefix: str) -> dict[str, int]:
         "range_end": _encoded(prefix[:-1] + chr(ord(prefix[-1]) + 1)),
         "keys_only": True,
     }
-    rows: Iterable[dict[str, str]] = call(url, "kv/range", request).get("kvs", ())
+    responses = []
+
+    def responds() -> bool:
+        with suppress(OSError, http.client.HTTPException, RejectedError):
+            responses.append(call(url, "kv/range", request))
+        return bool(responses)
+
+    wait_until(responds, f"{url} returns its keys")
+    rows: Iterable[dict[str, str]] = responses[0].get("kvs", ())
     return {_decoded(row["key"]): int(row["create_revision"]) for row in rows}
 
 

@@ -13,6 +13,7 @@ import subprocess
 import urllib.error
 import urllib.request
 from contextlib import contextmanager, suppress
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Any
 
 import yaml
@@ -102,6 +103,13 @@ class ManagedMachine:
 
         wait_until(is_healthy, f"{self.name} sees a healthy cluster")
 
+    def wait_until_planned(self, *arguments: str, text: str) -> None:
+        """Wait until the plan of a command has a text. It depends on what gossip has brought."""
+        wait_until(
+            lambda: text in self._run_in_process(*arguments, "--dry-run", "-o", "json").stdout,
+            f"{self.name} plans: {text}",
+        )
+
     @property
     def manager_pid(self) -> int:
         """The process of the manager."""
@@ -151,6 +159,24 @@ class ManagedMachine:
             found: dict[str, Any] = json.load(response)
         return found
 
+    def _call_patiently(self, path: str, request: Mapping[str, object]) -> dict[str, Any]:
+        """Call the gateway again after a timeout or an election, as clients of etcd do."""
+        responses = []
+
+        def responds() -> bool:
+            try:
+                responses.append(self.call(path, request))
+            except TimeoutError:
+                return False
+            except urllib.error.HTTPError as error:
+                if error.code < HTTPStatus.INTERNAL_SERVER_ERROR:
+                    raise
+                return False
+            return True
+
+        wait_until(responds, f"{self.name} responds to {path}")
+        return responses[0]
+
     def use_tls(self, ca: Path) -> None:
         """Give the machine the CA of a directory, with its key."""
         self.certificates = self.directory.with_suffix(".certs")
@@ -168,11 +194,11 @@ class ManagedMachine:
     def put(self, key: str, value: str) -> int:
         """Write a key and return its revision."""
         request = {"key": _base64(key), "value": _base64(value)}
-        return int(self.call("kv/put", request)["header"]["revision"])
+        return int(self._call_patiently("kv/put", request)["header"]["revision"])
 
     def get(self, key: str) -> str | None:
         """Read a key."""
-        found = self.call("kv/range", {"key": _base64(key)}).get("kvs")
+        found = self._call_patiently("kv/range", {"key": _base64(key)}).get("kvs")
         return _text(found[0]["value"]) if found else None
 
     def count(self, prefix: str) -> int:
@@ -252,6 +278,15 @@ class ManagedCluster:
         for machine in machines or self.machines:
             wait_until(lambda machine=machine: machine.is_voting, f"{machine.name} votes")
 
+    def form(self) -> None:
+        """Start all machines, and wait until each member votes and its manager has recorded it."""
+        self.start()
+        self.wait_until_complete()
+        wait_until(
+            lambda: all(machine.logged('"etcd runs"') for machine in self.machines),
+            "the managers know their members",
+        )
+
     @property
     def leader(self) -> ManagedMachine:
         """The machine whose member leads."""
@@ -276,7 +311,7 @@ class ManagedCluster:
         def write() -> bool:
             for machine in self.machines:
                 with suppress(OSError):
-                    machine.put(key, value)
+                    machine.call("kv/put", {"key": _base64(key), "value": _base64(value)})
                     return True
             return False
 

@@ -109,11 +109,17 @@ class SeparateMachine(ManagedMachine):
         self.signal_all(signal.SIGCONT)
 
     def _leave_throttle(self) -> None:
-        if self._throttle.exists():
+        def is_removed() -> bool:
             for pid in (self._throttle / "cgroup.procs").read_text().split():
                 with contextlib.suppress(ProcessLookupError):
                     (_THROTTLES / "cgroup.procs").write_text(pid)
-            self._throttle.rmdir()
+            # It is busy if the manager has started a program meanwhile, or one is still ending.
+            with contextlib.suppress(OSError):
+                self._throttle.rmdir()
+            return not self._throttle.exists()
+
+        if self._throttle.exists():
+            wait_until(is_removed, f"the disk of {self.name} is fast again")
 
     def close(self) -> None:
         """End all processes."""
