@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from tests.support.cli import Cli
 from tests.support.etcd.users import check_users, enable_users, etcdctl
 from tests.support.node import NodeProcess
-from tests.support.replication.replicas import Replicas
+from tests.support.replication.replicas import Replicas, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -43,6 +43,8 @@ async def test_a_standby_knows_the_users_and_keeps_them_when_it_is_promoted(
         a, b = two["a"], two["b"]
         await asyncio.to_thread(enable_users, a.etcd_address)
         await asyncio.to_thread(check_users, b.etcd_address)
+        # The primary has answered so far. These writes reach the standby after the users.
+        await wait_until(lambda: b.state()["revision"] == a.state()["revision"], b.last_output)
         # The standby's own server needs no user, neither here nor at the primary.
         created = Cli({"DECUBE_ADDRESS": f"http://{b.rest_address}"})
         done = await asyncio.to_thread(created, "leases", "list")

@@ -75,8 +75,13 @@ async def kills(two: Replicas, rounds: int) -> None:
         if victim == "b":
             load.cancel()
         await asyncio.gather(load, return_exceptions=True)
+        if victim == "b":
+            # Cancelled writes can still wait for the disk. They end before this one.
+            await asyncio.to_thread(two["a"].put, "after the load")
         await two.start(victim)
         await two.wait_until_equal()
+        # The standby forwards the read, and may have been equal before it found its primary.
+        await wait_until(lambda: two["b"].state()["primary"] is not None, two.describe)
         found, _ = await read_all(two["b"].etcd_address)
         assert ledger.losses(found) == [], f"round {number}, {victim} was killed"
         ledger.settle(found)

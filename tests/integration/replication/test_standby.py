@@ -185,7 +185,7 @@ def require_clear_result(response: httpx2.Response) -> None:
 
 async def test_a_restore_on_a_standby_is_rejected_with_the_primarys_address(two: Replicas) -> None:
     a, b = two["a"], two["b"]
-    await wait_until(lambda: has_primary(b), two.describe)
+    await wait_until(lambda: has_primary(b) and b.state()["has_copy"], two.describe)
     async with rest(b) as standby:
         created = await standby.post("/api/v1/snapshots", json={"name": "of the standby"})
         snapshot = created.json()["snapshot"]

@@ -58,7 +58,10 @@ async def test_a_standby_that_never_reached_its_primary_takes_over_only_by_force
         await wait_until(lambda server=server: server.state()["conflict"], server.last_output)
         assert "two primaries" in server.health()["reason"]
         assert server.health()["status"] == "unhealthy"
-        assert "conflict with another server" in server.last_output()
+        # The lines of the core reach the log through a queue.
+        await asyncio.to_thread(
+            server.wait_until_written, server.log, "conflict with another server"
+        )
         metrics = httpx2.get(f"http://{server.rest_address}/metrics", timeout=20).text
         assert "decube_replication_conflict 1.0" in metrics
         status = Cli({"DECUBE_ADDRESS": f"http://{server.rest_address}"})("replication", "status")

@@ -9,6 +9,7 @@ import struct
 import threading
 from typing import TYPE_CHECKING, Self
 
+from tests.support.waiting import WAIT_S_MAX
 from tools.ports import free_port
 
 if TYPE_CHECKING:
@@ -16,7 +17,6 @@ if TYPE_CHECKING:
     from types import TracebackType
 
 _CHUNK = 64 * 1024
-_SECONDS_MAX = 10.0
 # Iterations of the event loop until an aborted transport has closed its socket.
 _TURNS_TO_CLOSE = 3
 
@@ -68,7 +68,7 @@ class TcpProxy:
 
     async def wait_until_forwarded(self) -> None:
         """Wait until data has passed to the target since `forwarded` was cleared."""
-        forwarded = await asyncio.to_thread(self.forwarded.wait, _SECONDS_MAX)
+        forwarded = await asyncio.to_thread(self.forwarded.wait, WAIT_S_MAX)
         assert forwarded, "no data passed to the target"
 
     def reset(self) -> None:
@@ -99,7 +99,7 @@ class TcpProxy:
         self._await(done())
 
     def _await(self, work: Coroutine[object, object, None]) -> None:
-        asyncio.run_coroutine_threadsafe(work, self._loop).result(_SECONDS_MAX)
+        asyncio.run_coroutine_threadsafe(work, self._loop).result(WAIT_S_MAX)
 
     async def _listen(self) -> None:
         # asyncio's server leaks the socket of a connection if it is closed after accepting the
@@ -150,6 +150,9 @@ class TcpProxy:
         if reached is None:
             return
         to_reader, to_writer = reached
+        if not self.accepting:  # `cut` was called while it connected
+            to_writer.transport.abort()
+            return
         self._writers.update((writer, to_writer))
         pipes = (
             asyncio.create_task(self._pipe(reader, to_writer, to_target=True)),

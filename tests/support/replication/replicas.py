@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 TOKEN = "the same on all servers of the test"  # noqa: S105
 WAIT_SECONDS_MAX = 60.0
-CALL_SECONDS_MAX = 10.0
+CALL_SECONDS_MAX = 60.0
 
 
 class Replica(NodeProcess):
