@@ -12,6 +12,8 @@ from tests.support.tools import require
 
 ETCD_VERSIONS = ("3.4", "3.5", "3.6", "3.7")
 PEERS = Path(__file__).resolve().parents[2] / "tools" / "peers" / "bin"
+# The defaults are 2 s, which includes the check of a password, and 5 s.
+PATIENT_ETCDCTL = ("--dial-timeout=30s", "--command-timeout=30s")
 
 
 def peer(name: str) -> str:

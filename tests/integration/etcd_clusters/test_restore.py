@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.etcd.backups import backups_in, e2d_file
 from tests.support.node import EtcdProcess
-from tests.support.peers import ETCD_VERSIONS, etcd_of, peer
+from tests.support.peers import ETCD_VERSIONS, PATIENT_ETCDCTL, etcd_of, peer
 from tests.support.store.snapshots import stream
 from tests.support.waiting import WAIT_S_MAX
 
@@ -42,7 +42,7 @@ URL = "http://127.0.0.1:2380"
 
 
 def etcdctl(etcd: EtcdProcess, *arguments: str, stdin: str = "") -> str:
-    command = [peer("etcdctl"), f"--endpoints={etcd.etcd_address}", *arguments]
+    command = [peer("etcdctl"), f"--endpoints={etcd.etcd_address}", *PATIENT_ETCDCTL, *arguments]
     done = subprocess.run(command, input=stdin, capture_output=True, text=True, check=True)
     return done.stdout
 

@@ -42,7 +42,8 @@ async def test_a_leader_that_was_paused_beyond_its_lease_cannot_write(
             written.set()
 
         async with remote(address) as store:
-            other = Leadership(store, Candidate("b", "b"), ttl_s=TTL_S, work=(work,))
+            # Only the lease of the paused leader may end.
+            other = Leadership(store, Candidate("b", "b"), ttl_s=WAIT_S_MAX, work=(work,))
             leading = asyncio.create_task(other.run())
             async with asyncio.timeout(WAIT_S_MAX):
                 await written.wait()

@@ -9,6 +9,7 @@ import pytest
 from tests.support.etcd.migration import LEASE, Stages, Writer, contents, fill, migrate
 from tests.support.store.backends import embedded, remote, serving
 
+from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Exhausted, Unavailable
 from decube.migration import comparison
 from decube.migration.fence import begin_cutover, make_source_read_only, make_source_writable
@@ -278,10 +279,20 @@ async def test_a_source_with_active_writers_is_not_switched(
 ) -> None:
     source = fresh_etcd()
     await fill(source, 300)
-    writing = asyncio.create_task(Writer({}).write_until_rejected(source))
+    writer = Writer({})
+    writing = asyncio.create_task(writer.write_until_rejected(source))
+
+    class NeverQuiet(SystemClock):
+        """Each pause has a write, also on a busy machine."""
+
+        async def sleep(self, duration_s: float) -> None:
+            await writer.has_written()  # this one may have begun before the pause
+            await writer.has_written()
+            await super().sleep(duration_s)
+
     options = MigrationOptions(prefixes=PrefixMapping(), makes_read_only=False, switch_s_max=0.5)
     with pytest.raises(Unavailable, match="was undone"):
-        await migrate(source, target, options)
+        await migrate(source, target, options, clock=NeverQuiet())
     writing.cancel()
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import re
 import shutil
 from datetime import UTC, datetime
@@ -211,7 +212,7 @@ async def test_a_killed_creation_leaves_nothing(node: NodeProcess) -> None:
     with api(node) as client:
         assert client.get(SNAPSHOTS).json()["snapshots"] == []
         assert client.get(f"{SNAPSHOTS}/{begun['id']}").status_code == 404
-        await wait_until(lambda: not any(folder.rglob("chunk-*")))
+        await wait_until(lambda: not has_chunk(folder))
 
 
 async def kill_during_creation(node: NodeProcess, folder: Path) -> dict[str, Any]:
@@ -221,12 +222,17 @@ async def kill_during_creation(node: NodeProcess, folder: Path) -> dict[str, Any
         with api(node) as client:
             begun: dict[str, Any] = client.post(f"{SNAPSHOTS}?wait=false").json()["snapshot"]
             assert begun["status"] == "creating"
-            await wait_until(lambda: any(folder.rglob("chunk-*")))
+            await wait_until(lambda: has_chunk(folder))
             node.kill()
         if not has_manifest(folder):
             return begun
         shutil.rmtree(folder)
     raise AssertionError("the server completed every snapshot before the kill")
+
+
+def has_chunk(folder: Path) -> bool:
+    # `rglob` fails if the server removes a directory meanwhile.
+    return any(name.startswith("chunk-") for _, _, names in os.walk(folder) for name in names)
 
 
 def has_manifest(folder: Path) -> bool:

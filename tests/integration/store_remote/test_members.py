@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.node import EtcdProcess
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
 from tests.support.store.backends import Scene, remote, take_events
 from tests.support.waiting import wait_until
 
@@ -24,7 +24,7 @@ def peer_url(process: EtcdProcess) -> str:
 
 
 def etcdctl(process: EtcdProcess, *command: str) -> str:
-    line = [peer("etcdctl"), f"--endpoints={process.etcd_address}", *command]
+    line = [peer("etcdctl"), f"--endpoints={process.etcd_address}", *PATIENT_ETCDCTL, *command]
     done = subprocess.run(line, check=True, capture_output=True, text=True, timeout=30)
     return done.stdout
 

@@ -9,7 +9,14 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import EtcdProcess, NodeProcess
-from tests.support.store.backends import Scene, embedded, remote, serving, take_events
+from tests.support.store.backends import (
+    Scene,
+    embedded,
+    remote,
+    serving,
+    take_events,
+    when_available,
+)
 from tests.support.waiting import WAIT_S_MAX
 from tools.ports import free_port
 
@@ -64,12 +71,7 @@ async def test_a_watch_survives_kills_without_lost_or_repeated_events(
 
 
 async def write_when_available(scene: Scene) -> Revision:
-    async with asyncio.timeout(WAIT_S_MAX):
-        while True:
-            try:
-                return await scene.put("a", b"back")
-            except Unavailable:
-                await asyncio.sleep(0.05)
+    return await when_available(lambda: scene.put("a", b"back"))
 
 
 class InterruptedWatch:
@@ -81,7 +83,8 @@ class InterruptedWatch:
 
     async def watch(self) -> None:
         """Open the watch, receive one event, and stop the server."""
-        async with serving(self.served) as self.address:
+        # Another process could take a port that the system has chosen.
+        async with serving(self.served, f"127.0.0.1:{free_port()}") as self.address:
             store = await RemoteStore.connect(RemoteOptions(endpoints=(self.address,)))
             self.stack.push_async_callback(store.close)
             near, self.far = Scene(store, "remote-decube"), Scene(self.served, "embedded-memory")
@@ -176,9 +179,12 @@ async def test_a_read_whose_response_is_lost_is_repeated(
 
 
 async def test_calls_end_in_time_while_there_is_no_server(etcd: EtcdProcess) -> None:
-    async with remote(etcd.etcd_address, request_timeout_s=0.5) as store:
+    # On a busy machine, a server that runs can also miss this limit.
+    store = RemoteStore(RemoteOptions(endpoints=(etcd.etcd_address,), request_timeout_s=0.5))
+    async with AsyncExitStack() as stack:
+        stack.push_async_callback(store.close)
         scene = Scene(store, "remote-etcd")
-        await scene.put("a")
+        await when_available(lambda: scene.put("a"))
         etcd.kill()
         async with asyncio.timeout(WAIT_S_MAX):
             for call in (scene.get("a"), scene.put("a"), store.status(), store.leases()):
@@ -189,7 +195,7 @@ async def test_calls_end_in_time_while_there_is_no_server(etcd: EtcdProcess) -> 
                     pass
         etcd.ensure_started()
         await write_when_available(scene)
-        found = await scene.get("a")
+        found = await when_available(lambda: scene.get("a"))
         assert found is not None
         assert found.value == b"back"
 

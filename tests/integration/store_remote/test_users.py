@@ -6,14 +6,14 @@ import asyncio
 import os
 import signal
 import subprocess
-from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import grpc
 import pytest
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess, NodeProcess, ServerProcess
-from tests.support.peers import peer
+from tests.support.peers import PATIENT_ETCDCTL, peer
+from tests.support.store.backends import when_available
 from tests.support.waiting import WAIT_S_MAX, pause
 
 from decube.kit.errors import Denied, Unauthenticated, Unavailable
@@ -36,7 +36,8 @@ def etcd(tmp_path: Path, servers: list[ServerProcess]) -> EtcdProcess:
 
     The user alice can only use keys that begin with `a`.
     """
-    process = EtcdProcess(tmp_path, f"--auth-token-ttl={TOKEN_TTL_S}")
+    # With the default cost, a busy machine needs longer for a password than short limits allow.
+    process = EtcdProcess(tmp_path, f"--auth-token-ttl={TOKEN_TTL_S}", "--bcrypt-cost=4")
     servers.append(process)
     process.ensure_started()
     for command in (
@@ -59,7 +60,7 @@ def address(etcd: EtcdProcess) -> str:
 
 
 def etcdctl(address: str, *command: str) -> None:
-    line = [peer("etcdctl"), f"--endpoints={address}", *command]
+    line = [peer("etcdctl"), f"--endpoints={address}", *PATIENT_ETCDCTL, *command]
     subprocess.run(line, check=True, capture_output=True, timeout=30)
 
 
@@ -221,9 +222,9 @@ async def test_with_authentication_an_etcd_that_does_not_respond_is_an_outage(
 ) -> None:
     """Renewing a lease raised `InvalidStateError`, which ended the leading server."""
     options = RemoteOptions(endpoints=(address,), credentials=ROOT, request_timeout_s=0.5)
-    store = await RemoteStore.connect(options)
+    store = RemoteStore(options)
     try:
-        lease = await store.lease_grant(600)
+        lease = await when_available(lambda: store.lease_grant(600))
         pause(etcd.pid)
         try:
             for _ in range(3):
@@ -233,11 +234,7 @@ async def test_with_authentication_an_etcd_that_does_not_respond_is_an_outage(
                     await put(store, b"a1")
         finally:
             os.kill(etcd.pid, signal.SIGCONT)
-        async with asyncio.timeout(WAIT_S_MAX):
-            while True:
-                with suppress(Unavailable):
-                    assert await store.lease_keep_alive(lease.id) > 0
-                    break
+        assert await when_available(lambda: store.lease_keep_alive(lease.id)) > 0
     finally:
         await store.close()
 

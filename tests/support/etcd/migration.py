@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any
 
 from tests.support.store.backends import remote
 
+from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted
 from decube.migration.migration import Migration
 from decube.migration.options import MigrationOptions
@@ -16,6 +17,7 @@ from decube.migration.tasks import for_each_concurrently
 from decube.store.types import NO_LEASE, Delete, KeyRange, LeaseId, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
+    from decube.kit.clock import Clock
     from decube.store.protocol import Store
 
 ALL_KEYS = RangeRequest(range=KeyRange(b"\0", b"\0"))
@@ -67,12 +69,16 @@ EVERYTHING = MigrationOptions(prefixes=PrefixMapping())
 
 
 async def migrate(
-    source: str, target: str, options: MigrationOptions = EVERYTHING, observer: Stages | None = None
+    source: str,
+    target: str,
+    options: MigrationOptions = EVERYTHING,
+    observer: Stages | None = None,
+    clock: Clock | None = None,
 ) -> Stages:
     """Migrate in this process."""
     observer = observer or Stages()
     async with remote(source) as from_store, remote(target) as to_store:
-        await Migration(from_store, to_store, options, observer).run()
+        await Migration(from_store, to_store, options, observer, clock or SystemClock()).run()
     return observer
 
 

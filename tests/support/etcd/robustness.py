@@ -51,8 +51,8 @@ class Plan:
     faults: tuple[str, ...] = ()
     seed: int = 0
     seconds: float = 0.7
-    # Time limit for the last events of the watch for all keys.
-    settle_s: int = 10
+    # Time limit for the last events of the watch for all keys. The program gives up at 30 s.
+    settle_s: int = 25
 
 
 @dataclass(frozen=True)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from typing import Final
 
-from tests.support.peers import etcdctl_of
+from tests.support.peers import PATIENT_ETCDCTL, etcdctl_of
 
 DENIED: Final = "permission denied"
 INVALID_TOKEN: Final = "invalid auth token"  # noqa: S105
@@ -15,7 +15,7 @@ COMMAND_SECONDS_MAX = 60
 def etcdctl(address: str, *arguments: str, user: str = "") -> str:
     """Run a command for a user, written as `name:password`; return all output."""
     sender = [f"--user={user}"] if user else []
-    command = [etcdctl_of("3.7.1"), f"--endpoints={address}", "--command-timeout=30s", *sender]
+    command = [etcdctl_of("3.7.1"), f"--endpoints={address}", *PATIENT_ETCDCTL, *sender]
     done = subprocess.run(
         [*command, *arguments],
         capture_output=True,

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 PREFIX = b"crash/"
 PREFIX_END = b"crash0"
-RESPONSE_SECONDS_MAX = 10.0
+RESPONSE_SECONDS_MAX = 60.0
 MESSAGE_BYTES_MAX = 256 << 20
 
 # The expected value of a key. None means that there is no such key.

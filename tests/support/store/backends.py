@@ -6,12 +6,13 @@ import asyncio
 import itertools
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar
 
 from prometheus_client import CollectorRegistry
 from tests.support.peers import ETCD_VERSIONS
 from tests.support.waiting import WAIT_S_MAX
 
+from decube.kit.errors import Unavailable
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore, EtcdListenerOptions
 from decube.store.metered import MeteredStore
 from decube.store.remote import RemoteOptions, RemoteStore
@@ -36,11 +37,13 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Awaitable, Callable
     from contextlib import AbstractAsyncContextManager
     from pathlib import Path
 
     from decube.store.protocol import Store
+
+Result = TypeVar("Result")
 
 BACKENDS = (
     "embedded-memory",
@@ -198,6 +201,16 @@ class Scene:
             change = f"-{name}" if event.deleted else f"+{name}={event.kv.value.decode()}"
             names.append(f"{change}@{event.kv.mod_revision}")
         return names
+
+
+async def when_available(call: Callable[[], Awaitable[Result]]) -> Result:
+    """Repeat a call until the store responds in time."""
+    async with asyncio.timeout(WAIT_S_MAX):
+        while True:
+            try:
+                return await call()
+            except Unavailable:
+                await asyncio.sleep(0.05)
 
 
 async def take_events(batches: AsyncIterator[WatchBatch], count: int) -> list[Event]:
