@@ -86,11 +86,12 @@ def test_the_hint_after_an_interrupted_snapshot_names_it(
 ) -> None:
     """The command ended without a message, but the server completed the snapshot."""
 
-    def interrupt() -> None:
+    def interrupt(*_: object) -> None:
         raise KeyboardInterrupt
 
     monkeypatch.setenv("DECUBE_ADDRESS", cli.environment["DECUBE_ADDRESS"])
-    monkeypatch.setattr("decube.cli.snapshots.output.sleep_between_polls", interrupt)
+    # Not in the pause between polls: the first one can find the snapshot complete.
+    monkeypatch.setattr("decube.cli.snapshots.commands.wait_until_completed", interrupt)
     assert run(["snapshots", "create", "interrupted"]) == 130
     message, hint = capsys.readouterr().err.splitlines()
     snapshot_id = message.rpartition(" ")[2]
