@@ -153,7 +153,7 @@ async def test_without_renewals_the_command_is_stopped_before_the_lease_ends(
 
 @pytest.mark.requires("Linux")
 def test_the_command_ends_when_decube_is_killed(cli: Cli) -> None:
-    with cli.start(*run("killed", f"trap '' TERM; {WAIT_FOR_SIGNAL}", "--ttl", "2s")) as held:
+    with cli.start(*run("killed", f"trap '' TERM; {WAIT_FOR_SIGNAL}")) as held:
         _, _, pid = first_line(held.stdout)
         held.kill()
         held.wait()
