@@ -71,6 +71,10 @@ def log_of(node: Replica) -> Callable[[], str]:
     return lambda: node.last_output()[-3000:]
 
 
+async def wait_for_status(node: Replica, token: str, status: int) -> None:
+    await wait_until(lambda: call(node, token)[0] == status, log_of(node))
+
+
 def pause_replication(two: Replicas) -> None:
     two.network("a", "b").hold()
     two.network("b", "a").hold()
@@ -104,12 +108,15 @@ async def test_a_token_that_is_revoked_while_replication_is_paused(two: Replicas
         ada = await tokens.create(TokenSpec(user="ada", groups=(ADMINISTRATORS,)))
         bob = await tokens.create(TokenSpec(user="bob", groups=(ADMINISTRATORS,)))
         await write_state(store, AccessState(is_on=True, by="ada"))
-    for known in (ada, bob):
-        await wait_until(lambda token=known.text: call(b, token)[0] == 200, log_of(b))
+        await wait_until_rejected(Denied, lambda: store.range(READ))
+    for node in (a, b):
+        # Until a server knows that access control is on, it accepts everybody.
+        for token, status in (("", 401), (ada.text, 200), (bob.text, 200)):
+            await wait_for_status(node, token, status)
     assert call(b, bob.text, pod="by-bob")[0] == 201, "the primary knows the standby"
     pause_replication(two)
     revoke(a, ada.text, bob.token.metadata.name)
     assert call(b, bob.text, pod="later")[0] == 503, "the primary decides"
     resume_replication(two)
-    await wait_until(lambda: call(b, ada.text)[0] == 200, log_of(b))
+    await wait_for_status(b, ada.text, 200)
     assert call(b, bob.text)[0] == 401
