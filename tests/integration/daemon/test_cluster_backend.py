@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import socket
 import subprocess
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from tests.support.peers import etcdctl_of
 from tests.support.replication.three_machines import ClusteredServer, free_peer_port, three_machines
@@ -17,21 +17,37 @@ if TYPE_CHECKING:
 PODS = "/api/v1/pods"
 
 
+def create_pod(server: ClusteredServer, name: str) -> None:
+    """Create a pod. While etcd's leader changes, a write has an unknown outcome and is repeated."""
+    wait_until(lambda: server.call(PODS, {"name": name})[0] in (201, 409), "a pod is stored")
+
+
+def read(server: ClusteredServer, path: str) -> tuple[int, Any]:
+    """Return the first response from the store. A server is healthy also without etcd's leader."""
+    responses = []
+
+    def has_responded() -> bool:
+        responses.append(server.call(path))
+        return responses[-1][0] not in (0, 503)
+
+    wait_until(has_responded, f"the store of {server.own} responds")
+    return responses[-1]
+
+
 def test_any_machine_may_fail_and_all_may_lose_power(tmp_path: Path) -> None:
     """One server is replaced by an empty one, then all are off at once: nothing is lost."""
     with three_machines(tmp_path) as (first, second, third):
-        assert first.call(PODS, {"name": "a"})[0] == 201
-        assert third.call(f"{PODS}/a")[0] == 200
+        create_pod(first, "a")
+        assert read(third, f"{PODS}/a")[0] == 200
         names = {server.call("/node/info")[1]["node_id"] for server in (first, second, third)}
         assert names == {first.own, second.own, third.own}
 
         third.cut_power()
-        # If it was the leader, a write in this moment has an unknown outcome, and is repeated.
-        wait_until(lambda: first.call(PODS, {"name": "b"})[0] in (201, 409), "a pod is stored")
+        create_pod(first, "b")
         third.lose_disk()
         third.start()
         third.wait_until_healthy()
-        assert third.call(f"{PODS}/b")[0] == 200
+        assert read(third, f"{PODS}/b")[0] == 200
 
         for server in (first, second, third):
             server.cut_power()
@@ -39,7 +55,7 @@ def test_any_machine_may_fail_and_all_may_lose_power(tmp_path: Path) -> None:
             server.start()
         for server in (first, second, third):
             server.wait_until_healthy()
-        assert {pod["name"] for pod in second.call(PODS)[1]["pods"]} == {"a", "b"}
+        assert {pod["name"] for pod in read(second, PODS)[1]["pods"]} == {"a", "b"}
         assert second.stop() == 0
 
 

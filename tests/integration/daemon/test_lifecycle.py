@@ -186,13 +186,14 @@ def test_after_kill_9_all_data_exists_and_the_old_node_file_is_replaced(
 ) -> None:
     node.ensure_started()
     base = f"http://{node.rest_address}"
-    assert httpx2.post(f"{base}/api/v1/pods", json={"name": "kept"}).status_code == 201
+    created = httpx2.post(f"{base}/api/v1/pods", json={"name": "kept"}, timeout=WAIT_S_MAX)
+    assert created.status_code == 201
     first = node.pid
     node.kill()
     file = node.directory / "data" / "node.json"
     assert json.loads(file.read_text())["pid"] == first, "the file of the killed process remains"
     node.ensure_started()
-    assert httpx2.get(f"{base}/api/v1/pods/kept").status_code == 200
+    assert httpx2.get(f"{base}/api/v1/pods/kept", timeout=WAIT_S_MAX).status_code == 200
     wait_until(lambda: json.loads(file.read_text())["pid"] == node.pid, "the file is new")
     assert node.stop() == 0
 

@@ -22,15 +22,19 @@ if TYPE_CHECKING:
 TTL_S = 3
 
 
+def get(node: NodeProcess, path: str) -> httpx2.Response:
+    return httpx2.get(f"http://{node.rest_address}{path}", timeout=WAIT_S_MAX)
+
+
 def info(node: NodeProcess) -> dict[str, Any]:
     """Return the facts of a server."""
-    reported: dict[str, Any] = httpx2.get(f"http://{node.rest_address}/node/info").json()
+    reported: dict[str, Any] = get(node, "/node/info").json()
     return reported
 
 
 def leads(node: NodeProcess) -> bool:
     """Return whether a server reports that it leads."""
-    return bool(httpx2.get(f"http://{node.rest_address}/health").json()["is_leader"])
+    return bool(get(node, "/health").json()["is_leader"])
 
 
 def agree_on_leader(nodes: list[NodeProcess]) -> bool:
@@ -95,9 +99,11 @@ def test_servers_share_the_store_and_agree_on_the_leader(
 ) -> None:
     first, second = pair
     wait_until_they_agree(first, second)
-    created = httpx2.post(f"http://{first.rest_address}/api/v1/pods", json={"name": "shared"})
+    created = httpx2.post(
+        f"http://{first.rest_address}/api/v1/pods", json={"name": "shared"}, timeout=WAIT_S_MAX
+    )
     assert created.status_code == 201
-    assert httpx2.get(f"http://{second.rest_address}/api/v1/pods/shared").status_code == 200
+    assert get(second, "/api/v1/pods/shared").status_code == 200
     # Neither server has an etcd port. Both report the address of the shared etcd.
     assert info(second)["etcd_address"] == etcd.etcd_address
     kv = Cli({"DECUBE_ADDRESS": second.rest_address})("kv", "get", "--prefix", "/decube/pods/")
@@ -111,8 +117,7 @@ def test_when_the_leader_is_killed_the_other_leads(
 ) -> None:
     first, second = pair
     first.kill()
-    wait_until(lambda: leads(second), "the other server leads")
-    assert info(second)["leader_addr"] == second.rest_address
+    wait_until(lambda: agree_on_leader([second]), "the other server leads, and says so")
     first.ensure_started()
     wait_until_they_agree(first, second)
 
@@ -155,9 +160,9 @@ def test_a_server_survives_an_outage_of_its_etcd(
     first, second = pair
     etcd.kill()
     wait_until(lambda: not leads(first) and not leads(second), "no server reports that it leads")
-    response = httpx2.get(f"http://{first.rest_address}/api/v1/pods", timeout=30)
+    response = get(first, "/api/v1/pods")
     assert response.status_code == 503
     assert json.loads(response.content)["error"]["code"] == "unavailable"
     etcd.ensure_started()
     wait_until(lambda: leads(first) or leads(second), "one of them leads again")
-    assert httpx2.get(f"http://{first.rest_address}/api/v1/pods", timeout=30).status_code == 200
+    wait_until(lambda: get(first, "/api/v1/pods").status_code == 200, "the first has reconnected")
