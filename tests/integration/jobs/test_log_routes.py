@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager
+from datetime import timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
 import httpx2
@@ -24,6 +25,7 @@ from tests.support.network.websocket import (
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.directory import DirectoryLocation
+from decube.kit.clock import SystemClock
 from decube.parts.jobs.api.rest.logs import LogRoutes
 from decube.parts.jobs.logs.run_lookup import RunState
 from decube.serving.part import Part
@@ -103,6 +105,17 @@ async def test_appends_get_a_response_with_the_next_offset(api: Api) -> None:
     response = await api.client.get(PATH)
     assert response.content == b"one\ntwo\n"
     assert response.headers["decube-log-complete"] == "true"
+
+
+async def test_a_log_is_not_complete_before_the_last_upload_of_a_finished_run(api: Api) -> None:
+    """The result of a run can overtake its log, whose first part was then called complete."""
+    now = SystemClock().now()
+    for exited_at, is_complete in (
+        (now + timedelta(hours=1), "false"),
+        (now - timedelta(hours=1), "true"),
+    ):
+        api.runs[str(RUN)] = RunState(1, is_over=True, exited_at=exited_at)
+        assert (await api.client.get(PATH)).headers["decube-log-complete"] == is_complete
 
 
 async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:

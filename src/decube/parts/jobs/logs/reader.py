@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 CHUNK_BYTES: Final = 256 << 10
 RUN_POLL_INTERVAL_S: Final = 3.0
 """After this time without new bytes, a following reader checks whether the run has finished."""
+_LAST_UPLOAD_S_MAX: Final = 10.0
+"""An executor reports an exit code without waiting for the upload of the log's last bytes."""
 
 
 class LogState(NamedTuple):
@@ -45,6 +47,8 @@ class SelectedLog(NamedTuple):
     id: LogId
     is_attempt_over: bool
     is_run_over: bool
+    may_grow: bool
+    """Whether more bytes can arrive, unless the log has its end."""
 
 
 class RunLogReader:
@@ -75,7 +79,14 @@ class RunLogReader:
             if not is_growing_here:
                 await self._require_log_readable_here(log, run)
         is_attempt_over = run.is_over or run.attempt > log.attempt
-        return SelectedLog(log, is_attempt_over, run.is_over)
+        has_just_exited = (
+            run.attempt == log.attempt
+            and run.exited_at is not None
+            and (self._clock.now() - run.exited_at).total_seconds() < _LAST_UPLOAD_S_MAX
+        )
+        return SelectedLog(
+            log, is_attempt_over, run.is_over, has_just_exited or not is_attempt_over
+        )
 
     async def _require_log_readable_here(self, log: LogId, run: RunState) -> None:
         location = self._storage.location

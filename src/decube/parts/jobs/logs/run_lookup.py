@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
@@ -20,6 +21,7 @@ class RunState(NamedTuple):
 
     `server` is the `node.id` of the server that its executor used last, or "". `log_bytes_max` is
     the job's log limit, or 0. `executors` maps attempt numbers to executor names.
+    `exited_at` is when the run finished, if its job returned an exit code.
     """
 
     attempt: int
@@ -27,6 +29,7 @@ class RunState(NamedTuple):
     server: str = ""
     log_bytes_max: int = 0
     executors: Mapping[int, str] = _NO_EXECUTORS
+    exited_at: datetime | None = None
 
 
 class RunLookup(Protocol):
@@ -49,10 +52,12 @@ class StoredRunLookup:
         status = run.status
         # After an attempt, `status` can have its number without its executor.
         earlier = {attempt.number: attempt.executor for attempt in status.attempts}
+        has_exited = status.exit_code is not None and status.finished_at
         return RunState(
             status.attempt,
             is_finished(run),
             status.server,
             run.spec.task.log_bytes_max,
             {status.attempt: status.executor, **earlier},
+            datetime.fromisoformat(status.finished_at) if has_exited else None,
         )

@@ -205,7 +205,7 @@ class LogRoutes:
 
     async def _read_log_info(self, log: SelectedLog, offset: int) -> _LogInfo:
         size, is_complete = await self._reader.state(log.id)
-        is_complete = is_complete or log.is_attempt_over
+        is_complete = is_complete or not log.may_grow
         headers = (
             (b"decube-log-attempt", b"%d" % log.id.attempt),
             (b"decube-log-offset", b"%d" % offset),
