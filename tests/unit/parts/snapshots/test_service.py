@@ -148,7 +148,7 @@ async def test_a_cancelled_caller_does_not_end_a_creation(scene: Scene) -> None:
     scene.location.may_continue.set()
     (snapshot,) = (await scene.service.list()).snapshots
     while snapshot.status == "creating":
-        snapshot = await scene.service.get(snapshot.id)
+        (snapshot,) = (await scene.service.list()).snapshots
     assert snapshot.status == "completed"
 
 
