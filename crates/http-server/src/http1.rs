@@ -26,6 +26,7 @@ use crate::connection::Client;
 use crate::exchange::{Chunk, Exchange};
 use crate::rejection::Rejection;
 use crate::socket::{LINGER_TIME, Socket};
+use crate::target::encode_request_line;
 use crate::timer::Timer;
 use crate::transfer::{RequestBody, Transfer};
 
@@ -303,6 +304,11 @@ impl AsyncRead for ObservedSocket {
         ready!(Pin::new(&mut self.socket).poll_read(context, buffer))?;
         if let Phase::Idle { .. } = self.connection.phase.get() {
             self.connection.phase.set(Phase::Receiving { since: Instant::now() });
+            if let Some(encoded) = encode_request_line(buffer.filled()) {
+                self.socket.unread(&encoded);
+                buffer.clear();
+                return Pin::new(&mut self.socket).poll_read(context, buffer);
+            }
         }
         Poll::Ready(Ok(()))
     }

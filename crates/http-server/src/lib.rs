@@ -19,6 +19,7 @@ mod options;
 mod rejection;
 mod server;
 mod socket;
+mod target;
 mod timer;
 mod transfer;
 

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::time::{Instant, timeout};
 
@@ -34,11 +34,19 @@ pub(crate) struct Socket(Rc<RefCell<Buffered>>);
 struct Buffered {
     stream: Box<dyn Stream>,
     unsent: BytesMut,
+    unread: Bytes,
 }
 
 impl Socket {
     pub(crate) fn new(stream: impl Stream) -> Self {
-        Self(Rc::new(RefCell::new(Buffered { stream: Box::new(stream), unsent: BytesMut::new() })))
+        let (unsent, unread) = Default::default();
+        Self(Rc::new(RefCell::new(Buffered { stream: Box::new(stream), unsent, unread })))
+    }
+
+    /// Makes the next reads begin with these bytes.
+    pub(crate) fn unread(&self, bytes: &[u8]) {
+        let unread = &mut self.0.borrow_mut().unread;
+        *unread = [bytes, unread].concat().into();
     }
 
     /// Appends to the buffer, whatever its size.
@@ -48,7 +56,7 @@ impl Socket {
 
     /// Sends the buffer; ready when it is empty.
     pub(crate) fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let Buffered { stream, unsent } = &mut *self.0.borrow_mut();
+        let Buffered { stream, unsent, .. } = &mut *self.0.borrow_mut();
         while !unsent.is_empty() {
             match ready!(Pin::new(&mut *stream).poll_write(context, unsent))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
@@ -77,7 +85,12 @@ impl AsyncRead for Socket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0.borrow_mut().stream).poll_read(context, buffer)
+        let Buffered { stream, unread, .. } = &mut *self.0.borrow_mut();
+        if unread.is_empty() {
+            return Pin::new(stream).poll_read(context, buffer);
+        }
+        buffer.put_slice(&unread.split_to(unread.len().min(buffer.remaining())));
+        Poll::Ready(Ok(()))
     }
 }
 

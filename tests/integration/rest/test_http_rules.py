@@ -44,6 +44,19 @@ async def test_an_absolute_target_replaces_the_host(api: RestApi) -> None:
             assert (await client.response())[0] == status
 
 
+async def test_a_target_may_have_characters_that_curl_does_not_encode(api: RestApi) -> None:
+    """They got a 400 for a malformed request, which earlier releases did not send."""
+    body = b'{"value": "<>' + b"x" * 20_000 + b'"}'
+    head = HOST + b"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n" % len(body)
+    async with connected(api) as client:
+        await client.send(b'PUT /api/v1/keys/<"a`> HTTP/1.1\r\n' + head + body)
+        assert (await client.response())[0] < 300
+        await client.send(b'GET /api/v1/keys?prefix=<" HTTP/1.1\r\n' + HOST + b"\r\n")
+        status, _, listed = await client.response()
+    assert status == 200
+    assert b'"<\\"a`>"' in listed
+
+
 async def test_a_watch_of_http_1_0_is_not_chunked(api: RestApi) -> None:
     """HTTP/1.0 has no chunks: the client saw their lengths between the JSON lines."""
     await create(api, "a")
