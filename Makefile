@@ -11,7 +11,7 @@ VENV       := .venv
 BIN        := $(VENV)/bin
 # An installed uv, otherwise a pinned one from PyPI in its own venv.
 UV         := $(or $(shell command -v uv 2>/dev/null),.tools/uv/bin/uv)
-RUST_FILES := $(shell find crates proto/etcd proto/grpc proto/tikv -type f 2>/dev/null) Cargo.toml Cargo.lock
+RUST_FILES := $(shell find crates proto/etcd proto/grpc proto/tikv -type f 2>/dev/null) Cargo.toml Cargo.lock .cargo/config.toml
 PEERS      := tools/peers/bin/benchmark
 GO_FILES   := $(wildcard tools/peers/*/*.go)
 # Without separate modules, which tests build or a generator runs.

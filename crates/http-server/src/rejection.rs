@@ -3,9 +3,9 @@
 use std::fmt::Display;
 use std::time::{Duration, SystemTime};
 
+use aws_lc_rs::rand::{SystemRandom, generate};
 use http::header::{CONTENT_LENGTH, CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Response, StatusCode};
-use ring::rand::{SystemRandom, generate};
 
 pub(crate) struct Rejection {
     status: StatusCode,

@@ -1,7 +1,7 @@
 //! Proves that a member knows the cluster's token, without sending it.
 
-use ring::hmac;
-use ring::rand::{SecureRandom, SystemRandom};
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 
 /// Long enough that no nonce repeats.
 const NONCE_BYTES: usize = 32;

@@ -15,9 +15,9 @@ use rustls::{ClientConfig, Error, InconsistentKeys, RootCertStore};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-use crate::ca_flag::CaFlagIgnored;
 use crate::files::{parse_certificates, reason};
 use crate::keys::{SUPPORTED_KEYS, describe_key};
+use crate::lenient::LenientVerifier;
 use crate::listed::Listed;
 use crate::reload::provider;
 use crate::socket::Socket;
@@ -72,7 +72,9 @@ fn verifier(pem: &[u8]) -> Result<Arc<dyn ServerCertVerifier>, String> {
     let mut roots = RootCertStore::empty();
     // A system's bundle can contain some that cannot be parsed.
     roots.add_parsable_certificates(certificates.iter().cloned());
-    let listed = Listed::new((roots, certificates), CaFlagIgnored::verifier);
+    let listed = Listed::<dyn ServerCertVerifier>::new((roots, certificates), |roots| {
+        (!roots.is_empty()).then(|| Arc::new(LenientVerifier::new(roots, true)) as _)
+    });
     Ok(Arc::new(listed.ok_or("it contains no valid certificate")?))
 }
 

@@ -8,8 +8,8 @@ use x509_cert::der::asn1::{AnyRef, ObjectIdentifier};
 use crate::options::{TlsError, TlsFiles};
 use crate::reload::provider;
 
-pub(crate) const SUPPORTED_KEYS: &str = "supported are keys on the curves P-256 and P-384, \
-    Ed25519 keys, and RSA keys with 2048 to 4096 bits";
+pub(crate) const SUPPORTED_KEYS: &str = "supported are keys on the curves P-256, P-384 and \
+    P-521, Ed25519 keys, and RSA keys with 2048 to 8192 bits";
 
 /// Object identifiers (RFC 5480, RFC 8017 and SEC 2).
 const ELLIPTIC: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.2.840.10045.2.1");

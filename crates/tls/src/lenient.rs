@@ -1,14 +1,15 @@
-//! Verifies client certificates, including two forms that OpenSSL and Go accept and webpki does not.
+//! Verifies certificates, including two forms that OpenSSL and Go accept and webpki does not.
 //!
 //! `openssl x509 -req` before OpenSSL 3.2 issues certificates of X.509 version 1, and
-//! `openssl req -x509 -CA` sets the CA flag. So webpki gets a copy of the client's certificate with
+//! `openssl req -x509 -CA` sets the CA flag. So webpki gets a copy of the peer's certificate with
 //! version 3 and without basic constraints, and the issuer's signature is checked on the original.
 //! Every other rule, and the whole path to the CA, remains webpki's.
 
-use rustls::client::danger::HandshakeSignatureValid;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{
-    AlgorithmIdentifier, CertificateDer, InvalidSignature, SignatureVerificationAlgorithm, UnixTime,
+    AlgorithmIdentifier, CertificateDer, InvalidSignature, ServerName,
+    SignatureVerificationAlgorithm, UnixTime,
 };
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
@@ -19,6 +20,7 @@ use webpki::{EndEntityCert, KeyUsage};
 use x509_cert::der::{self, Any, Decode, Encode, Tagged};
 
 use crate::reload::provider;
+use crate::server_name::verify_name;
 
 /// The field `version` with the value for version 3, in DER (RFC 5280, 4.1).
 const VERSION_3: &[u8] = &[0xa0, 3, 2, 1, 2];
@@ -30,6 +32,7 @@ const BASIC_CONSTRAINTS: &[u8] = &[6, 3, 0x55, 0x1d, 0x13];
 #[derive(Debug)]
 pub(crate) struct LenientVerifier {
     roots: RootCertStore,
+    /// Whether a client must present a certificate.
     is_mandatory: bool,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -84,8 +87,46 @@ impl ClientCertVerifier for LenientVerifier {
     }
 }
 
+impl ServerCertVerifier for LenientVerifier {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        verify_path(end_entity, intermediates, &self.roots, now, KeyUsage::server_auth())?;
+        let leaf = Normalized::new(end_entity)?;
+        verify_name(&leaf.certificate, server_name, &self.roots, intermediates)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        ClientCertVerifier::verify_tls12_signature(self, message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        ClientCertVerifier::verify_tls13_signature(self, message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
+
 /// Verifies that one of `roots` has issued a certificate, whatever its version and CA flag.
-pub(crate) fn verify_path(
+fn verify_path(
     end_entity: &CertificateDer<'_>,
     intermediates: &[CertificateDer<'_>],
     roots: &RootCertStore,
@@ -110,6 +151,7 @@ fn reason(error: &webpki::Error) -> CertificateError {
         webpki::Error::CertExpired { .. } => CertificateError::Expired,
         webpki::Error::CertNotValidYet { .. } => CertificateError::NotValidYet,
         webpki::Error::UnknownIssuer => CertificateError::UnknownIssuer,
+        webpki::Error::InvalidSignatureForPublicKey => CertificateError::BadSignature,
         webpki::Error::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
         _ => CertificateError::Other(rustls::OtherError(std::sync::Arc::new(error.clone()))),
     }

@@ -11,7 +11,6 @@
 //! Versions: TLS 1.2 and 1.3. Key material is never logged or formatted.
 
 mod ca_bundle;
-mod ca_flag;
 mod client;
 mod client_name;
 mod connector;
@@ -24,6 +23,7 @@ mod listener;
 mod options;
 mod reload;
 mod server;
+mod server_name;
 mod socket;
 
 pub use client::ClientTls;

@@ -9,6 +9,7 @@ use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{RootCertStore, ServerConfig};
 
+use crate::keys::SUPPORTED_KEYS;
 use crate::lenient::LenientVerifier;
 use crate::listed::Listed;
 use crate::options::ClientAuth;
@@ -27,10 +28,7 @@ pub struct TlsMaterial {
 
 /// The key of a [`TlsMaterial`] cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[error(
-    "the kind of the key is not supported; supported are keys on the curves P-256 and P-384, \
-     Ed25519 keys, and RSA keys with 2048 to 4096 bits"
-)]
+#[error("the kind of the key is not supported; {SUPPORTED_KEYS}")]
 pub struct UnsupportedKey;
 
 /// The configuration for new handshakes. Any thread may replace it.
@@ -61,7 +59,7 @@ fn config(material: TlsMaterial) -> Result<Arc<ServerConfig>, UnsupportedKey> {
     let pair = CertifiedKey::new(chain, key.map_err(|_| UnsupportedKey)?);
     let builder = ServerConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()
-        .expect("ring supports TLS 1.2 and 1.3");
+        .expect("AWS-LC supports TLS 1.2 and 1.3");
     let verifier = client_verifier(cas, client_auth);
     let verifies_clients = verifier.is_some();
     let builder = match verifier {

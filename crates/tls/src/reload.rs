@@ -124,7 +124,7 @@ impl<T> Current<T> {
 
 /// The only crypto provider that is compiled in.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
-    Arc::new(rustls::crypto::ring::default_provider())
+    Arc::new(rustls::crypto::aws_lc_rs::default_provider())
 }
 
 /// The error for a certificate and a key that rustls rejects together.

@@ -60,17 +60,18 @@ def test_a_new_password_ends_the_tokens_of_a_user(tmp_path: Path) -> None:
             assert INVALID_TOKEN in read(channel, token)
 
 
-@pytest.fixture
-def key_file(tmp_path: Path) -> Path:
-    """Create an RSA key."""
-    path = tmp_path / "token.key"
-    command = ["openssl", "genpkey", "-algorithm", "RSA", "-out", path]
-    subprocess.run(command, check=True, capture_output=True)
-    return path
-
-
-def test_json_web_tokens_have_the_claims_of_etcd(tmp_path: Path, key_file: Path) -> None:
-    token = f"jwt,sign-method=RS256,priv-key={key_file},ttl=10m"
+@pytest.mark.parametrize(
+    ("method", "generate"),
+    [("RS256", "genpkey -algorithm RSA"), ("ES512", "ecparam -genkey -noout -name secp521r1")],
+)
+def test_json_web_tokens_have_the_claims_of_etcd(
+    tmp_path: Path, method: str, generate: str
+) -> None:
+    key_file = tmp_path / "token.key"
+    subprocess.run(
+        ["openssl", *generate.split(), "-out", key_file], check=True, capture_output=True
+    )
+    token = f"jwt,sign-method={method},priv-key={key_file},ttl=10m"
     with NodeProcess(tmp_path, DECUBE_ETCD_AUTH_TOKEN=token) as node:
         node.ensure_started()
         enable_users(node.etcd_address)

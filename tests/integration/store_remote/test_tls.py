@@ -6,6 +6,7 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
+from msgspec.structs import replace
 from tests.support.node import ServerProcess
 from tests.support.peers import etcd_of
 from tests.support.tools import require
@@ -44,6 +45,15 @@ class OpensslCa:
         self._make("-x509", *extension, *signing, *names)
         return certificate, key
 
+    def issue_plain(self, name: str, *new_key: str) -> tuple[Path, Path]:
+        """Issue a certificate without extensions. Before OpenSSL 3.2, it has version 1."""
+        request, certificate, key = (self.directory / f"{name}.{x}" for x in ("csr", "pem", "key"))
+        names = ("-subj", f"/CN={name}", "-keyout", key, "-out", request)
+        openssl("req", "-newkey", *new_key, "-nodes", *names)
+        signing = ("-CA", self.ca_file, "-CAkey", self._key, "-set_serial", "7")
+        openssl("x509", "-req", "-in", request, *signing, "-out", certificate)
+        return certificate, key
+
     @staticmethod
     def _make(*arguments: str | Path) -> None:
         curve = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2")
@@ -72,8 +82,10 @@ def endpoint(etcd: TlsEtcd) -> str:
 class TlsEtcd(ServerProcess):
     """An etcd that requires client certificates."""
 
-    def __init__(self, directory: Path, ca: OpensslCa) -> None:
-        certificate, key = ca.issue(SERVER_NAME)
+    def __init__(
+        self, directory: Path, ca: OpensslCa, pair: tuple[Path, Path] | None = None
+    ) -> None:
+        certificate, key = pair or ca.issue(SERVER_NAME)
         client, peers, plain = (f"127.0.0.1:{free_port()}" for _ in range(3))
         self.endpoint = f"https://{client}"
         command = [
@@ -171,20 +183,36 @@ async def test_a_new_connection_uses_the_renewed_certificates(
         await store.close()
 
 
-@pytest.mark.parametrize("algorithm", ["ed25519", "rsa:2048"])
+@pytest.mark.parametrize("new_key", ["ed25519", "rsa:2048", "ec -pkeyopt ec_paramgen_curve:P-521"])
 async def test_a_client_certificate_without_extensions_works(
-    algorithm: str, endpoint: str, ca: OpensslCa, tmp_path: Path
+    new_key: str, endpoint: str, ca: OpensslCa
 ) -> None:
-    """Before OpenSSL 3.2, such a certificate has version 1, which webpki cannot parse."""
-    request, certificate, key = (tmp_path / f"plain.{kind}" for kind in ("csr", "pem", "key"))
-    new_key = ("-newkey", algorithm, "-nodes", "-keyout", key)
-    openssl("req", *new_key, "-subj", "/CN=plain", "-out", request)
-    signing = ("-CA", ca.ca_file, "-CAkey", ca.ca_file.with_suffix(".key"), "-set_serial", "7")
-    openssl("x509", "-req", "-in", request, *signing, "-out", certificate)
+    """webpki cannot parse a certificate of version 1."""
+    certificate, key = ca.issue_plain("plain", *new_key.split())
     tls = TlsOptions(
         ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
     )
     await connect(endpoint, tls)
+
+
+async def test_the_common_name_counts_without_alternative_names(
+    ca: OpensslCa, tmp_path: Path, servers: list[ServerProcess]
+) -> None:
+    """An etcd with such a certificate was rejected, although earlier releases connected to it."""
+    servers.append(etcd := TlsEtcd(tmp_path, ca, ca.issue_plain(SERVER_NAME, "ed25519")))
+    etcd.ensure_started()
+    certificate, key = ca.issue("client.test")
+    tls = TlsOptions(
+        ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
+    )
+    await connect(etcd.endpoint, tls)
+    other = replace(tls, server_name="other.test")
+    with pytest.raises(Unavailable, match=r"not valid for name .other\.test"):
+        await RemoteStore.connect(
+            RemoteOptions(
+                endpoints=(etcd.endpoint,), tls=other, patient=False, connect_timeout_s=10
+            )
+        )
 
 
 async def test_a_ca_with_the_same_name_and_another_key_is_not_trusted(

@@ -185,9 +185,9 @@ async def test_an_unusable_certificate_opens_no_port(ca: TestCa, other: TestCa) 
 
 
 async def test_the_error_for_an_unsupported_curve_names_it(ca: TestCa, tmp_path: Path) -> None:
-    pair = self_signed(tmp_path, ec.generate_private_key(ec.SECP521R1()))
+    pair = self_signed(tmp_path, ec.generate_private_key(ec.SECP256K1()))
     with pytest.raises(
-        Invalid, match=r"the key in .*self\.key is on the curve P-521; supported are"
+        Invalid, match=r"the key in .*self\.key is on the curve secp256k1; supported are"
     ):
         async with serving(ca, pair):
             pass

@@ -19,6 +19,7 @@ P256 = "ecparam -genkey -name prime256v1"
 KEYS = [
     P256,
     "ecparam -genkey -name secp384r1",
+    "ecparam -genkey -name secp521r1",
     "genrsa -traditional",
     "genpkey -algorithm ed25519",
 ]
@@ -36,6 +37,7 @@ def issue(  # noqa: PLR0913 - options of openssl
     usage: str = "",
     *,
     extension: str = "",
+    digest: str = "",
 ) -> Pair:
     """Issue a certificate with the CA flag, or with `usage="plain"` one without extensions.
 
@@ -43,7 +45,7 @@ def issue(  # noqa: PLR0913 - options of openssl
     """
     openssl(directory, f"{key} -out {name}.key")
     request = f"req -new -key {name}.key -subj /CN={name}"
-    signer = f"-CA {ca.cert_file} -CAkey {ca.key_file}" if ca else ""
+    signer = f"-CA {ca.cert_file} -CAkey {ca.key_file} {digest}" if ca else ""
     if usage == "plain":
         openssl(directory, f"{request} -out {name}.csr")
         openssl(directory, f"x509 -req -in {name}.csr {signer} -out {name}.crt")
@@ -66,6 +68,19 @@ async def test_usual_keys_work_on_both_sides(tmp_path: Path, key: str) -> None:
         shown = ("--insecure", "--fail", "--cert", pair.cert_file, "--key", pair.key_file)
         assert await api.curl(*shown) == 0
         assert await api.curl(*shown, "--tls-max", "1.2") == 0
+
+
+@pytest.mark.parametrize("curve", ["prime256v1", "secp384r1", "secp521r1"])
+async def test_a_ca_may_sign_with_any_digest(tmp_path: Path, curve: str) -> None:
+    """A certificate with an ECDSA signature over SHA-512 was rejected."""
+    ca = issue(tmp_path, "root", None, f"ecparam -genkey -name {curve}")
+    async with served(tmp_path, client_auth="require") as api:
+        api.ca.ca_file.write_bytes(ca.cert_file.read_bytes())
+        api.certificate.reload(NOW)
+        for digest in ("-sha256", "-sha384", "-sha512"):
+            pair = issue(tmp_path, "client", ca, digest=digest)
+            shown = ("--cert", pair.cert_file, "--key", pair.key_file)
+            assert await api.curl("--insecure", "--fail", *shown) == 0, digest
 
 
 async def test_unusual_client_certificates_are_still_verified(tmp_path: Path) -> None:
@@ -124,7 +139,7 @@ def test_an_unsupported_key_is_rejected_and_the_old_one_stays(tmp_path: Path) ->
     pair = TestCa(tmp_path).issue("server")
     certificate = ServerCertificate(listener_tls(pair), NOW)
     certificate.http_tls()
-    replace_pair(pair, issue(tmp_path, "large", None, "ecparam -genkey -name secp521r1"))
+    replace_pair(pair, issue(tmp_path, "rare", None, "ecparam -genkey -name secp256k1"))
     with pytest.raises(Invalid, match=r"security\.key_file: .* supported are keys on the curves"):
         certificate.reload(NOW)
     assert certificate.material.leaf.subject == "CN=server"

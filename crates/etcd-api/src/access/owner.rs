@@ -6,9 +6,9 @@
 use std::fmt::{self, Write};
 use std::net::SocketAddr;
 
+use aws_lc_rs::hmac;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Response, Uri};
-use ring::hmac;
 
 use crate::grpc::ReplyBody;
 

@@ -2,9 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use ring::hmac;
-use ring::rand::SystemRandom;
-use ring::signature::{
+use aws_lc_rs::hmac;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{
     self as algorithm, EcdsaKeyPair, EcdsaSigningAlgorithm, Ed25519KeyPair, KeyPair as _,
     RsaEncoding, RsaKeyPair, UnparsedPublicKey, VerificationAlgorithm,
 };
@@ -75,6 +75,13 @@ impl SignMethod {
                     &algorithm::ECDSA_P384_SHA384_FIXED,
                 ),
             ),
+            "ES512" => (
+                "ES512",
+                Family::Ecdsa(
+                    &algorithm::ECDSA_P521_SHA512_FIXED_SIGNING,
+                    &algorithm::ECDSA_P521_SHA512_FIXED,
+                ),
+            ),
             "EdDSA" => ("EdDSA", Family::Ed25519),
             _ => return None,
         };
@@ -117,7 +124,7 @@ impl Keys {
             let public = UnparsedPublicKey::new(method.verification(), public);
             return Ok(Self::Pair { private: None, public });
         };
-        let expected = "private key for this algorithm in the format PKCS #8";
+        let expected = "private key for this algorithm";
         let private = Private::read(method, &pem)
             .ok_or_else(|| JwtError::Unsuitable { path: path.clone(), expected })?;
         let own = private.public_key();
@@ -135,7 +142,7 @@ impl Keys {
             Self::Shared(key) => Some(hmac::sign(key, message).as_ref().to_vec()),
             Self::Pair { private, .. } => match private.as_ref()? {
                 Private::Rsa(key, encoding) => {
-                    let mut signature = vec![0; key.public().modulus_len()];
+                    let mut signature = vec![0; key.public_modulus_len()];
                     key.sign(*encoding, &random, message, &mut signature).ok()?;
                     Some(signature)
                 }
@@ -163,10 +170,8 @@ impl Private {
             (Family::Rsa(encoding, _), PrivateKeyDer::Pkcs1(der)) => {
                 Self::Rsa(RsaKeyPair::from_der(der.secret_pkcs1_der()).ok()?.into(), *encoding)
             }
-            (Family::Ecdsa(signing, _), PrivateKeyDer::Pkcs8(der)) => {
-                let random = SystemRandom::new();
-                let der = der.secret_pkcs8_der();
-                Self::Ecdsa(EcdsaKeyPair::from_pkcs8(signing, der, &random).ok()?)
+            (Family::Ecdsa(signing, _), _) => {
+                Self::Ecdsa(EcdsaKeyPair::from_private_key_der(signing, key.secret_der()).ok()?)
             }
             (Family::Ed25519, PrivateKeyDer::Pkcs8(der)) => {
                 let der = der.secret_pkcs8_der();

@@ -8,11 +8,11 @@
 use std::collections::HashMap;
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use decube_engine::{Auth, AuthCaller, Clock, SystemClock, User};
 use parking_lot::Mutex;
-use ring::hmac;
 
 /// Remembered tokens that are removed only when this number is reached.
 const USED_MIN: usize = 1_024;

@@ -212,7 +212,7 @@ async fn a_listed_certificate_is_trusted_whatever_its_issuer() {
 
 /// A client with the certificate of `shown` and the key of `own`.
 fn thief(shown: &TestCa, own: &TestCa, trusted: &TestCa) -> ClientConfig {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let read = |path| CertificateDer::from_pem_file(path).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(own_certificate(own).key_file).expect("a key");
     let key = provider.key_provider.load_private_key(key).expect("a key of a known kind");

@@ -1,0 +1,38 @@
+//! Checks that a server's certificate is for the name or address that was dialled.
+
+use rustls::client::verify_server_name;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::server::ParsedCertificate;
+use rustls::{Error, RootCertStore};
+use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::der::Decode;
+use x509_cert::der::oid::AssociatedOid;
+use x509_cert::ext::pkix::{NameConstraints, SubjectAltName};
+
+use crate::client_name::ClientName;
+
+/// Like OpenSSL, uses the common name of a certificate without subject alternative names.
+///
+/// webpki does not apply name constraints to a common name, so it does not count if a CA has any.
+pub(crate) fn verify_name(
+    certificate: &CertificateDer<'_>,
+    name: &ServerName<'_>,
+    roots: &RootCertStore,
+    intermediates: &[CertificateDer<'_>],
+) -> Result<(), Error> {
+    let uses_common_name = lacks::<SubjectAltName>(certificate)
+        && intermediates.iter().all(lacks::<NameConstraints>)
+        && roots.roots.iter().all(|root| root.name_constraints.is_none());
+    let is_named = |subject: ClientName| subject.user.eq_ignore_ascii_case(&name.to_str());
+    if uses_common_name && ClientName::read(certificate).is_some_and(is_named) {
+        return Ok(());
+    }
+    verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
+}
+
+fn lacks<Extension: AssociatedOid>(certificate: &CertificateDer<'_>) -> bool {
+    CertificateInner::<Raw>::from_der(certificate).is_ok_and(|certificate| {
+        let mut extensions = certificate.tbs_certificate().extensions().into_iter().flatten();
+        extensions.all(|extension| extension.extn_id != Extension::OID)
+    })
+}
