@@ -1,13 +1,9 @@
-"""Random tests have more examples in `make test-slow`."""
+"""Marks the random tests, which have more examples in `make test-slow`."""
 
 from __future__ import annotations
 
 import pytest
-from hypothesis import is_hypothesis_test, settings
-from tests.support.effort import tries
-
-settings.register_profile("effort", max_examples=tries(quick=40, slow=2_000), deadline=None)
-settings.load_profile("effort")
+from hypothesis import is_hypothesis_test
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

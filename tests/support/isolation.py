@@ -1,4 +1,4 @@
-"""The pytest plugin that keeps a test from failing because of an earlier one in its process.
+"""The pytest plugin that keeps a test from failing by chance, or because of an earlier test.
 
 The order of tests in a process differs from run to run, so such failures cannot be reproduced.
 """
@@ -13,9 +13,21 @@ from typing import TYPE_CHECKING
 
 import pytest
 import structlog
+from hypothesis import HealthCheck, settings
+from tests.support.effort import EFFORT, tries
 
 if TYPE_CHECKING:
     from collections.abc import Generator
+
+# Only `make test-slow` tries other examples in each run.
+settings.register_profile(
+    "effort",
+    max_examples=tries(quick=40, slow=2_000),
+    derandomize=EFFORT == 1,
+    deadline=None,
+    suppress_health_check=[HealthCheck.too_slow],
+)
+settings.load_profile("effort")
 
 
 class EarlierLeakWarning(UserWarning):

@@ -10,6 +10,7 @@ import dns.flags
 import dns.message
 import dns.rcode
 import dns.rrset
+from tools.ports import free_port
 
 from decube.parts.orchestrator.dns.resolv_conf import NameServer
 
@@ -96,7 +97,7 @@ def _parts(text: str) -> tuple[int, str, str, str]:
 async def upstream_dns() -> AsyncIterator[UpstreamDns]:
     """Run a server by UDP and TCP."""
     upstream = UpstreamDns()
-    streams = await asyncio.start_server(upstream.serve, "127.0.0.1", 0)
+    streams = await asyncio.start_server(upstream.serve, "127.0.0.1", free_port())
     upstream.address = NameServer("127.0.0.1", streams.sockets[0].getsockname()[1])
     transport, _ = await asyncio.get_running_loop().create_datagram_endpoint(
         lambda: upstream, local_addr=upstream.address
