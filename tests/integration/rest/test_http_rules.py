@@ -49,7 +49,7 @@ async def test_a_target_may_have_characters_that_curl_does_not_encode(api: RestA
     body = b'{"value": "<>' + b"x" * 20_000 + b'"}'
     head = HOST + b"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n" % len(body)
     async with connected(api) as client:
-        await client.send(b'PUT /api/v1/keys/<"a`> HTTP/1.1\r\n' + head + body)
+        await client.send(b'PUT /api/v1/key?key=<"a`> HTTP/1.1\r\n' + head + body)
         assert (await client.response())[0] < 300
         await client.send(b'GET /api/v1/keys?prefix=<" HTTP/1.1\r\n' + HOST + b"\r\n")
         status, _, listed = await client.response()
