@@ -97,6 +97,8 @@ class ListIterator:
             self.revision = self._continue_from.resource_version
             last = self._continue_from.last_key.encode(errors="surrogateescape")
             self._keys = KeyRange(last + b"\0", self._keys.end)
+        elif key := _key_of_selected_name(kind, query):
+            self._keys = KeyRange(key, key + b"\0")
 
     async def next_chunk(self) -> list[KeyValue]:
         """Return the next stored objects of the list, about `CHUNK_BYTES`. Raises `StatusError`."""
@@ -114,9 +116,10 @@ class ListIterator:
         selection, limit = self._query.selection, self._query.limit
         rows = []
         for index, row in enumerate(result.kvs):
-            if not self._check_readable_and_record_error(row):
+            view = self._cached_view(row)
+            if view is None and not self._check_readable_and_record_error(row):
                 continue
-            if selection.matches_everything or selection.matches(row, decode_indexed_fields(row)):
+            if selection.matches_everything or self._matches(row, view):
                 rows.append(row)
                 self._selected += 1
             if limit and self._selected >= limit:
@@ -140,10 +143,17 @@ class ListIterator:
         following = {key: reason for key, reason in cached.items() if start <= key < end}
         return self.unreadable | following
 
-    def _check_readable_and_record_error(self, row: KeyValue) -> bool:
+    def _cached_view(self, row: KeyValue) -> IndexedFields | None:
         entry = None if self._cache is None else self._cache.get(row.key)
-        if entry is not None and entry.row.mod_revision == row.mod_revision:
-            return True
+        return entry.view if entry and entry.row.mod_revision == row.mod_revision else None
+
+    def _matches(self, row: KeyValue, view: IndexedFields | None) -> bool:
+        # A conversion webhook can have changed the labels of a custom resource.
+        if view is None or self._kind.custom is not None:
+            view = decode_indexed_fields(row)
+        return self._query.selection.matches(row, view)
+
+    def _check_readable_and_record_error(self, row: KeyValue) -> bool:
         reason = unreadable_reason(row)
         name = self._query.selection.exact_match_value_of_field("metadata.name")
         if reason and name in ("", self._kind.parse_key(row.key)[1]):
@@ -186,6 +196,13 @@ async def read_list_page(store: Store, kind: ResourceKind, query: ListParameters
     while not listing.is_complete:
         rows += await listing.next_chunk()
     return ListResult(rows, listing.revision, listing.unreadable)
+
+
+def _key_of_selected_name(kind: ResourceKind, query: ListParameters) -> bytes:
+    """Return the only key that a list can match, as for `kubectl wait`, or b""."""
+    name = query.selection.exact_match_value_of_field("metadata.name")
+    is_one_object = name and (query.namespace or not kind.is_namespaced)
+    return kind.key(query.namespace, name) if is_one_object else b""
 
 
 def _parse_continue_token(token: str, digest: str) -> ListCursor:

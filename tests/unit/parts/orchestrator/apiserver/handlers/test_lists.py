@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
+from prometheus_client import CollectorRegistry
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import embedded
 
@@ -13,9 +14,11 @@ from decube.parts.orchestrator.registry.storage.listing import (
     CHUNK_BYTES,
     ListIterator,
     ListParameters,
+    read_list_page,
 )
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.selection import parse_selection_predicate
+from decube.store.metered import MeteredStore
 from decube.store.types import Put, Revision, Txn
 
 if TYPE_CHECKING:
@@ -60,6 +63,18 @@ async def test_a_long_list_is_in_memory_only_in_pieces(api: OwnApi, store: Store
     # The first rows are read without knowing their sizes.
     assert all(sum(len(row.value) for row in rows) < 2 * CHUNK_BYTES for rows in pieces[1:])
     assert len(pieces) > 1
+
+
+async def test_a_list_of_one_name_reads_only_that_object(api: OwnApi, store: Store) -> None:
+    """`kubectl wait` read all objects of the kind, such as 30 MB of CRDs."""
+    assert api is not None
+    metrics = CollectorRegistry()
+    selection = parse_selection_predicate(MAP, "", f"metadata.name={NAMES[20]}")
+    query = ListParameters(namespace="default", selection=selection)
+    page = await read_list_page(MeteredStore(store, metrics), MAP, query)
+    assert [row.key for row in page.rows] == [MAP.key("default", NAMES[20])]
+    reads = {"operation": "range", "result": "ok"}
+    assert metrics.get_sample_value("decube_storage_operations_total", reads) == 1
 
 
 async def test_large_objects_after_small_ones_are_read_in_pieces(store: Store) -> None:
