@@ -67,6 +67,8 @@ class Cache(Generic[V]):
         self.keys = keys
         self.changes = 0
         """A counter that increases with every change of the entries, to invalidate derived data."""
+        self.loads = 0
+        """How often the entries were read from the store. The history has only later changes."""
         self.row_count = 0
         """The number of stored rows, including unreadable ones."""
         self.unreadable: dict[bytes, str] = {}
@@ -185,6 +187,7 @@ class Cache(Generic[V]):
         self._entries, self.unreadable = entries, unreadable
         self.row_count = row_count
         self.changes += 1
+        self.loads += 1
         self._history.restart(revision)
 
     async def _watch_store(self, backoff: Backoff) -> None:

@@ -186,11 +186,13 @@ class APIServiceRegistrationController(CustomQueueController[str]):
     async def reconcile(self, key: str, context: ControllerContext) -> None:
         for kind in (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES):
             await context.watch_cache_of_kind(kind).wait_until_loaded()
-        custom_kinds, snapshot = (
-            context.caches.catalogue.custom_kinds(),
-            context.new_cache_snapshot(),
-        )
-        served = {f"{kind.version}.{kind.group}": kind for kind in custom_kinds}
+        snapshot = context.new_cache_snapshot()
+        served = {
+            f"{version}.{name}": kinds[-1]
+            for name, group in context.caches.catalogue.groups().items()
+            for version, kinds in group.by_version.items()
+            if kinds[-1].custom is not None
+        }
         existing = {cached.name: cached for cached in snapshot.list_undecoded_objects(API_SERVICES)}
         steps: list[Step] = [
             CreateStep(

@@ -93,11 +93,11 @@ def _other_crd_statuses_in_group(
 
     They are selected by name, because the schemas of all CRDs can have tens of megabytes.
     """
-    group = name.partition(".")[2]
+    suffix = f".{name.partition('.')[2]}"
     return {
         cached.key: cached.decode_selected_fields(_decode_status)["status"]
-        for cached in snapshot.list_undecoded_objects(CUSTOM_RESOURCE_DEFINITIONS)
-        if (other := cached.name) != name and other.partition(".")[2] == group
+        for cached in snapshot.list_by_name_suffix(CUSTOM_RESOURCE_DEFINITIONS, suffix)
+        if cached.name != name and "." not in cached.name.removesuffix(suffix)
     }
 
 

@@ -9,6 +9,9 @@ from __future__ import annotations
 import base64
 import hashlib
 from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakKeyDictionary
+
+import msgspec
 
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
 from decube.parts.orchestrator.registry.custom.definitions import version_sort_key
@@ -24,7 +27,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.aggregation.aggregator import Aggregator
     from decube.parts.orchestrator.aggregation.extension_server import ApiResource, ExtensionServer
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
+    from decube.parts.orchestrator.registry.cache.catalogue import ApiGroup, KindCatalogue
 
 _SEGMENTS_MAX: Final = 2
 """The path segments after `/apis`: a group and a version."""
@@ -40,6 +43,7 @@ class DiscoveryHandler:
     def __init__(self, catalogue: KindCatalogue, aggregator: Aggregator) -> None:
         self._catalogue = catalogue
         self._aggregator = aggregator
+        self._encoded_groups: WeakKeyDictionary[ApiGroup, msgspec.Raw] = WeakKeyDictionary()
 
     def handle(self, path: str, accept: str) -> Response | None:
         """Return the discovery document at a path, or None if there is none."""
@@ -73,12 +77,13 @@ class DiscoveryHandler:
 
     def _versions_by_api_group(self) -> dict[str, list[str]]:
         """Return the versions of each group, both in the order of their priorities."""
-        servers = self._aggregator.servers.values()
+        servers, groups = self._aggregator.servers.values(), self._catalogue.groups()
         if not servers:
-            return self._catalogue.versions_by_api_group()
+            return {name: list(group.by_version) for name, group in groups.items()}
         priorities = {
-            (kind.group, kind.version): CUSTOM_PRIORITY if kind.custom else BUILT_IN_PRIORITY
-            for kind in self._catalogue
+            (name, version): CUSTOM_PRIORITY if kinds[-1].custom else BUILT_IN_PRIORITY
+            for name, group in groups.items()
+            for version, kinds in group.by_version.items()
         }
         priorities |= {(server.group, server.version): server.priority for server in servers}
         by_group: dict[str, list[str]] = {}
@@ -101,7 +106,15 @@ class DiscoveryHandler:
         )
 
     def _served_kinds(self, group: str, version: str) -> list[ResourceKind]:
-        return [kind for kind in self._catalogue if (kind.group, kind.version) == (group, version)]
+        found = self._catalogue.groups().get(group)
+        return [] if found is None else found.by_version.get(version, [])
+
+    def _encode_api_group_discovery(self, name: str, versions: list[str]) -> msgspec.Raw:
+        item = {
+            "metadata": {"name": name} if name else {},
+            "versions": [self._build_api_version_discovery(name, version) for version in versions],
+        }
+        return msgspec.Raw(msgspec.json.encode(item))
 
     def _build_api_version_discovery(self, group: str, version: str) -> dict[str, Any]:
         """Return the `APIVersionDiscovery` of a local or an aggregated group version."""
@@ -129,16 +142,17 @@ class DiscoveryHandler:
         )
 
     def _aggregated_discovery_response(self, *, is_core: bool) -> Response:
-        items = [
-            {
-                "metadata": {"name": group} if group else {},
-                "versions": [
-                    self._build_api_version_discovery(group, version) for version in versions
-                ],
-            }
-            for group, versions in self._versions_by_api_group().items()
-            if bool(group) is not is_core
-        ]
+        items, groups = [], self._catalogue.groups()
+        extended = {server.group for server in self._aggregator.servers.values()}
+        for name, versions in self._versions_by_api_group().items():
+            if bool(name) is is_core:
+                continue
+            if name in extended:
+                items.append(self._encode_api_group_discovery(name, versions))
+                continue
+            if (group := groups[name]) not in self._encoded_groups:
+                self._encoded_groups[group] = self._encode_api_group_discovery(name, versions)
+            items.append(self._encoded_groups[group])
         response = json_response(
             {
                 "kind": "APIGroupDiscoveryList",

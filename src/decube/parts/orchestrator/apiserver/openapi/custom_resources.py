@@ -10,6 +10,7 @@ import hashlib
 from functools import cache
 from importlib.resources import files
 from typing import TYPE_CHECKING, Any, Final
+from weakref import WeakKeyDictionary
 
 import msgspec
 
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
+    from decube.parts.orchestrator.registry.cache.catalogue import ApiGroup, KindCatalogue
 
 _META_V1: Final = "io.k8s.apimachinery.pkg.apis.meta.v1."
 _META_SOURCE_FILE: Final = "apis_scheduling.k8s.io_v1.json.gz"
@@ -53,12 +54,22 @@ _TYPE_META: Final = {
         "object.",
     },
 }
+_hashes_by_group: WeakKeyDictionary[ApiGroup, dict[str, str]] = WeakKeyDictionary()
 
 
 def crd_openapi_hashes(catalogue: KindCatalogue) -> dict[str, str]:
     """Return the hash of each CRD OpenAPI document, by path such as `apis/example.com/v1`."""
+    hashes: dict[str, str] = {}
+    for group in catalogue.groups().values():
+        if group not in _hashes_by_group:
+            _hashes_by_group[group] = _hashes_of_group(group)
+        hashes |= _hashes_by_group[group]
+    return hashes
+
+
+def _hashes_of_group(group: ApiGroup) -> dict[str, str]:
     digests: dict[str, Any] = {}
-    for kind in catalogue:
+    for kind in group.custom_kinds:
         if kind.custom is not None:
             digest = digests.setdefault(f"apis/{kind.api_version}", hashlib.sha256())
             digest.update(f"{kind.kind} {kind.custom.schema_digest}".encode())
@@ -74,7 +85,8 @@ def custom_resource_schemas(kind: ResourceKind) -> dict[str, Any]:
 
 def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any]:
     """Return the OpenAPI v3 document of one group version, such as `apis/example.com/v1`."""
-    kinds = [kind for kind in catalogue if f"apis/{kind.api_version}" == path and kind.custom]
+    _, group, version = path.split("/")
+    kinds = [kind for kind in catalogue.groups()[group].by_version[version] if kind.custom]
     schemas = {**_meta_v1_schemas()}
     paths: dict[str, Any] = {}
     for kind in kinds:

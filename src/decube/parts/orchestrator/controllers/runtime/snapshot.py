@@ -208,6 +208,13 @@ class CacheSnapshot:
         """Return the objects of a kind, optionally of one namespace, without decoding them."""
         return (CachedObject(kind, entry) for entry in self._list_cache_entries(kind, namespace))
 
+    def list_by_name_suffix(
+        self, kind: ResourceKind[AnyObjectT], suffix: str
+    ) -> list[CachedObject[AnyObjectT]]:
+        """Return the objects whose names end with a suffix, without decoding them."""
+        end, entries = suffix.encode(), self._indexer_of(kind).entries()
+        return [CachedObject(kind, entry) for entry in entries if entry.row.key.endswith(end)]
+
     def object_keys_matching_predicate(
         self,
         kind: ResourceKind,

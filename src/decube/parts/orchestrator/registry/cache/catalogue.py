@@ -2,64 +2,89 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import ResourceKind, built_in_kinds
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
+
+    KindsByGroup = Mapping[str, Sequence[ResourceKind]]
+
+_NO_CUSTOM_KINDS: Final[KindsByGroup] = {}
+
+
+class ApiGroup:
+    """The served kinds of an API group. A change replaces it, so derived data can be cached."""
+
+    def __init__(self, built_in: Sequence[ResourceKind], custom: Sequence[ResourceKind]) -> None:
+        kinds = (*built_in, *custom)
+        self.custom_kinds = custom
+        self.by_resource = {(kind.version, kind.resource): kind for kind in kinds}
+        self.by_kind = {kind.kind: kind for kind in reversed(kinds)}
+        self.by_version: dict[str, list[ResourceKind]] = {}
+        """The kinds of each version, the preferred version first."""
+        for kind in self.by_resource.values():
+            self.by_version.setdefault(kind.version, []).append(kind)
 
 
 class KindCatalogue:
     """Finds the served built-in and custom kinds by resource, kind or storage key prefix.
 
-    The lookup tables are rebuilt whenever the callback `custom_kinds`, which supplies the kinds of
-    established CRDs, returns a new sequence object.
+    The callback `custom_kinds_by_group` supplies the kinds of established CRDs. A group is indexed
+    again when its sequence is a new object, so the cost of a CRD does not depend on other groups.
     """
 
     def __init__(self, virtual_kinds: Sequence[ResourceKind] = ()) -> None:
         """`virtual_kinds` are served without being stored, such as `PodMetrics`."""
-        self._virtual_kinds = virtual_kinds
-        self.custom_kinds: Callable[[], Sequence[ResourceKind]] = tuple
-        self._indexed_custom_kinds: Sequence[ResourceKind] | None = None
-        self._by_resource: dict[tuple[str, str, str], ResourceKind] = {}
-        self._by_prefix: dict[str, ResourceKind] = {}
-        self._by_kind: dict[tuple[str, str], ResourceKind] = {}
+        self.custom_kinds_by_group: Callable[[], KindsByGroup] = lambda: _NO_CUSTOM_KINDS
+        self._indexed = _NO_CUSTOM_KINDS
+        self._built_in: dict[str, list[ResourceKind]] = {}
+        self._built_in_by_prefix: dict[str, ResourceKind] = {}
+        self._custom_by_prefix: dict[str, ResourceKind] = {}
+        for kind in (*built_in_kinds(), *virtual_kinds):
+            self._built_in.setdefault(kind.group, []).append(kind)
+            self._built_in_by_prefix.setdefault(kind.key_prefix, kind)
+        self._groups = {name: ApiGroup(kinds, ()) for name, kinds in self._built_in.items()}
 
     def __iter__(self) -> Iterator[ResourceKind]:
-        self._rebuild_stale_indexes()
-        return iter(self._by_resource.values())
+        return (kind for group in self.groups().values() for kind in group.by_resource.values())
+
+    def groups(self) -> Mapping[str, ApiGroup]:
+        """Return the served API groups: the built-in ones, then the others sorted by name."""
+        if (custom := self.custom_kinds_by_group()) is not self._indexed:
+            self._index_changed_groups(custom)
+        return self._groups
+
+    def custom_kinds(self) -> list[ResourceKind]:
+        """Return the kinds of established CRDs, the preferred version of each group first."""
+        return [kind for group in self.groups().values() for kind in group.custom_kinds]
 
     def find_by_resource(self, group: str, version: str, resource: str) -> ResourceKind | None:
         """Return the kind of a `GroupVersionResource`."""
-        self._rebuild_stale_indexes()
-        return self._by_resource.get((group, version, resource))
-
-    def find_by_storage_prefix(self, key_prefix: str) -> ResourceKind | None:
-        """Return the preferred version of the kind that is stored under a key prefix."""
-        self._rebuild_stale_indexes()
-        return self._by_prefix.get(key_prefix)
+        found = self.groups().get(group)
+        return None if found is None else found.by_resource.get((version, resource))
 
     def find_by_kind(self, group: str, kind: str) -> ResourceKind | None:
         """Return the preferred version of a `GroupKind`."""
-        self._rebuild_stale_indexes()
-        return self._by_kind.get((group, kind))
+        found = self.groups().get(group)
+        return None if found is None else found.by_kind.get(kind)
 
-    def versions_by_api_group(self) -> dict[str, list[str]]:
-        """Return the versions of each API group, the preferred one first."""
-        by_group: dict[str, list[str]] = {}
-        for kind in self:
-            versions = by_group.setdefault(kind.group, [])
-            if kind.version not in versions:
-                versions.append(kind.version)
-        return by_group
+    def find_by_storage_prefix(self, key_prefix: str) -> ResourceKind | None:
+        """Return the preferred version of the kind that is stored under a key prefix."""
+        self.groups()
+        return self._built_in_by_prefix.get(key_prefix) or self._custom_by_prefix.get(key_prefix)
 
-    def _rebuild_stale_indexes(self) -> None:
-        custom_kinds = self.custom_kinds()
-        if custom_kinds is self._indexed_custom_kinds:
-            return
-        kinds = (*built_in_kinds(), *self._virtual_kinds, *custom_kinds)
-        self._indexed_custom_kinds = custom_kinds
-        self._by_resource = {(kind.group, kind.version, kind.resource): kind for kind in kinds}
-        self._by_prefix = {kind.key_prefix: kind for kind in reversed(kinds)}
-        self._by_kind = {(kind.group, kind.kind): kind for kind in reversed(kinds)}
+    def _index_changed_groups(self, custom: KindsByGroup) -> None:
+        groups = {}
+        for name, kinds in self._indexed.items():
+            if custom.get(name) is not kinds:
+                for kind in kinds:
+                    self._custom_by_prefix.pop(kind.key_prefix, None)
+        for name in (*self._built_in, *sorted(custom.keys() - self._built_in.keys())):
+            kinds, group = custom.get(name, ()), self._groups.get(name)
+            if group is None or group.custom_kinds is not kinds:
+                group = ApiGroup(self._built_in.get(name, ()), kinds)
+                self._custom_by_prefix |= {kind.key_prefix: kind for kind in reversed(kinds)}
+            groups[name] = group
+        self._indexed, self._groups = custom, groups

@@ -31,7 +31,7 @@ class WatchCacheManager:
         self._caches: dict[tuple[str, str, str, bool], WatchCache] = {}
         self._unstarted: asyncio.Queue[WatchCache] = asyncio.Queue()
         self.definitions = CustomKindProvider(self.for_kind(CUSTOM_RESOURCE_DEFINITIONS).cache)
-        self.catalogue.custom_kinds = self.definitions.served_kinds
+        self.catalogue.custom_kinds_by_group = self.definitions.served_kinds_by_group
 
     def for_kind(self, kind: ResourceKind) -> WatchCache:
         """Return the watch cache of a kind, starting it if necessary."""

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import structlog
 
+from decube.kit.errors import Compacted
 from decube.parts.orchestrator.model.custom_types import (
     ConversionWebhookConfig,
     CustomResourceVersion,
@@ -17,12 +18,13 @@ from decube.parts.orchestrator.model.custom_types import (
     ScaleSubresourcePaths,
 )
 from decube.parts.orchestrator.model.kinds import ResourceKind, Subresource
+from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from decube.objects.cache import Cache
-    from decube.store.types import KeyValue, Revision
+    from decube.store.types import KeyValue
 
 _VERBS: Final = (
     "delete", "deletecollection", "get", "list", "patch", "create", "update", "watch"
@@ -109,8 +111,9 @@ class CustomKindProvider:
     def __init__(self, cache: Cache[Any]) -> None:
         self.cache = cache
         self._changes = -1
-        self._kinds: Sequence[ResourceKind] = ()
-        self._parsed: dict[bytes, tuple[Revision, tuple[ResourceKind, ...]]] = {}
+        self._loads, self._revision = -1, Revision(0)
+        self._parsed: dict[bytes, tuple[KeyValue, tuple[ResourceKind, ...]]] = {}
+        self._kinds_by_group: Mapping[str, Sequence[ResourceKind]] = {}
 
     async def wait_for_revision(self, revision: Revision) -> None:
         """Wait up to a second for the cache of CRDs to reach a `resourceVersion`."""
@@ -120,25 +123,48 @@ class CustomKindProvider:
                 await self.cache.wait_until_loaded()
                 await self.cache.wait_until(revision)
 
-    def served_kinds(self) -> Sequence[ResourceKind]:
-        """Return the served custom kinds, the preferred version of each group first."""
+    def served_kinds_by_group(self) -> Mapping[str, Sequence[ResourceKind]]:
+        """Return the served custom kinds of each API group, the preferred version first.
+
+        The mapping, and the sequence of a group, are new objects only after a change.
+        """
         if self._changes != self.cache.changes:
+            self._parse_changed_crds()
             self._changes = self.cache.changes
-            previous, self._parsed = self._parsed, {}
-            for entry in self.cache.entries():
-                key, revision = entry.row.key, entry.row.mod_revision
-                parsed = previous.get(key)
-                if parsed is None or parsed[0] != revision:
-                    parsed = revision, tuple(_served_kinds_of_crd(entry.row))
-                self._parsed[key] = parsed
-            all_kinds = (kind for _, kinds in self._parsed.values() for kind in kinds)
-            self._kinds = tuple(
-                sorted(
-                    all_kinds,
-                    key=lambda kind: (kind.group, version_sort_key(kind.version), kind.resource),
-                )
-            )
-        return self._kinds
+            self._loads, self._revision = self.cache.loads, self.cache.revision
+        return self._kinds_by_group
+
+    def _parse_changed_crds(self) -> None:
+        outdated: set[ResourceKind] = set()
+        added: dict[str, list[ResourceKind]] = {}
+        for key in self._keys_that_may_have_changed():
+            entry, (row, kinds) = self.cache.get(key), self._parsed.get(key, (None, ()))
+            if entry is not None and entry.row == row:
+                continue
+            outdated.update(kinds)
+            self._parsed.pop(key, None)
+            if entry is not None:
+                _, kinds = self._parsed[key] = entry.row, tuple(_served_kinds_of_crd(entry.row))
+                for kind in kinds:
+                    added.setdefault(kind.group, []).append(kind)
+        by_group = dict(self._kinds_by_group)
+        for group in {kind.group for kind in outdated}.union(added):
+            kept = (kind for kind in by_group.pop(group, ()) if kind not in outdated)
+            if served := sorted((*kept, *added.get(group, ())), key=_preferred_version_first):
+                by_group[group] = served
+        self._kinds_by_group = by_group
+
+    def _keys_that_may_have_changed(self) -> set[bytes]:
+        if self._loads == self.cache.loads:
+            with suppress(Compacted):
+                events = self.cache.changes_between(self._revision, self.cache.revision)
+                changed = (event.after or event.before for event in events)
+                return {entry.row.key for entry in changed if entry is not None}
+        return {*self._parsed, *(entry.row.key for entry in self.cache.entries())}
+
+
+def _preferred_version_first(kind: ResourceKind) -> tuple[Any, ...]:
+    return version_sort_key(kind.version), kind.resource
 
 
 def version_sort_key(version: str) -> tuple[Any, ...]:

@@ -79,7 +79,7 @@ async def test_a_change_during_a_conversion_is_in_the_next_list(tmp_path: Path) 
             await caches.definitions.wait_for_revision(
                 Revision(await registry.current_store_revision())
             )
-            v2, v1 = caches.definitions.served_kinds()
+            v2, v1 = caches.catalogue.custom_kinds()
             await create_box("a")
 
             assert [name_of(box) for box in await listers.list_objects(v2)] == ["a"]
