@@ -11,9 +11,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-import numpy as np
-
-from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, NodeValues
+from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
 from decube.parts.orchestrator.scheduler.cache.pod_counts import MatchingPodCounter
 
 if TYPE_CHECKING:
@@ -123,7 +121,8 @@ class SchedulerCache:
         for name, amount in info.requests.items():
             column = nodes.get_or_add_resource_index(name)  # This can replace `nodes.requested`.
             nodes.requested[row, column] += delta * amount
-        nodes.non_zero_requested[row] += [delta * amount for amount in info.non_zero_requests]
+        for column, amount in enumerate(info.non_zero_requests):
+            nodes.non_zero_requested[row, column] += delta * amount
         self.pod_counts.count_added_or_removed_pod(info, row, delta)
         for claim in info.claims:
             users = self.claim_users.setdefault((info.namespace, claim), Counter())
@@ -162,6 +161,6 @@ class NodeChangeLog:
             self.start += _DIRTY_ROWS_MAX // 2
         self._rows.append(row)
 
-    def node_indexes_changed_since(self, position: int) -> NodeValues:
+    def node_indexes_changed_since(self, position: int) -> list[int]:
         """Return the indexes of the nodes whose pods changed since a position in the log."""
-        return np.array(self._rows[position - self.start :])
+        return self._rows[position - self.start :]

@@ -34,6 +34,8 @@ NodeMask = NDArray[np.bool_]
 """A boolean for each row of the node table."""
 NodeValues = NDArray[np.int64]
 """An integer for each row of the node table."""
+CPU_COLUMN: Final = 0
+MEMORY_COLUMN: Final = 1
 _INITIAL_ROWS: Final = 64
 _NO_NODE: Final = Node()
 
@@ -46,7 +48,7 @@ class NodeTable:
         self.nodes = [_NO_NODE] * _INITIAL_ROWS
         self.names = [""] * _INITIAL_ROWS
         self._free_rows = list(reversed(range(_INITIAL_ROWS)))
-        self.columns = {CPU: 0, MEMORY: 1, POD_COUNT: 2}
+        self.columns = {CPU: CPU_COLUMN, MEMORY: MEMORY_COLUMN, POD_COUNT: 2}
         self.exists: NodeMask = np.zeros(_INITIAL_ROWS, np.bool_)
         self.allocatable: NodeValues = np.zeros((_INITIAL_ROWS, len(self.columns)), np.int64)
         self.requested: NodeValues = np.zeros_like(self.allocatable)

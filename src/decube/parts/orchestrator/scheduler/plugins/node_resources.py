@@ -7,19 +7,27 @@ again, so the replicas of a large Deployment cost little.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from weakref import WeakKeyDictionary
 
 import numpy as np
 
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY, POD_COUNT
+from decube.parts.orchestrator.scheduler.cache.node_table import CPU_COLUMN, MEMORY_COLUMN
 from decube.parts.orchestrator.scheduler.plugins.interface import MAX_NODE_SCORE, FilterRejection
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeTable, NodeValues
+    from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
     from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
+
+_Amount: TypeAlias = Any
+"""A number for one node, or an array for many. The scores use only operators that both have."""
+_SINGLE_NODES_MAX: Final = 6
+"""Up to this number of changed nodes, plain numbers are faster than arrays."""
 
 
 @dataclass(slots=True)
@@ -63,24 +71,29 @@ class NodeResourcesPlugin:
             self._states[pod] = state
             self._recompute_resource_fit(pod, state, np.arange(nodes.node_array_length))
         elif state.log_position < log.end_position:
-            self._recompute_resource_fit(
-                pod, state, log.node_indexes_changed_since(state.log_position)
-            )
+            changed = log.node_indexes_changed_since(state.log_position)
+            for rows in changed if len(changed) <= _SINGLE_NODES_MAX else [np.array(changed)]:
+                self._recompute_resource_fit(pod, state, rows)
         state.log_position = log.end_position
         return state
 
     def _recompute_resource_fit(
-        self, pod: PodInfo, state: _CachedResourceFit, rows: NodeValues
+        self, pod: PodInfo, state: _CachedResourceFit, rows: int | NodeValues
     ) -> None:
         """Recompute whether a pod's requests fit on the given nodes, and these nodes' scores."""
         nodes = self._nodes
-        for index, name in enumerate(state.resources):
-            column, request = nodes.get_or_add_resource_index(name), pod.requests[name]
-            allocatable = nodes.allocatable[rows, column]
-            state.insufficient[index, rows] = request > allocatable - nodes.requested[rows, column]
-            state.exceeds_allocatable[index, rows] = request > allocatable
-        state.scores[rows] = _least_allocated_score(nodes, pod, rows) + _balanced_allocation_score(
-            nodes, pod, rows
+        columns = list(map(nodes.get_or_add_resource_index, state.resources))
+        allocatable, requested, non_zero_requested = (
+            table[rows].tolist() if isinstance(rows, int) else table[rows].T
+            for table in (nodes.allocatable, nodes.requested, nodes.non_zero_requested)
+        )
+        for index, column in enumerate(columns):
+            request = pod.requests[state.resources[index]]
+            state.insufficient[index, rows] = request > allocatable[column] - requested[column]
+            state.exceeds_allocatable[index, rows] = request > allocatable[column]
+        least_allocated = _least_allocated_score(pod, allocatable, non_zero_requested)
+        state.scores[rows] = least_allocated + _balanced_allocation_score(
+            pod, allocatable, requested
         )
 
 
@@ -89,40 +102,45 @@ def insufficient_resource_reason(resource: str) -> str:
     return "Too many pods" if resource == POD_COUNT else f"Insufficient {resource}"
 
 
-def _least_allocated_score(nodes: NodeTable, pod: PodInfo, rows: NodeValues) -> NodeValues:
+def _least_allocated_score(
+    pod: PodInfo, allocatable: Sequence[_Amount], non_zero_requested: Sequence[_Amount]
+) -> _Amount:
     """Return the mean percentage of CPU and memory that stays free, like `leastResourceScorer`."""
-    total, resource_count = np.zeros(len(rows), np.int64), np.zeros(len(rows), np.int64)
-    for index, name in enumerate((CPU, MEMORY)):
-        allocatable = nodes.allocatable[rows, nodes.columns[name]]
-        free = allocatable - nodes.non_zero_requested[rows, index] - pod.non_zero_requests[index]
-        total += np.maximum(free, 0) * MAX_NODE_SCORE // np.maximum(allocatable, 1)
-        resource_count += allocatable > 0
-    return total // np.maximum(resource_count, 1)
+    total = resource_count = 0
+    for column in (CPU_COLUMN, MEMORY_COLUMN):
+        capacity = allocatable[column]
+        free = capacity - non_zero_requested[column] - pod.non_zero_requests[column]
+        total += free * (free > 0) * MAX_NODE_SCORE // _as_divisor(capacity)
+        resource_count += 1 * (capacity > 0)
+    return total // _as_divisor(resource_count)
 
 
 def _balanced_allocation_score(
-    nodes: NodeTable, pod: PodInfo, rows: NodeValues
-) -> NodeValues | int:
+    pod: PodInfo, allocatable: Sequence[_Amount], requested: Sequence[_Amount]
+) -> _Amount:
     """Score nodes by how much the pod improves the balance of their CPU and memory use."""
-    requests = [pod.requests.get(name, 0) for name in (CPU, MEMORY)]
-    if not any(requests):
+    more_cpu, more_memory = pod.requests.get(CPU, 0), pod.requests.get(MEMORY, 0)
+    if not (more_cpu or more_memory):
         return 0
-    improvement = _cpu_memory_balance_score(nodes, rows, requests) - _cpu_memory_balance_score(
-        nodes, rows, [0, 0]
-    )
-    return MAX_NODE_SCORE // 2 + (MAX_NODE_SCORE // 2 + improvement) // 2
+    cpu, memory = requested[CPU_COLUMN], requested[MEMORY_COLUMN]
+    before = _cpu_memory_balance_score(allocatable, cpu, memory)
+    after = _cpu_memory_balance_score(allocatable, cpu + more_cpu, memory + more_memory)
+    return MAX_NODE_SCORE // 2 + (MAX_NODE_SCORE // 2 + after - before) // 2
 
 
 def _cpu_memory_balance_score(
-    nodes: NodeTable, rows: NodeValues, extra_requests: list[int]
-) -> NodeValues:
+    allocatable: Sequence[_Amount], cpu: _Amount, memory: _Amount
+) -> _Amount:
     """Return 100 if equal fractions of CPU and memory are requested, and less as they differ."""
-    columns = [nodes.columns[CPU], nodes.columns[MEMORY]]
-    cpu, memory = (nodes.allocatable[rows, column] for column in columns)
-    cpu_fraction, memory_fraction = (
-        np.minimum((nodes.requested[rows, column] + extra) / np.maximum(allocatable, 1), 1.0)
-        for column, extra, allocatable in zip(columns, extra_requests, (cpu, memory), strict=True)
-    )
-    deviation = np.where((cpu > 0) & (memory > 0), np.abs(cpu_fraction - memory_fraction) / 2, 0.0)
-    balance: NodeValues = ((1 - deviation) * MAX_NODE_SCORE).astype(np.int64)
-    return balance
+    all_cpu, all_memory = allocatable[CPU_COLUMN], allocatable[MEMORY_COLUMN]
+    deviation = abs(_used_fraction(cpu, all_cpu) - _used_fraction(memory, all_memory)) / 2
+    return (1 - deviation * (all_cpu > 0) * (all_memory > 0)) * MAX_NODE_SCORE // 1
+
+
+def _used_fraction(requested: _Amount, capacity: _Amount) -> _Amount:
+    excess = (requested - capacity) * (requested > capacity)
+    return (requested - excess) / _as_divisor(capacity)
+
+
+def _as_divisor(amount: _Amount) -> _Amount:
+    return amount + (amount == 0)
