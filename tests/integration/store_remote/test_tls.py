@@ -187,7 +187,7 @@ async def test_a_new_connection_uses_the_renewed_certificates(
 async def test_a_client_certificate_without_extensions_works(
     new_key: str, endpoint: str, ca: OpensslCa
 ) -> None:
-    """webpki cannot parse a certificate of version 1."""
+    """Webpki cannot parse a certificate of version 1."""
     certificate, key = ca.issue_plain("plain", *new_key.split())
     tls = TlsOptions(
         ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME

@@ -6,8 +6,8 @@ import gc
 from typing import Final
 
 LARGE_BYTES: Final = 128 << 10
-SERVER_GC_THRESHOLDS: Final = (5_000, 20, 20)
-"""A decoded object has hundreds of containers: the default of 700 would collect on each request."""
+SERVER_GC_THRESHOLDS: Final = (50_000, 10, 10)
+"""Requests in flight hold tens of thousands of containers, which are freed without a collection."""
 _M_MMAP_THRESHOLD: Final = -3
 _M_ARENA_MAX: Final = -8
 _keeps_startup_garbage = False

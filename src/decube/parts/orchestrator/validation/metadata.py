@@ -44,7 +44,10 @@ _NUMERIC_OPERATORS: Final = ("Gt", "Lt")
 
 def generate_name(prefix: str) -> str:
     """Return a `generateName` prefix with a random suffix, like `names.SimpleNameGenerator`."""
-    suffix = "".join(secrets.choice(SUFFIX_LETTERS) for _ in range(_SUFFIX_LENGTH))
+    number, suffix = secrets.randbits(64), ""  # one system call for all letters
+    for _ in range(_SUFFIX_LENGTH):
+        number, index = divmod(number, len(SUFFIX_LETTERS))
+        suffix += SUFFIX_LETTERS[index]
     return f"{prefix[:_PREFIX_LENGTH_MAX]}{suffix}"
 
 

@@ -85,7 +85,12 @@ def estimate_patch_cpu_cost(body: DecodedRequestBody) -> int:
 
 
 def _decode_protobuf(content: bytes) -> Any:  # noqa: ANN401 - any JSON
-    return decode_json(protobuf.object_to_json(content))[0]
+    converted = protobuf.object_to_json(content)
+    check_limits(converted)
+    try:
+        return msgspec.json.decode(converted)  # Protobuf has no duplicate fields to look for.
+    except (msgspec.DecodeError, UnicodeDecodeError):
+        return decode_json(converted)[0]
 
 
 async def _decode_json_or_yaml_body(content: bytes) -> DecodedRequestBody:

@@ -28,9 +28,9 @@ _FIELD_VALIDATIONS: Final[dict[str, FieldValidation]] = {
 
 def _default_field_manager(user_agent: str) -> str:
     """Return the field manager for a request without `fieldManager`: its user agent's prefix."""
-    name = "".join(
-        character for character in user_agent.partition("/")[0] if character.isprintable()
-    )
+    name = user_agent.partition("/")[0]
+    if not name.isprintable():
+        name = "".join(filter(str.isprintable, name))
     return name.encode()[:_FIELD_MANAGER_BYTES_MAX].decode(errors="ignore")
 
 

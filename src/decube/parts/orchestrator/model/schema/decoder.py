@@ -25,6 +25,8 @@ if TYPE_CHECKING:
 
 _UNKNOWN_MAX: Final = 100
 _SCHEMA: Final = "apiextensions/v1.JSONSchemaProps"
+_UNCHANGED_TYPES: Final[dict[str, type]] = {"string": str, "bool": bool}
+"""Most fields have these types, whose values are already in their canonical form."""
 
 
 class UnknownFieldCollector(list[list[str]]):
@@ -79,7 +81,7 @@ class _StructNormalizer:
 
     def __init__(self, name: str) -> None:
         self._name = name
-        self._normalizers: dict[str, tuple[Normalizer, bool]] = {}
+        self._normalizers: dict[str, tuple[Normalizer, bool, type | None]] = {}
         # The fields without `omitempty`, each with the factory of its zero value.
         self._zero_values: dict[str, Callable[[UnknownFieldCollector], Any]] = {}
 
@@ -89,7 +91,11 @@ class _StructNormalizer:
             # Storage does not distinguish empty lists and maps from none.
             is_collection = field.type.startswith(("[]", "map ", "message "))
             keeps_empty = field.is_pointer or not (field.has_omitempty or is_collection)
-            normalizers[name] = (normalizer_for_type(field.type), keeps_empty)
+            normalizers[name] = (
+                normalizer_for_type(field.type),
+                keeps_empty,
+                _UNCHANGED_TYPES.get(field.type),
+            )
             if not field.has_omitempty:
                 always[name] = _zero_value_factory(field.type, is_pointer=field.is_pointer)
         # Assigned last, so that another thread never sees them half filled.
@@ -105,8 +111,12 @@ class _StructNormalizer:
         for name, item in value.items():
             if name not in normalizers:
                 unknown.append([name])
-            elif item is not None:
-                normalizer, keeps_empty = normalizers[name]
+                continue
+            normalizer, keeps_empty, unchanged_type = normalizers[name]
+            if item is None:
+                continue
+            normalized = item
+            if type(item) is not unchanged_type:
                 unknown_count = len(unknown)
                 try:
                     normalized = normalizer(item, unknown)
@@ -116,8 +126,8 @@ class _StructNormalizer:
                     raise
                 if len(unknown) > unknown_count:
                     unknown.prefix_paths_with_parent(unknown_count, name)
-                if normalized or keeps_empty:
-                    result[name] = normalized
+            if normalized or keeps_empty:
+                result[name] = normalized
         self._add_missing_fields(result, unknown)
         return result
 

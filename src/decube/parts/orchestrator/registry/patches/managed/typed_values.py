@@ -110,11 +110,12 @@ def _diff_values(
     old: JsonValue, new: JsonValue, shape: MergeSchema, diff: FieldDiff, step: str
 ) -> None:
     """Add the fields that differ in two values to `diff`. `null` counts as an empty map or list."""
-    types = {type(value) for value in (old, new) if value is not None}
-    if shape.is_atomic or types not in ({dict}, {list}) or not (old or new):
+    value_type = type(old if new is None else new)
+    is_same_type = old is None or type(old) is value_type
+    if shape.is_atomic or value_type not in (dict, list) or not is_same_type or not (old or new):
         diff.modified[step] = MEMBER
         return
-    if types == {dict}:
+    if value_type is dict:
         child_diff = diff_fields(old or {}, new or {}, shape)
     elif shape.keys is None:
         diff.modified[step] = MEMBER
