@@ -84,7 +84,7 @@ class NodeResourcesPlugin:
         nodes = self._nodes
         columns = list(map(nodes.get_or_add_resource_index, state.resources))
         allocatable, requested, non_zero_requested = (
-            table[rows].tolist() if isinstance(rows, int) else table[rows].T
+            table[rows].tolist() if isinstance(rows, int) else list(table[rows].T)
             for table in (nodes.allocatable, nodes.requested, nodes.non_zero_requested)
         )
         for index, column in enumerate(columns):
