@@ -11,7 +11,7 @@ use x509_cert::ext::pkix::{NameConstraints, SubjectAltName};
 
 use crate::client_name::ClientName;
 
-/// Like OpenSSL, uses the common name of a certificate without subject alternative names.
+/// For a DNS name, uses the common name of a certificate without subject alternative names.
 ///
 /// webpki does not apply name constraints to a common name, so it does not count if a CA has any.
 pub(crate) fn verify_name(
@@ -23,11 +23,21 @@ pub(crate) fn verify_name(
     let uses_common_name = lacks::<SubjectAltName>(certificate)
         && intermediates.iter().all(lacks::<NameConstraints>)
         && roots.roots.iter().all(|root| root.name_constraints.is_none());
-    let is_named = |subject: ClientName| subject.user.eq_ignore_ascii_case(&name.to_str());
-    if uses_common_name && ClientName::read(certificate).is_some_and(is_named) {
+    if let ServerName::DnsName(name) = name
+        && uses_common_name
+        && ClientName::read(certificate).is_some_and(|subject| covers(&subject.user, name.as_ref()))
+    {
         return Ok(());
     }
     verify_server_name(&ParsedCertificate::try_from(certificate)?, name)
+}
+
+/// A wildcard stands for the first label.
+fn covers(common_name: &str, name: &str) -> bool {
+    match (common_name.strip_prefix("*."), name.split_once('.')) {
+        (Some(domain), Some((_, parent))) => domain.eq_ignore_ascii_case(parent),
+        _ => common_name.eq_ignore_ascii_case(name),
+    }
 }
 
 fn lacks<Extension: AssociatedOid>(certificate: &CertificateDer<'_>) -> bool {

@@ -195,19 +195,26 @@ async def test_a_client_certificate_without_extensions_works(
     await connect(endpoint, tls)
 
 
+@pytest.mark.parametrize(
+    ("common_name", "accepted", "rejected"),
+    [
+        (SERVER_NAME, SERVER_NAME, "other.test"),
+        ("*.etcd.test", "one.etcd.test", "two.one.etcd.test"),
+        ("127.0.0.1", "", "127.0.0.1"),
+    ],
+)
 async def test_the_common_name_counts_without_alternative_names(
-    ca: OpensslCa, tmp_path: Path, servers: list[ServerProcess]
+    ca: OpensslCa, servers: list[ServerProcess], common_name: str, accepted: str, rejected: str
 ) -> None:
     """An etcd with such a certificate was rejected, although earlier releases connected to it."""
-    servers.append(etcd := TlsEtcd(tmp_path, ca, ca.issue_plain(SERVER_NAME, "ed25519")))
+    servers.append(etcd := TlsEtcd(ca.directory, ca, ca.issue_plain(common_name, "ed25519")))
     etcd.ensure_started()
     certificate, key = ca.issue("client.test")
-    tls = TlsOptions(
-        ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
-    )
-    await connect(etcd.endpoint, tls)
-    other = replace(tls, server_name="other.test")
-    with pytest.raises(Unavailable, match=r"not valid for name .other\.test"):
+    tls = TlsOptions(ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name=accepted)
+    if accepted:
+        await connect(etcd.endpoint, tls)
+    other = replace(tls, server_name=rejected)
+    with pytest.raises(Unavailable, match="not valid for name"):
         await RemoteStore.connect(
             RemoteOptions(
                 endpoints=(etcd.endpoint,), tls=other, patient=False, connect_timeout_s=10
