@@ -110,7 +110,7 @@ def _least_allocated_score(
     for column in (CPU_COLUMN, MEMORY_COLUMN):
         capacity = allocatable[column]
         free = capacity - non_zero_requested[column] - pod.non_zero_requests[column]
-        total += free * (free > 0) * MAX_NODE_SCORE // _as_divisor(capacity)
+        total += _clamp(free, capacity) * MAX_NODE_SCORE // _as_divisor(capacity)
         resource_count += 1 * (capacity > 0)
     return total // _as_divisor(resource_count)
 
@@ -138,8 +138,12 @@ def _cpu_memory_balance_score(
 
 
 def _used_fraction(requested: _Amount, capacity: _Amount) -> _Amount:
-    excess = (requested - capacity) * (requested > capacity)
-    return (requested - excess) / _as_divisor(capacity)
+    return _clamp(requested, capacity) / _as_divisor(capacity)
+
+
+def _clamp(amount: _Amount, capacity: _Amount) -> _Amount:
+    """Limit an amount to 0..capacity. A sum of absurd requests can have wrapped around."""
+    return amount * ((amount > 0) & (amount <= capacity)) + capacity * (amount > capacity)
 
 
 def _as_divisor(amount: _Amount) -> _Amount:
