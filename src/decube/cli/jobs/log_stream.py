@@ -57,9 +57,9 @@ class LogStream:
                 offset += len(chunk)
                 self.query["offset"] = str(offset)
         self._is_over = headers["decube-run-over"] == "true"
-        return headers["decube-log-complete"] == "true" and offset >= int(
-            headers["decube-log-size"]
-        )
+        # A response that follows the log has waited for the last upload of a finished run.
+        is_complete = headers["decube-log-complete"] == "true" or self._is_over
+        return is_complete and offset >= int(headers["decube-log-size"])
 
     def follow(self, *, is_known: bool) -> None:
         """Print the log until the run finishes.

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 CHUNK_BYTES: Final = 256 << 10
 RUN_POLL_INTERVAL_S: Final = 3.0
 """After this time without new bytes, a following reader checks whether the run has finished."""
-_LAST_UPLOAD_S_MAX: Final = 10.0
+_LAST_UPLOAD_S_MAX: Final = 60.0
 """An executor reports an exit code without waiting for the upload of the log's last bytes."""
 
 
