@@ -6,6 +6,7 @@ RUN apt-get update \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY Cargo.toml Cargo.lock Makefile pyproject.toml uv.lock README.md LICENSE ./
+COPY .cargo .cargo
 COPY crates crates
 COPY proto proto
 COPY src src
