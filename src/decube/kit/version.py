@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import functools
+import sys
+from pathlib import Path
 
 
 @functools.cache
 def product_version() -> str:
-    """Return the installed version."""
-    # Its import takes longer than everything else that opening a store needs.
-    from importlib.metadata import PackageNotFoundError, version  # noqa: PLC0415
-
-    try:
-        return version("decube")
-    except PackageNotFoundError:
-        return "unknown"
+    """Return the installed version, from the name of the package's `.dist-info` directory."""
+    # `importlib.metadata` would take more time than opening a store, and a megabyte of memory.
+    for directory in sys.path:
+        for installed in Path(directory).glob("decube-*.dist-info"):
+            return installed.stem.removeprefix("decube-")
+    return "unknown"
