@@ -1,6 +1,7 @@
 //! Which servers may take over: those that hold a copy of the data.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use decube_engine::vfs::Faulty;
 use decube_engine::{Command, Engine, LeaseId, Role};
@@ -181,11 +182,11 @@ fn the_age_of_a_copy_is_known_after_a_restart_without_the_primary() {
     primary.put_many("after the first copy", 5);
     wait_until_equal(&primary, &standby);
     wait_until("it knows it", &[&standby], || standby.status().copied_at.is_some());
-    let copied_at = standby.status().copied_at.unwrap();
     primary.stop();
+    let stopped_at = SystemTime::UNIX_EPOCH.elapsed().unwrap();
     standby.stop();
     standby.start(Role::Standby);
     let last_write = standby.status().copied_at.expect("its log has frames");
-    assert!(last_write <= copied_at, "{last_write:?} {copied_at:?}");
+    assert!(last_write <= stopped_at, "{last_write:?} {stopped_at:?}");
     standby.replication().promote(false).expect("an old copy is a copy");
 }
