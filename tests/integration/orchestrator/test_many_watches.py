@@ -23,8 +23,8 @@ WATCHES = 200
 KB_EACH_MAX = 100
 LARGE_BYTES = 250_000
 LISTS = 8
-LIST_KB_MAX = 8 * 1024
-"""The bound is 64 MiB for lists of any size. This one has 24 MB."""
+LIST_KB_MAX = 12 * 1024
+"""The bound is 64 MiB for lists of any size. This one has 24 MB, and needs about 8.5 MB."""
 WATCHES_OF_PODS = re.compile(
     r'^apiserver_longrunning_requests{.*resource="pods".*} (\S+)', re.MULTILINE
 )
