@@ -5,7 +5,6 @@ Others are in `test_formation` (a full restart) and `test_healing` (a member wit
 
 from __future__ import annotations
 
-import shutil
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
@@ -44,7 +43,7 @@ def cluster_with_backup(directory: Path, size: int) -> Iterator[ManagedCluster]:
 def lose_all_disks(cluster: ManagedCluster) -> None:
     for machine in cluster.machines:
         machine.cut_power()
-        shutil.rmtree(machine.directory)
+        machine.remove_at_once(machine.directory)
 
 
 def test_a_failing_backup_location_never_leads_to_an_empty_cluster(tmp_path: Path) -> None:

@@ -10,6 +10,7 @@ import shutil
 import signal
 import ssl
 import subprocess
+import tempfile
 import urllib.error
 import urllib.request
 from contextlib import contextmanager, suppress
@@ -140,8 +141,12 @@ class ManagedMachine:
     def lose_disk(self) -> None:
         """Delete etcd's data, as a replaced disk would, and end etcd."""
         pid = self.etcd_pid
-        shutil.rmtree(self.directory / "member")
+        self.remove_at_once(self.directory / "member")
         os.kill(pid, signal.SIGKILL)
+
+    def remove_at_once(self, directory: Path) -> None:
+        """Move a directory away. Deleting it would fail if etcd still creates files in it."""
+        directory.rename(tempfile.mkdtemp(prefix="lost-", dir=self.directory.parent))
 
     def cut_power(self) -> None:
         """End the manager and etcd at once."""
