@@ -59,10 +59,12 @@ impl Link {
 }
 
 fn carry(inner: &Mutex<Inner>, client: TcpStream) {
-    let Some(target) = inner.lock().target else { return };
+    // Locked throughout, so that a cut does not miss a connection that is being made.
+    let mut inner = inner.lock();
+    let Some(target) = inner.target else { return };
     let Ok(server) = TcpStream::connect(target) else { return };
     let copy = |stream: &TcpStream| stream.try_clone().expect("a descriptor");
-    inner.lock().open.extend([copy(&client), copy(&server)]);
+    inner.open.extend([copy(&client), copy(&server)]);
     for (from, to) in [(copy(&client), copy(&server)), (server, client)] {
         thread::spawn(move || pump(from, to));
     }

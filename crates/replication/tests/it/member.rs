@@ -212,8 +212,11 @@ pub(crate) fn wait_until(what: &str, members: &[&Member], mut so: impl FnMut() -
 
 pub(crate) fn wait_until_equal(primary: &Member, standby: &Member) {
     wait_until("the standby has all data of the primary", &[primary, standby], || {
+        // Logs of different terms may have the same length.
+        let same_term = primary.engine().log_term() == standby.engine().log_term();
         let (ours, theirs) = (primary.engine().status(), standby.engine().status());
-        (ours.cluster_id, ours.log_sequence) == (theirs.cluster_id, theirs.log_sequence)
+        same_term
+            && (ours.cluster_id, ours.log_sequence) == (theirs.cluster_id, theirs.log_sequence)
             && standby.status().primary.is_some()
     });
     let hash = |member: &Member| member.engine().hash_kv(Revision(0)).expect("a hash");
