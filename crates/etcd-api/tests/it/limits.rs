@@ -106,7 +106,8 @@ async fn a_transaction_that_is_nested_too_deeply_is_rejected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_without_a_known_protocol_is_disconnected() {
     let served = serve_with(|options| options.first_byte_timeout = Duration::from_millis(100));
-    served.put("k", "1").await;
+    // On a busy machine this client may be too slow as well.
+    within("a connection", async { while served.kv().put(put_of(1)).await.is_err() {} }).await;
     for start in ["", "P", "PRI * HTTP/2.0\r\n\r\n", "GET / HTTP/1.1\r\n"] {
         let mut stream = TcpStream::connect(served.server.local_address()).expect("a connection");
         stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");

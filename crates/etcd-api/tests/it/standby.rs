@@ -45,10 +45,12 @@ fn standby_store() -> Options {
 /// A standby without data, with `primary` as its primary. All its clients share one worker and its
 /// connection to the primary.
 fn empty_standby(primary: &Arc<Mutex<Option<Primary>>>, role: Role) -> Served {
+    // Only a test that starts without a primary waits for the timeout.
+    let timeout_ms = if primary.lock().is_some() { 20_000 } else { 500 };
     let primary = Arc::clone(primary);
     serve_store(Options { role, ..standby_store() }, |options| {
         options.workers = NonZeroUsize::MIN;
-        options.primary_timeout = Duration::from_millis(500);
+        options.primary_timeout = Duration::from_millis(timeout_ms);
         options.primary = Some(FindPrimary::new(move || primary.lock().clone()));
     })
 }

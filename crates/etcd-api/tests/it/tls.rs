@@ -145,7 +145,15 @@ async fn a_client_that_is_silent_after_its_handshake_is_disconnected() {
         options.first_byte_timeout = Duration::from_millis(100);
     });
     let connector = Connector::new(&ca, served.server.local_address());
-    let mut socket = connector.connect().await.expect("a handshake");
+    // On a busy machine the timeout may expire before the handshake begins.
+    let connecting = async {
+        loop {
+            if let Ok(socket) = connector.connect().await {
+                return socket;
+            }
+        }
+    };
+    let mut socket = within("a handshake", Box::pin(connecting)).await;
     let mut response = Vec::new();
     // The connection may end with or without a TLS alert.
     let _ = within("the end", socket.read_to_end(&mut response)).await;
