@@ -5,7 +5,7 @@ mod support;
 use decube_engine::{
     Command, Compare, CompareOperator, CompareTarget, Engine, Error, Operation, Revision,
 };
-use support::{delete, engine, put, put_request, range, range_to, txn};
+use support::{delete, engine, put, put_request, range, range_to, txn, wait_until};
 
 /// Returns the hash, the hashed revision, and the compaction from which it starts.
 fn hash(engine: &Engine, revision: i64) -> (u32, i64, i64) {
@@ -20,14 +20,8 @@ fn compact(engine: &Engine, revision: i64) {
 
 /// Waits for the hash that the compaction computes, which starts from the previous compaction.
 fn wait_for_compaction_hash(engine: &Engine, revision: i64, before: i64) -> (u32, i64, i64) {
-    for _ in 0..1_000_000 {
-        let found = hash(engine, revision);
-        if found.2 == before {
-            return found;
-        }
-        std::thread::yield_now();
-    }
-    panic!("no hash of compaction {revision}: {:?}", hash(engine, revision));
+    wait_until(|| hash(engine, revision).2 == before);
+    hash(engine, revision)
 }
 
 #[test]

@@ -11,7 +11,7 @@ use decube_engine::{
     Command, Engine, Error, LeaseId, LogLocation, Mailbox, ManualClock, Options, Outcome,
     PutRequest, Revision, Storage,
 };
-use support::{Collector, delete, get, put, put_request};
+use support::{Collector, delete, get, put, put_request, wait_until};
 
 fn engine() -> (Engine, Arc<ManualClock>) {
     let clock = Arc::new(ManualClock::new());
@@ -46,13 +46,7 @@ fn lease_keys(engine: &Engine, id: i64) -> Vec<String> {
 
 /// Waits until the writer has executed the lease thread's expiry.
 fn wait_until_gone(engine: &Engine, id: i64) {
-    for _ in 0..1_000_000 {
-        if engine.lease_status(LeaseId(id), false).is_err() {
-            return;
-        }
-        std::thread::yield_now();
-    }
-    panic!("lease {id} did not expire: {:?}", engine.lease_status(LeaseId(id), true));
+    wait_until(|| engine.lease_status(LeaseId(id), false).is_err());
 }
 
 #[test]
