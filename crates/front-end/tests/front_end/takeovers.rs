@@ -91,6 +91,8 @@ async fn a_slow_batch_costs_neither_a_lease_nor_the_seat() {
     let engine = Arc::default();
     let one = Server::start(&engine, "one").await;
     one.lead().await;
+    // In real time, a stall of this thread would cost the seat.
+    tokio::time::pause();
     let (two, id) = (Server::start(&engine, "two").await, LeaseId(7));
     one.front.execute(Command::LeaseGrant { id, ttl_s: 2 }).await.unwrap();
     *one.link.batch_time.lock() = Duration::from_millis(2_500);
