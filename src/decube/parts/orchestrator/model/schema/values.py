@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)", re.ASCII)
-_CACHED_VALUES_MAX: Final = 256
+_TIMES_MAX: Final = 256
 _CACHED_LENGTH_MAX: Final = 128
 """The maximum length of a timestamp or quantity, since both are cached."""
 _HUGE_EXPONENT: Final = re.compile(r"[eE][+-]?[1-9][0-9]{3}")
@@ -75,11 +75,7 @@ def _integer_normalizer(type_name: str) -> Callable[[Any], Any]:
 def _normalize_quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) not in (str, int, float):
         raise_wrong_type(value, "Quantity")
-    return _normalize_quantity_text(str(value))
-
-
-@lru_cache(_CACHED_VALUES_MAX)
-def _normalize_quantity_text(text: str) -> str:
+    text = str(value)
     if len(text) > _CACHED_LENGTH_MAX or _HUGE_EXPONENT.search(text):
         raise JsonUnmarshalError(
             f"the quantity {shorten_for_message(text)} has too many digits", ""
@@ -92,7 +88,7 @@ def _normalize_quantity_text(text: str) -> str:
 
 def _timestamp_normalizer(precision: str) -> Callable[[Any], Any]:
     # A status has many timestamps, most of them equal.
-    @lru_cache(_CACHED_VALUES_MAX)
+    @lru_cache(_TIMES_MAX)
     def normalize_string(value: str) -> str:
         with suppress(ValueError, OverflowError):
             if len(value) <= _CACHED_LENGTH_MAX and _TIME.fullmatch(value):
