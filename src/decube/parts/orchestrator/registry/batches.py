@@ -1,8 +1,8 @@
 """Writes many objects of one kind in few transactions.
 
-The scheduler and the agents make the same small change to thousands of pods. They pass complete
-objects, so defaulting, validation and admission are skipped. Each transaction is atomic, and is
-retried with the current objects after a conflict.
+The scheduler and the node agents (kubelets) make the same small change to thousands of pods. They
+pass complete objects, so defaulting, validation and admission are skipped. Each transaction is
+atomic, and is retried with the current objects after a conflict.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ _ATTEMPTS_MAX: Final = 8
 class BatchUpdate(NamedTuple, Generic[ObjectT]):
     """One update in a batch: the stored object, and a function that returns the new one or None.
 
-    A terminating object is removed if the change drops its last finalizer.
+    A terminating object is removed if the update drops its last finalizer.
     """
 
     row: KeyValue

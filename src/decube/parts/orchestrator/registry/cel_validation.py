@@ -1,7 +1,8 @@
-"""The step of validation that needs CEL: rules on objects, and the expressions of definitions.
+"""The part of validation that needs CEL: evaluates CRD rules, and compiles new expressions.
 
-It follows a strategy's validation, because it may have to move to a thread. The CEL package is
-imported by the first write that needs it.
+Custom resources are checked against `x-kubernetes-validations`. The expressions in CRDs, admission
+policies and webhook configurations must compile. This runs after the strategy's validation, because
+it may need a worker thread. The CEL package is imported on first use.
 """
 # ruff: noqa: PLC0415
 

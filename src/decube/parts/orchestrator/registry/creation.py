@@ -278,7 +278,7 @@ class ObjectCreator:
 
 
 def _name_in_use_error(kind: ResourceKind, row: KeyValue) -> StatusError:
-    """Return the 409 error for an existing object. Clients wait if it says it is being deleted."""
+    """Return the 409 AlreadyExists error, noting if the existing object is being deleted."""
     error = already_exists(kind, kind.parse_key(row.key)[1])
     if not unreadable_reason(row) and is_terminating(msgspec.json.decode(row.value)):
         return StatusError(

@@ -1,8 +1,9 @@
 """Deletes objects, at once or gracefully, like `rest.BeforeDelete` and `Store.Delete`.
 
 A terminating object has a `deletionTimestamp`. It is removed when it has no finalizers and its
-grace period is zero; a pod's agent confirms the end of its containers by deleting it with a zero
-grace period. An unreadable row is removed at once. See `full_store.py` for a store over its quota.
+grace period is zero; the node's agent (kubelet) deletes a pod with a zero grace period once its
+containers have stopped. An object that cannot be decoded is removed at once. See `full_store.py`
+for deletions when the store is full.
 """
 
 from __future__ import annotations
@@ -54,7 +55,7 @@ _ATTEMPTS_MAX: Final = 8
 
 
 class DeleteAdmissionCallback(Protocol):
-    """A callback that runs admission for a DELETE; it gets only the name of a corrupt object."""
+    """A callback that runs admission for a DELETE. An undecodable object is passed as a stub."""
 
     async def __call__(self, item: Object, *, is_readable: bool = True) -> None:
         """Raise `StatusError` to reject the deletion."""
@@ -139,7 +140,8 @@ class ObjectDeleter:
     ) -> KeyValue | None:
         """Store a grace period of zero in a terminating pod, so that watches see it as MODIFIED.
 
-        Returns the new row, or None if nothing was stored. The removal does not depend on it.
+        Returns the new key-value pair, or None if nothing was written. The pod is removed either
+        way.
         """
         if not item["metadata"].get("deletionGracePeriodSeconds"):
             return None

@@ -2,8 +2,8 @@
 
 An eviction first decrements `status.disruptionsAllowed` of the PodDisruptionBudget and adds the pod
 to `status.disruptedPods`, so two evictions cannot use the same disruption. The disruption
-controller recounts when the pod is gone. An unready pod is not counted as healthy, so it may use
-none.
+controller recounts when the pod is gone. An unready pod does not count as healthy, so
+`unhealthyPodEvictionPolicy` may let it be evicted without using a disruption.
 """
 
 from __future__ import annotations

@@ -80,7 +80,7 @@ def _count_finalizers_and_owners(metadata: dict[str, Any]) -> int:
 
 
 def require_no_blocking_finalizer(kind: ResourceKind, item: Object) -> None:
-    """Raise `StatusError` if a finalizer forbids removing an object at once from a full store."""
+    """Raise `StatusError` if an object has a finalizer that a full store may not skip."""
     metadata = item["metadata"]
     finalizers = [
         name for name in metadata.get("finalizers", ()) if name not in _SKIPPABLE_FINALIZERS

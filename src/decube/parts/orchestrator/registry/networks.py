@@ -1,9 +1,9 @@
-"""The record of the cluster's networks and domain in the store.
+"""Stores the cluster's pod network, service network and DNS domain, so all servers agree.
 
-The first server records its settings, with free networks for the empty ones, and the record never
-changes. Later servers adopt it where their settings are empty, and are rejected where they differ.
-A cluster that has namespaces but no record predates the settings, and has the defaults. A damaged
-record is rebuilt from the settings and from the addresses of nodes and Services.
+The first server stores its settings, choosing free networks for unset ones, and the stored values
+never change. A later server adopts them where its own settings are unset, and fails to start where
+they differ. A cluster with namespaces but no stored values predates these settings, and has the
+defaults. Corrupt values are rebuilt from the settings and the IPs of nodes and Services.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ async def load_or_initialize_cluster_networks(
 
     Raises `Invalid` if the server's settings in `configured` contradict the stored values. A new
     cluster avoids `local_networks`. A standby only reads its own copy of the store, so that it can
-    start without its primary. `report_repair` gets a message if the record was damaged.
+    start without its primary. `report_repair` gets a message after a repair of corrupt values.
     """
     try:
         recorded = await (
@@ -138,7 +138,7 @@ def _network_settings_with_defaults(
 async def _infer_networks_from_ips_in_use(
     store: Store, configured: Mapping[str, str], damage: _CorruptClusterNetworks
 ) -> ClusterNetworks:
-    """Infer the cluster's networks from the IPs in use, after the stored record was corrupted.
+    """Infer the cluster's networks from the IPs in use, when the stored networks are corrupt.
 
     Tries the configured networks, or else the default candidates. Raises `Invalid` if none fits.
     """
@@ -162,7 +162,10 @@ async def _infer_networks_from_ips_in_use(
 async def _read_ip_addresses_in_use(
     store: Store, keys: KeyRange, field: str
 ) -> AsyncIterator[IPv4Interface | IPv6Interface]:
-    """Yield each object's first IPv4 and IPv6 address; older releases stored arbitrary others."""
+    """Yield the first IPv4 and the first IPv6 address in a `spec` field of each stored object.
+
+    Further addresses are ignored, because older releases stored arbitrary ones.
+    """
     async for row in read_all(store, keys):
         try:
             value = json.loads(row.value)["spec"][field]

@@ -53,7 +53,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """Output: the name of the new object for the audit log, even if it is rejected."""
 
     def add_warnings(self, warnings: Iterable[str]) -> None:
-        """Add warnings to the API response, reading at most `WARNINGS_MAX` of them."""
+        """Add up to `WARNINGS_MAX` warnings to the API response; none for a built-in controller."""
         if self.user is not None:
             self.warnings += islice(warnings, WARNINGS_MAX)
 

@@ -218,7 +218,7 @@ class Registry:
     def _cached_row_to_replace(
         self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
     ) -> KeyValue | None:
-        """Return the version that a PUT names, if cached. That saves a round trip to etcd."""
+        """Return the cached object at a PUT's `resourceVersion`, if any, to save a store read."""
         # The cache lacks the conversions of custom resources, and the renewals of Leases.
         if not options.replaced_version or kind.custom is not None or kind is LEASES:
             return None
@@ -233,7 +233,11 @@ class Registry:
         change: Callable[[Any], Any],
         options: WriteOptions,
     ) -> Object:
-        """Update a row that may be stale. A write proves that it was not; all else needs a read."""
+        """Update an object starting from its cached, possibly stale, key-value pair.
+
+        A successful compare-and-swap proves that the cache was current. After an error or a no-op
+        update, the store is read to check that.
+        """
         try:
             updated = await self._update_with_retries(self._store, kind, row, change, options)
         except StatusError:
@@ -246,7 +250,7 @@ class Registry:
     async def _require_current(
         self, kind: ResourceKind, row: KeyValue, check: Callable[[Any], Any]
     ) -> None:
-        """Raise the `StatusError` of a PUT whose object has changed or is gone, if it has."""
+        """Raise Conflict or NotFound if the stored object was changed or deleted since `row`."""
         key = kind.parse_key(row.key)
         current = await read_stored_object(self._store, kind, *key)
         if current.mod_revision != row.mod_revision:

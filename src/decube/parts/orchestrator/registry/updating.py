@@ -81,9 +81,10 @@ def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) 
 def _drop_preexisting_errors(
     attributes: AdmissionAttributes, errors: FieldErrorList
 ) -> FieldErrorList:
-    """Drop the errors that the stored object has too, so that stricter rules leave it writable.
+    """Drop the validation errors that the stored object already had (validation ratcheting).
 
-    Custom resources have their own ratcheting, and an unchanged CRD is expensive to validate.
+    This keeps objects writable when validation gets stricter. It skips custom resources, which have
+    their own ratcheting, and CRDs, which are expensive to validate twice.
     """
     kind = attributes.kind
     if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:

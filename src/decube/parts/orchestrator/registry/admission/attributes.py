@@ -118,7 +118,7 @@ def _group_version_resource(kind: ResourceKind) -> dict[str, str]:
 
 
 def _with_api_version_of_kind(item: Object | None, kind: ResourceKind) -> Object | None:
-    """Return an object with the `apiVersion` of a kind, without converting any field.
+    """Return a copy of an object with `apiVersion` set to that of `kind`; no field is converted.
 
     Returns the body of a subresource, such as a Scale, unchanged.
     """

@@ -4,9 +4,10 @@
 runs the validating plugins, then ValidatingAdmissionPolicies and validating webhooks. Without
 webhooks and policies, dynamic admission costs nothing.
 
-The writes of controllers are admitted like any others, except for the kinds that a webhook needs to
-come back after an outage. Webhook and policy configurations are never sent to dynamic admission, so
-they can always be deleted.
+Writes by built-in controllers go through admission too, but skip webhooks and policies for kinds
+such as Leases and EndpointSlices, so that a webhook that is down cannot block its own recovery.
+Webhook and policy configurations are never sent to dynamic admission, so they can always be
+deleted.
 """
 
 from __future__ import annotations

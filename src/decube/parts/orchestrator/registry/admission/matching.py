@@ -87,7 +87,7 @@ async def require_request_namespace(
 def _matches_rule(
     rule: Mapping[str, Any], attributes: AdmissionAttributes, kind: ResourceKind
 ) -> bool:
-    """Return whether an admission rule matches a request, if it is converted to `kind`."""
+    """Return whether an admission rule matches a request in the API version of `kind`."""
     names = rule.get("resourceNames")
     return (
         _contains_value_or_wildcard(rule["apiGroups"], kind.group)

@@ -1,7 +1,8 @@
-"""The part of the owner graph that holds the objects of extension API servers.
+"""Caches the objects of aggregated API servers for the garbage collector's owner graph.
 
-They are not in the store, and have keys such as `aggregated/GROUP/RESOURCE/NAMESPACE/NAME`. An
-entry's row has no revision; its value is the `resourceVersion` that the extension server gave.
+These objects are not in the store, so they get keys such as
+`aggregated/GROUP/RESOURCE/NAMESPACE/NAME`. The cached key-value pair has no revision, and its value
+is the `resourceVersion` that the aggregated API server reported.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ _NO_CUSTOM_KINDS: Final[KindsByGroup] = {}
 
 
 class ApiGroup:
-    """The served kinds of an API group. A change replaces it, so derived data can be cached."""
+    """The served kinds of one API group. Instances never change, so derived data can be cached."""
 
     def __init__(self, built_in: Sequence[ResourceKind], custom: Sequence[ResourceKind]) -> None:
         kinds = (*built_in, *custom)
@@ -31,8 +31,8 @@ class ApiGroup:
 class KindCatalogue:
     """Finds the served built-in and custom kinds by resource, kind or storage key prefix.
 
-    The callback `custom_kinds_by_group` supplies the kinds of established CRDs. A group is indexed
-    again when its sequence is a new object, so the cost of a CRD does not depend on other groups.
+    The callback `custom_kinds_by_group` supplies the kinds of established CRDs. Only the API groups
+    for which it returns a new list are reindexed, so a CRD change leaves the other groups alone.
     """
 
     def __init__(self, virtual_kinds: Sequence[ResourceKind] = ()) -> None:

@@ -83,7 +83,10 @@ class ObjectLister:
     async def get_storage_entry(
         self, kind: ResourceKind, namespace: str, name: str
     ) -> KeyValue | None:
-        """Return an object as stored, from the cache or store, or None. Raises `StatusError`."""
+        """Return an object's key-value pair from the watch cache, or else from the store.
+
+        Returns None if the object does not exist. Raises `StatusError` if it cannot be decoded.
+        """
         key = kind.key(namespace, name)
         entry = self._watch_caches.for_kind(kind).cache.get(key)
         if entry is not None:
@@ -94,14 +97,14 @@ class ObjectLister:
     def cached_row_of_version(
         self, kind: ResourceKind, key: ObjectKey, version: str
     ) -> KeyValue | None:
-        """Return a built-in object as stored, if the cache has it with this `resourceVersion`."""
+        """Return a built-in object's cached key-value pair if it has this `resourceVersion`."""
         entry = self._watch_caches.for_kind(kind).cache.get(kind.key(*key))
         return entry.row if entry is not None and str(entry.row.mod_revision) == version else None
 
     async def get_storage_entry_after_own_writes(
         self, kind: ResourceKind, namespace: str, name: str
     ) -> KeyValue | None:
-        """Return an object as stored, once the cache contains this server's own writes."""
+        """Return an object's key-value pair, once the watch cache has this server's own writes."""
         cache = self._watch_caches.for_kind(kind).cache
         if not self._cache_has_own_writes(kind, cache):
             await self._wait_for_own_writes(kind, cache)

@@ -1,4 +1,4 @@
-"""Serves lists of pods by `spec.nodeName` from the watch cache's index, as agents need them."""
+"""Serves the kubelets' pod LISTs, which select by `spec.nodeName`, from a watch cache index."""
 
 from __future__ import annotations
 

@@ -73,7 +73,7 @@ class WatchEvent:
         return "ADDED" if matches_now else ""
 
     def stored_object_for_event_type(self, event_type: str) -> KeyValue:
-        """Return the object of a watch event: for DELETED, the last version that matched."""
+        """Return the stored object to send in a watch event: for DELETED, its previous state."""
         entry = self.before if event_type == "DELETED" else self.after
         if entry is None:
             raise ValueError(f"this change cannot be an event of the type {event_type}")

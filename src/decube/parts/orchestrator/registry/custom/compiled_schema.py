@@ -64,7 +64,7 @@ class CompiledSchema:
 
     @cached_property
     def merge_schema(self) -> ObjectMergeSchema:
-        """The type that server-side apply uses to track this custom resource's `managedFields`."""
+        """The schema by which server-side apply merges this kind and tracks `managedFields`."""
         implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": merge_schema_of_type(META)}
         shape = self.structural_schema.merge_schema
         return ObjectMergeSchema(

@@ -126,7 +126,8 @@ class CustomKindProvider:
     def served_kinds_by_group(self) -> Mapping[str, Sequence[ResourceKind]]:
         """Return the served custom kinds of each API group, the preferred version first.
 
-        The mapping, and the sequence of a group, are new objects only after a change.
+        The same mapping and per-group lists are returned until a CRD changes them, so callers can
+        detect a change by identity.
         """
         if self._changes != self.cache.changes:
             self._parse_changed_crds()

@@ -1,7 +1,7 @@
 """Computes the quota usage of an object and matches quota scopes, like `quota.Evaluator`.
 
-`count/RESOURCE` counts every object of a kind. A terminal pod uses nothing else, and a record of
-DeCube's REST API nothing at all.
+`count/RESOURCE` counts every object of a kind. A Succeeded or Failed pod uses no other quota. A pod
+without containers, which only DeCube's non-Kubernetes API can create, uses no quota at all.
 """
 
 from __future__ import annotations
@@ -60,7 +60,7 @@ _DEVICES_PER_CLAIM_MAX: Final = 32
 
 
 def object_count_usage(kind: ResourceKind) -> ResourceList:
-    """Return the object counts, such as `count/secrets`, that each object of a kind uses."""
+    """Return the object count quota that one object of a kind uses, such as `count/secrets: 1`."""
     counts = {f"count/{kind.group_resource}": _ONE}
     if kind.group_resource in _LEGACY_COUNTS:
         counts[kind.group_resource] = _ONE

@@ -1,6 +1,6 @@
-"""Converts records (pods without containers, from DeCube's own REST API) to and from Pods.
+"""Converts pods without containers, which DeCube's non-Kubernetes API creates, to and from Pods.
 
-Records stay in the REST API's format, and the Kubernetes API presents them as Pods:
+The code calls them "records". They are stored in that API's format, and served as Pods:
 
     stored  {"metadata":{"updateTimestamp":"...", ...},"spec":{},"status":{"phase":"running"}}
     served  {"metadata":{...},"spec":{"containers":[]},"status":{"phase":"Unknown"}, ...}

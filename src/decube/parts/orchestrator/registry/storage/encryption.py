@@ -1,7 +1,7 @@
 """Encrypts Secrets at rest, like kube-apiserver's value transformers.
 
-Their rows contain `{"encrypted": "..."}`. The row's key is authenticated with the value, so a value
-that is copied to another name cannot be decrypted.
+A Secret is stored as `{"encrypted": "..."}`. Its storage key is authenticated with the value, so a
+value that is copied to another name cannot be decrypted.
 """
 
 from __future__ import annotations
@@ -94,7 +94,7 @@ class EncryptingStore(DelegatingStore):
     def decrypt(self, row: KeyValue) -> KeyValue:
         """Return a stored key-value pair with its value decrypted, if it is an encrypted Secret.
 
-        A value that cannot be decrypted is left as it is, so only this row becomes unreadable.
+        A value that cannot be decrypted is left as it is, so only this Secret becomes unreadable.
         """
         if not row.key.startswith(_SECRETS_PREFIX) or not row.value.startswith(_ENVELOPE_START):
             return row

@@ -199,7 +199,7 @@ async def read_list_page(store: Store, kind: ResourceKind, query: ListParameters
 
 
 def _key_of_selected_name(kind: ResourceKind, query: ListParameters) -> bytes:
-    """Return the only key that a list can match, as for `kubectl wait`, or b""."""
+    """Return the storage key of the one object that a LIST selects by `metadata.name`, or b""."""
     name = query.selection.exact_match_value_of_field("metadata.name")
     is_one_object = name and (query.namespace or not kind.is_namespaced)
     return kind.key(query.namespace, name) if is_one_object else b""

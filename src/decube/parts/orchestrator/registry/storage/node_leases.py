@@ -87,7 +87,8 @@ class NodeLeaseStore(DelegatingStore):
     ) -> KeyValue | None:
         """Record a node's heartbeat without a write to the store, and return the renewed Lease.
 
-        Returns None if the caller must write, for example if the Lease is past `revision`.
+        Returns None if the caller must write to the store, for example if the Lease has changed
+        since `revision`.
         """
         result = await self._store.range(RangeRequest(range=KeyRange(key)))
         if not result.kvs or result.kvs[0].mod_revision != revision:

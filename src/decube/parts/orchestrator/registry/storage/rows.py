@@ -134,7 +134,7 @@ def decode_stored_object(
 
 
 def with_crd_status_defaults(kind: ResourceKind, item: Object) -> Object:
-    """Return a new object as reads return it: a create drops the `status` of a custom resource."""
+    """Apply the CRD's default for `status` to a just created custom resource, as a read would."""
     if kind.custom is None or "status" in item:
         return item
     schema = get_compiled_schema(kind.custom)

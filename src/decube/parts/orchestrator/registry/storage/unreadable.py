@@ -1,9 +1,9 @@
 """Detects unreadable objects: stored values that are not a valid object of their kind.
 
 Another client of the store wrote them, or they are Secrets under an unknown encryption key. Every
-row is checked as it enters the orchestrator, so controllers, admission and clients only see
-well-typed objects. An unreadable row is omitted from lists and can be deleted, but it still exists:
-no controller may treat it as absent.
+value is checked when it is read, so controllers, admission and clients only see well-typed objects.
+An unreadable object is omitted from lists and can be deleted, but it still exists: no controller
+may treat it as absent.
 """
 
 from __future__ import annotations

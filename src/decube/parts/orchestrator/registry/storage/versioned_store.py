@@ -54,7 +54,7 @@ async def written_object_in_request_version(store: Store, item: Object) -> Objec
 
 
 async def dry_run_object_in_request_version(store: Store, item: Object) -> Object:
-    """Return an object as it would be read after a write, without one. Raises `StatusError`."""
+    """Convert a dry run's object to the storage version and back. Raises `StatusError`."""
     if not isinstance(store, VersionConvertingStore):
         return item
     return await store.convert_to_storage_version_and_back(item)

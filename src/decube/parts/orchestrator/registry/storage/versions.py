@@ -143,7 +143,7 @@ def autoscaler_v1_to_v2(autoscaler: Object, old: Object | None = None) -> Object
 
 
 def _with_cpu_utilization(current_metrics: list[Object], percent: int) -> list[Object]:
-    """Return an HPA's `currentMetrics` with a CPU utilization, unchanged if they have that one."""
+    """Return an HPA's `currentMetrics` with the average CPU utilization set to `percent`."""
     cpu = {"name": "cpu", "current": {"averageUtilization": percent}}
     others = []
     for metric in current_metrics:
@@ -155,7 +155,7 @@ def _with_cpu_utilization(current_metrics: list[Object], percent: int) -> list[O
 
 
 def _is_cpu_utilization(metric: Object, side: str) -> bool:
-    """Return whether a metric's "target" or "current" `side` maps to a CPU percentage of `v1`."""
+    """Return whether an HPA metric is a CPU utilization, in its `target` or `current` (`side`)."""
     resource = metric.get("resource") or {}
     return resource.get("name") == "cpu" and "averageUtilization" in resource[side]
 

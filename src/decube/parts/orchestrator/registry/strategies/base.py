@@ -97,7 +97,7 @@ class Strategy(Generic[ObjectT]):
     def init_ip_families(
         self, _obj: ObjectT, _old: ObjectT | None, _networks: ClusterNetworks, /
     ) -> FieldErrorList:
-        """Set the fields of a prepared object that depend on the cluster's networks.
+        """Set the fields that depend on the cluster's networks, such as a Service's `ipFamilies`.
 
         Returns the errors that rule out further validation, like `BeginCreate` and `BeginUpdate`.
         """
@@ -134,8 +134,8 @@ class Strategy(Generic[ObjectT]):
     ) -> None:
         """Validate that an updated status follows the kind's life cycle.
 
-        Agents and built-in controllers are exempt. They report what has happened, so a rejected
-        status would stay outdated for ever.
+        Node agents (kubelets) and built-in controllers are exempt. They report what has happened,
+        so a rejected status would stay outdated for ever.
         """
 
     def prepend_metadata_errors(

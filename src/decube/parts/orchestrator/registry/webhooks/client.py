@@ -1,6 +1,6 @@
-"""Posts a review to a webhook's `clientConfig`.
+"""POSTs an AdmissionReview or a ConversionReview to the webhook that a `clientConfig` names.
 
-Only users who may write webhook configurations choose a URL, so it may point to loopback.
+A `url` may point to loopback, because only users who can write webhook configurations set it.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
-"""Keeps the connections to webhooks for further calls.
+"""Pools the HTTPS connections to admission and conversion webhooks.
 
-A new connection to a pod costs two TLS handshakes, that of the agent's tunnel and the webhook's
-own. A list or watch of converted objects makes many calls, and so does a rollout under a policy
-engine.
+A new connection to a pod costs two TLS handshakes: one for the tunnel through its node's agent, and
+one with the webhook. Reuse matters because a list or watch of converted objects makes many calls,
+and so does a rollout under a policy engine.
 """
 
 from __future__ import annotations

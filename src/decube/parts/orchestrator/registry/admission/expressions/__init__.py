@@ -1,1 +1,4 @@
-"""The CEL expressions of admission policies and of webhooks' `matchConditions`. Import lazily."""
+"""Compiles and evaluates the CEL of admission policies and of webhooks' `matchConditions`.
+
+Import this package lazily, so that the CEL library is loaded only when it is needed.
+"""

@@ -1,4 +1,4 @@
-"""Answers the questions that expressions ask their variable `authorizer`, with RBAC."""
+"""Implements the CEL variable `authorizer` of admission policies and webhooks, using RBAC."""
 
 from __future__ import annotations
 

@@ -159,7 +159,7 @@ class ExpressionCompiler:
             self._variable_types[name] = declared
 
     def program_for_stored_expression(self, source: str, role: Role) -> Program | str:
-        """Return the cached CEL program of a stored expression, or its compile error message."""
+        """Return the cached program of a stored policy's or webhook's CEL, or the compile error."""
         if (source, role) not in self._stored:
             self.compiled_policy_variables()
             self._stored[source, role] = self._compile_with_untyped_fallback(

@@ -1,4 +1,4 @@
-"""Checks the expressions of policies and webhook configurations before they are stored."""
+"""Compiles the CEL in admission policies and webhook configurations, to reject invalid ones."""
 
 from __future__ import annotations
 
@@ -68,7 +68,10 @@ def find_policy_type_check_errors(
 
 
 def _cel_expressions_with_paths(item: Object) -> Iterator[tuple[str, str, Role, str]]:
-    """Yield the field path, text, role and name (if any) of each CEL expression in an object."""
+    """Yield each CEL expression in an admission policy or a webhook configuration.
+
+    Each tuple has the field path, the source, the role (such as `validation`) and the name, if any.
+    """
     spec = item.get("spec") or {}
     sections = [
         (f"spec.{name}", spec.get(name), field, role) for name, field, role in _POLICY_FIELDS

@@ -1,4 +1,4 @@
-"""Evaluates the expressions of a stored policy or webhook for requests, within cost budgets."""
+"""Evaluates the CEL expressions of an admission policy or webhook, within CEL cost budgets."""
 
 from __future__ import annotations
 
@@ -103,7 +103,10 @@ class ExpressionEvaluator:
     async def match(
         self, conditions: Sequence[MatchCondition], inputs: Mapping[str, Value]
     ) -> tuple[bool, str]:
-        """Return whether all `matchConditions` are true, and their errors unless one is false."""
+        """Evaluate `matchConditions`. Return whether all are true, and any evaluation errors.
+
+        If one condition is false, the errors of the others are dropped.
+        """
         sources = [condition["expression"] for condition in conditions]
         results = await self.evaluate(sources, "matchCondition", inputs)
         if any(result.value is False for result in results):

@@ -1,4 +1,4 @@
-"""The NodeRestriction admission plugin: an agent may write only its own Node and its pods."""
+"""The NodeRestriction admission plugin: limits a node's agent (kubelet) to its Node and pods."""
 
 from __future__ import annotations
 

@@ -54,7 +54,10 @@ class _PodSecurityInspector:
     def find_forbidden_security_settings(
         self, path: str, is_forbidden: Callable[[Any], bool]
     ) -> tuple[list[str], list[Any]]:
-        """Return the pod or containers that set a forbidden `securityContext`, and the values."""
+        """Find forbidden values of one `securityContext` field in a pod and its containers.
+
+        Returns who sets them, such as `pod` and `container "a"`, and the values.
+        """
         path = f"securityContext.{path}"
         pod_value = _value_at_field_path(self.spec, path)
         values = [pod_value] if pod_value is not None and is_forbidden(pod_value) else []
@@ -118,6 +121,7 @@ def _format_noun_with_quoted_names(noun: str, names: Iterable[str]) -> str:
 
 
 def _append_use_or_uses(subject: str) -> str:
+    """Append the verb to a message's subject: `container "a" uses`, `containers "a", "b" use`."""
     return f"{subject} use" if subject.partition(" ")[0].endswith("s") else f"{subject} uses"
 
 

@@ -66,7 +66,10 @@ def compile_expression(
 
 
 class CompiledRuleExpression(NamedTuple):
-    """A compiled CEL expression of a CRD. After a compile `error`, `program` is untyped or None."""
+    """The compiled `rule` or `messageExpression` of a CRD validation rule.
+
+    If `error` is set, `program` was compiled without type checks, or is None if that failed too.
+    """
 
     program: Program | None
     error: str = ""

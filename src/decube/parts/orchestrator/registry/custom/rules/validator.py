@@ -47,7 +47,8 @@ _STEPS_PER_VALUE: Final = 50
 class _FieldUnderValidation(NamedTuple):
     """A custom resource's field to validate, with its path, schema, new and old value.
 
-    `ratchet` has the old and new value of the field, or of its nearest ancestor with an old value.
+    `ratchet` decides whether a failed rule is only a warning: it holds the old and new value of the
+    field, or of its nearest ancestor that has an old value.
     """
 
     path: str

@@ -4,8 +4,8 @@ Changing a field that another manager owns is a conflict, unless the client forc
 
 Fields that still match the `last-applied-configuration` annotation belong to client-side `kubectl
 apply`, so `kubectl apply --server-side` takes them without a conflict, and keeps the annotation
-current. `decube apply` does the same. It also prunes the fields that kubectl applied and its file
-lacks, and never conflicts with other `decube` commands.
+current. `decube apply` does the same. `decube apply` also prunes the fields that kubectl applied
+but the new manifest omits, and never conflicts with other `decube` commands.
 """
 
 from __future__ import annotations

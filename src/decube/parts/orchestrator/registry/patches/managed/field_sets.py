@@ -102,7 +102,7 @@ def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
 
 
 def is_subtree_root_in_set(node: FieldSet) -> bool:
-    """Return whether the root field of a `FieldsV1` subtree is itself a member of the set."""
+    """Return whether a `FieldsV1` node's own path is in the set: the node is empty or has `.`."""
     return not node or SELF in node
 
 

@@ -111,7 +111,7 @@ def merge_schema_of_type(type_name: str, list_keys: str = "") -> MergeSchema:
 
 
 def _list_map_keys_with_defaults(struct: str, names: list[str]) -> dict[str, Any]:
-    """Return a list's key fields in sorted order, each with its value in an item that omits it."""
+    """Return the key fields of an associative list, sorted by name, each with its default value."""
     fields = json_fields_of_struct(struct)
     return {
         name: _KEY_DEFAULTS.get(

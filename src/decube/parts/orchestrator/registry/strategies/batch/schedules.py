@@ -1,7 +1,7 @@
 """A CronJob's `spec.schedule`: five cron fields, a macro such as `@daily`, or `@every 1h`.
 
 Syntax, error messages and times are those of robfig/cron's `ParseStandard`, which Kubernetes uses.
-They differ from Debian's cron, which the schedules of jobs follow (`decube.kit.cron`):
+They differ from Debian's cron, which DeCube's own, non-Kubernetes jobs follow (`decube.kit.cron`):
 
 * A day field with a step, such as `*/2`, is restricted. If both day fields are, either may match.
 * A schedule is due whenever the local clock shows a matching time: never in the hour that daylight
@@ -32,7 +32,7 @@ _DURATION_UNITS: Final = ("ns", "us", "µs", "μs", "ms", "s", "m", "h")
 
 
 class _CronFieldBounds(NamedTuple):
-    """The allowed range of a cron field, and its `names`, such as `jan`, from `minimum` on."""
+    """The range of a cron field. `names`, such as `jan`, stand for the values from `minimum` up."""
 
     minimum: int
     maximum: int

@@ -63,7 +63,7 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         prepare_pod_for_create(pod)
 
     def prepare_for_update(self, pod: Pod, old: Pod) -> None:
-        """Keep a pod's stored status on an update, and some fields if they are omitted."""
+        """Keep a pod's stored status on an update, and omitted spec fields such as `priority`."""
         copy_or_remove_field(pod, old, "status")
         if has_no_containers(old):
             self._keep_spec_of_containerless_pod(pod, old)

@@ -101,7 +101,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
     def record_transition_times(
         self, volume: PersistentVolume, old: PersistentVolume, now: str
     ) -> None:
-        """Keep `lastPhaseTransitionTime`, or set it to now if the phase changes without it."""
+        """Set `lastPhaseTransitionTime` to now if the phase changed and the client set no time."""
         status, old_status = volume["status"], old["status"]
         old_time = old_status.get("lastPhaseTransitionTime")
         if status.get("phase") == old_status.get("phase"):
