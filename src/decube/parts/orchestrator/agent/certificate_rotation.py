@@ -69,7 +69,7 @@ class ClientCertificateManager:
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
     def _report_invalid_certificate(self, problems: NodeProblemTracker) -> None:
-        """Report a node problem while the clock is outside the certificate's validity period."""
+        """Report in a Node condition that the clock is outside the certificate's validity."""
         validity = self._validity
         if validity is None or validity.is_valid(self._clock.now()):
             problems.clear(_CERTIFICATE_NOT_VALID)
@@ -87,7 +87,7 @@ class ClientCertificateManager:
         return self._validity is not None and self._validity.not_after <= self._clock.now()
 
     def fall_back_to_previous_certificate(self) -> None:
-        """Use the previous certificate if a clock jump left only it valid. Raises `Invalid`."""
+        """Use the previous certificate if only that is valid by the clock. Raises `Invalid`."""
         now = self._clock.now()
         if not self._node or self._validity is None or self._validity.is_valid(now):
             return
@@ -109,7 +109,7 @@ class ClientCertificateManager:
             self._validity, self._file_version = self._load_client_certificate(), version
 
     def replace_error_if_certificate_expired(self, error: DecubeError) -> DecubeError:
-        """Return a "certificate expired" error if expiry caused `error`, else `error` itself."""
+        """Return `error`, or a clearer one if the certificate is expired or not valid yet."""
         validity, now = self._validity, self._clock.now()
         if validity is None or validity.is_valid(now):
             return error

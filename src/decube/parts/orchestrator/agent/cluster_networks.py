@@ -1,6 +1,6 @@
-"""Learns the cluster's networks and domain from the server, and keeps them in a file.
+"""Fetches the cluster's CIDRs and DNS domain from the API server, and caches them in a file.
 
-With that file, an agent starts while no server responds.
+With that file, an agent can start while no API server responds.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class ClusterNetworksTracker:
 
     @property
     def is_known(self) -> bool:
-        """Whether a server has ever reported the networks. Otherwise they are the defaults."""
+        """Whether the CIDRs and domain came from an API server, instead of being the defaults."""
         return self._is_confirmed or self._file.exists()
 
     async def wait_for_networks(self, clock: Clock) -> None:

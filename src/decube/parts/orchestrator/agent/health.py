@@ -32,7 +32,10 @@ _log = structlog.get_logger("decube.agent")
 
 
 def legacy_heartbeat_interval_s(environment: Mapping[str, str]) -> float:
-    """Return the seconds in `MUBELET_HEARTBEAT_INTERVAL`, or the default if it is invalid."""
+    """Parse `MUBELET_HEARTBEAT_INTERVAL`, the period of heartbeats to a legacy node registry.
+
+    An invalid value yields the default.
+    """
     try:
         seconds = parse_duration(environment.get("MUBELET_HEARTBEAT_INTERVAL", "")).seconds
     except ValueError:

@@ -43,7 +43,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class _ImportedImageArchive(msgspec.Struct):
-    """The image names in an archive, and the file's signature once the import is complete."""
+    """The image names in an archive, and its file's `stat` data as of the completed import."""
 
     names: list[str]
     signature: FileSignature = None

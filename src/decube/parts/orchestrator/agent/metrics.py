@@ -1,4 +1,4 @@
-"""The counters and histograms of an agent's work, which the kubelet API's `/metrics` shows."""
+"""The Prometheus counters and histograms that the agent serves at the kubelet's `/metrics`."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class KubeletMetrics:
                     yield
 
     def record_status_change(self, pod: Pod, status: PodStatus, first_seen_s: float) -> None:
-        """Record the start of a pod and the exits of containers that its new status reports."""
+        """Update the pod start duration and container termination metrics from a new pod status."""
         if phase_of(pod) == "Pending" and status.get("phase") == "Running":
             self._observe_duration("pod_start_duration_seconds", (), first_seen_s)
         for field, container_type in _CONTAINER_TYPES.items():

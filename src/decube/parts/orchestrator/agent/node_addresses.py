@@ -70,7 +70,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class NodeAddressConfig(NamedTuple):
-    """What constrains the choice of a node's addresses."""
+    """The settings for selecting the node's IPs: IP families, `--ip`, and IPs to exclude."""
 
     families: tuple[IpFamily, ...]
     """The IP families of the cluster, primary first."""
@@ -81,7 +81,7 @@ class NodeAddressConfig(NamedTuple):
 
 
 class HostAddressSnapshot(NamedTuple):
-    """The addresses of a machine, and those that its routes select."""
+    """The host's IPs, and the source IPs of its default routes and its routes to API servers."""
 
     assigned: Sequence[InterfaceAddress]
     server_sources: Sequence[str] = ()
@@ -258,7 +258,7 @@ def _select_node_ip_for_family(
 
 
 def _prefer_stable_addresses(source: str, usable: Mapping[str, InterfaceAddress]) -> list[str]:
-    """Return a route's source, or its interface's stable addresses if it is a temporary one."""
+    """Return `source`, or if that IP is temporary, the stable IPs of the same interface."""
     if usable[source].is_stable:
         return [source]
     interface = usable[source].interface

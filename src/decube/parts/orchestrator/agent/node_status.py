@@ -218,7 +218,7 @@ class NodeStatusUpdater:
         self._lease = await renew_lease(self._api, lease, now)
 
     async def _report_status(self) -> None:
-        """Write the Node's status after a change of a condition or address, or five minutes.
+        """Write the Node's status if a condition or address has changed, or every five minutes.
 
         Also corrects a status that the node lifecycle controller or a restore has overwritten.
         """
@@ -289,7 +289,7 @@ class NodeStatusUpdater:
         self._recorded = current
 
     async def _find_reasons_for_not_ready(self) -> list[str]:
-        """Return the messages of all that makes the node `NotReady`."""
+        """Return a message for each reason why the node is `NotReady`; none if it is ready."""
         if self._is_shutting_down:
             return ["node is shutting down"]
         try:
@@ -306,7 +306,7 @@ class NodeStatusUpdater:
         return reasons
 
     async def _patch_node_status(self, status: NodeStatus, node: Node) -> None:
-        """Patch the status of `node`, which is empty before the informer has listed it."""
+        """Patch the Node's status. `node` is the cached Node, {} until the informer has synced."""
         patch: dict[str, object] = {**status}
         del patch["addresses"]
         if node:  # Their merge key is `type`, which two addresses share if dual-stack.

@@ -363,9 +363,9 @@ async def _register_node(
     manifests: StaticPodManifestReader,
     certificates: ClientCertificateManager,
 ) -> None:
-    """Register the node, or leave that to its status updates. Raises `DecubeError`.
+    """Try to register the Node; if that fails, the status loop retries. Raises `DecubeError`.
 
-    Only rejected credentials end the agent, and not if it has static pods to run.
+    An unreachable API server is tolerated. So are rejected credentials, if there are static pods.
     """
     try:
         await node_status.register()

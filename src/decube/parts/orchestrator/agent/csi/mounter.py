@@ -1,8 +1,8 @@
 """Mounts and unmounts the CSI volumes of pods, like the kubelet's CSI volume plugin.
 
-A volume is staged once on the node, and published for each pod. The only state is in the records of
-`paths.py`, so a restarted agent can resume after any step. A missing or failing driver delays the
-start or the termination of a pod.
+A volume is staged once on the node, and published for each pod. The only state is in the
+`vol_data.json` files, so a restarted agent can resume at any point. A missing or failing driver
+delays the start or the termination of a pod.
 """
 
 from __future__ import annotations

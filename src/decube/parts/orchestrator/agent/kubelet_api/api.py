@@ -1,4 +1,4 @@
-"""The entry of the kubelet API, which costs an agent nothing until its first request."""
+"""The entry point of the kubelet API. It loads the handler lazily, at the first request."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`/metrics` and `/metrics/probes`: the agent's own work, with the kubelet's names and labels."""
+"""Builds `/metrics` and `/metrics/probes`, with the kubelet's metric names and labels."""
 
 from __future__ import annotations
 

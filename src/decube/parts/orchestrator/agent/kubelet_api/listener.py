@@ -1,7 +1,8 @@
 """Port 10250: the kubelet API with TLS, and the agent's health endpoints in plain HTTP.
 
-Both share the port, because scrapers expect the one there and Mube's monitors the other. The first
-byte of a connection tells them apart. Plain HTTP never reaches the kubelet API.
+Both share the port: Prometheus expects the kubelet API there, and monitors written for DeCube's
+predecessor Mube expect the health endpoints. The first byte of a connection tells TLS from plain
+HTTP, which never reaches the kubelet API.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What the kubelet API needs of the agent that serves it."""
+"""The interface through which the kubelet API reads the state of the node agent."""
 
 from __future__ import annotations
 

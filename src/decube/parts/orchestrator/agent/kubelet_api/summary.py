@@ -40,7 +40,7 @@ _LOCAL_VOLUME_KINDS: Final = ("configMap", "downwardAPI", "emptyDir", "projected
 
 
 class _CpuSample(NamedTuple):
-    """The CPU time of each cgroup at one time."""
+    """A sample of each cgroup's cumulative CPU time, from which usage rates are computed."""
 
     time_ns: int
     cpu_ns: Mapping[str, int]

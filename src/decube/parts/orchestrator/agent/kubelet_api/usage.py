@@ -61,7 +61,7 @@ class ContainerUsage(NamedTuple):
 
 
 class PodUsage(NamedTuple):
-    """The usage of a running pod. One on the host network has no interfaces."""
+    """The resource usage of a running pod. A `hostNetwork` pod has no interface stats."""
 
     pod: Pod
     sandbox: Sandbox

@@ -41,7 +41,7 @@ class CniPaths(NamedTuple):
         return self.config_directory / CNI_CONFIG_FILE
 
     def is_ip_allocated(self, ip: str) -> bool:
-        """Return whether a pod has got an IP through the agent's configuration."""
+        """Return whether `host-local` IPAM has allocated this IP in the agent's CNI network."""
         return (self.data_directory / IPAM_DIRECTORY / _NETWORK_NAME / ip).exists()
 
 
@@ -67,7 +67,7 @@ def build_cni_config(paths: CniPaths, pod_cidrs: Sequence[str], mtu: int) -> Con
 
 
 def _build_ipam_range(pod_cidr: str) -> dict[str, str]:
-    """Return the `host-local` range of a pod CIDR, without the last IP, which node probes use."""
+    """Return a pod CIDR's `host-local` range, without the last IP: inter-node probes use that."""
     if ip_family_of(pod_cidr) == IPV4:
         return {"subnet": pod_cidr}
     return {"subnet": pod_cidr, "rangeEnd": str(ip_network(pod_cidr).broadcast_address - 1)}

@@ -1,4 +1,4 @@
-"""Connects the pods of this node with the rest of the cluster: paths, and the host's firewall."""
+"""Connects this node's pods to other nodes, with routes, tunnels and host firewall rules."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ class NodeConnectivityManager:
         self._update_routes_and_firewall()
 
     def components(self) -> dict[NodeProblem, Callable[[], Awaitable[None]]]:
-        """Return the tasks to supervise, by the node problem that a crash causes."""
+        """Return the background tasks, keyed by the Node condition and reason to set on a crash."""
         return {
             NodeProblem(NETWORK_DEGRADED, "RoutesCrashed"): self._membership.run,
             NodeProblem(NETWORK_DEGRADED, "AddressesCrashed"): self._watch_node_ips_and_pod_cidrs,

@@ -1,4 +1,4 @@
-"""Plain values for the network of a host: what the agent wants, and what the kernel reports.
+"""Data types for the desired and the observed state of a host's links, addresses and routes.
 
 Objects refer to links by name. IPs and CIDRs of both families are strings in the canonical form of
 `ipaddress`, and MAC addresses are in lower case. `str()` of an object names it in error messages.
@@ -105,9 +105,9 @@ class FdbEntry(Struct, frozen=True):
 
 
 class Sysctl(Struct, frozen=True):
-    """A kernel parameter. Its name has slashes, as in `net/ipv4/ip_forward`: links can have dots.
+    """A kernel parameter, named like `net/ipv4/ip_forward` because interface names can have dots.
 
-    With `only_from`, other values than that one are left alone.
+    If `only_from` is set, the parameter is changed only while it has that value.
     """
 
     name: str

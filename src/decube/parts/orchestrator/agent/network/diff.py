@@ -36,7 +36,7 @@ _IPV6_DEFAULT_METRIC: Final = 1024
 
 
 class NetworkChange(NamedTuple):
-    """One operation on the host's network. Only links are created; `set` adds or replaces."""
+    """A change to the host's network. `create` is only for links; `set` adds or replaces."""
 
     verb: Literal["create", "set", "delete"]
     target: NetworkObject
@@ -113,7 +113,7 @@ def _plan_address_or_neighbour_changes(
     owned_links: Collection[str],
     deleted_links: Collection[str],
 ) -> Iterator[NetworkChange]:
-    """Plan the addresses, neighbours or FDB entries."""
+    """Yield the changes to the addresses, neighbours or FDB entries of links."""
     present = [entry for entry in observed if entry.link not in deleted_links]
     unchanged = set(desired).intersection(present)
     for entry in present:

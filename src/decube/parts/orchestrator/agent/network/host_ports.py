@@ -84,7 +84,7 @@ class HostPortController:
         )
 
     def track_pod(self, pod: Pod, ips: Sequence[str]) -> None:
-        """Record a pod with the IPs of its ready sandbox, or with none."""
+        """Set the sandbox IPs to which a pod's host ports are forwarded; no IPs closes them."""
         uid, mappings = uid_of(pod), frozenset(list_host_port_mappings(pod["spec"], ips))
         if mappings != self._mappings_by_pod.get(uid, frozenset()):
             self._needs_sync.set()

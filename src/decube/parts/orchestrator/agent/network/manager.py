@@ -161,7 +161,7 @@ class NetworkManager:
                 tasks.create_task(run_supervised(component, clock), name=task_name)
 
     async def _run_component_and_report_crashes(self, crash: NodeProblem, run: Runnable) -> None:
-        """Run a network component. After a crash, report a node problem until a stable run."""
+        """Run a network component. A crash sets a Node condition until it runs stably again."""
         recovery = asyncio.get_running_loop().call_later(_RECOVERY_S, self._problems.clear, crash)
         try:
             await run()

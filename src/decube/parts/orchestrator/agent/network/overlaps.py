@@ -1,6 +1,7 @@
-"""Finds the networks of a machine that the pod or Service network would hide.
+"""Finds the networks of a host that overlap the cluster's pod or Service CIDRs.
 
-A server uses them to choose the networks of a new cluster. An agent reports overlaps as conditions.
+A server uses them to choose the CIDRs of a new cluster. An agent reports overlaps as Node
+conditions.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ def extract_local_networks(observed: ObservedNetwork) -> list[LocalNetwork]:
 def find_cidr_overlaps(
     networks: ClusterNetworks, local_networks: Iterable[LocalNetwork]
 ) -> dict[LocalNetwork, str]:
-    """Name the cluster network that each local network overlaps.
+    """Map each host network that overlaps a pod or Service CIDR to a description of that CIDR.
 
     A route that covers a whole cluster network, such as a cloud's to 10.0.0.0/8, does not count:
     it says nothing about the addresses in use.
@@ -87,7 +88,7 @@ def find_cidr_overlaps(
 
 
 class NetworkOverlapDetector:
-    """Reports a node problem while a network of the machine overlaps one of the cluster."""
+    """Sets a Node condition while a network of the host overlaps a pod or Service CIDR."""
 
     def __init__(self, networks: ClusterNetworks, problems: NodeProblemTracker) -> None:
         self._networks = networks
@@ -123,7 +124,7 @@ class NetworkOverlapDetector:
 
 
 def _is_non_agent_network(link: str, cidr: str) -> bool:
-    """Return whether a CIDR is a specific host network: not the agent's, loopback or link-local."""
+    """Return whether a CIDR is not the agent's, loopback, link-local or a catch-all route."""
     return (
         link not in ("", "lo")
         and not link.startswith(OWN_INTERFACE_PREFIX)

@@ -127,7 +127,7 @@ class NetworkPolicyNftablesTable:
             await self._detect_rules_rejected_by_nft(self._applied)
 
     def render_table_script(self, desired: PodChains) -> Iterator[str]:
-        """Return the `nft` commands that replace the table. Another thread may read them."""
+        """Return the `nft` commands that replace the table; safe to iterate in another thread."""
         copy = NetworkPolicyNftablesTable(self.family)
         copy.rejected = self.rejected
         copy._group_elements = {name: set(ips) for name, ips in self._group_elements.items()}

@@ -50,7 +50,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class DesiredNetworkProvider(NamedTuple):
-    """One component's source of desired network state, and the node problem for its failures."""
+    """Supplies one component's desired network state, and the Node condition to set on failure."""
 
     problem: NodeProblem
     impact: str
@@ -80,7 +80,7 @@ class HostNetworkReconciler:
         self._links_with_neighbours: set[int] = set()
 
     def add(self, contribution: DesiredNetworkProvider) -> None:
-        """Register a component's desired network state, replacing one with the same problem."""
+        """Register a provider of desired state, replacing any that has the same `problem`."""
         self._contributions[contribution.problem] = contribution
         self.request_sync()
 
@@ -106,7 +106,7 @@ class HostNetworkReconciler:
                 await self._wait_until_sync_is_due()
 
     async def reconcile(self) -> None:
-        """Apply all desired state to the host's network now, and report or clear node problems."""
+        """Apply all desired state to the host's network now, and report failures on the Node."""
         async with self._lock:
             self._is_requested.clear()
             contributions = list(self._contributions.values())

@@ -102,7 +102,7 @@ def read_host_network() -> ObservedNetwork:
 
 
 def link_index_of_neighbour_event(notification: NetlinkMessage) -> int | None:
-    """Return the link of a notification about a neighbour or FDB entry, and None for others."""
+    """Return the interface index in a neighbour or FDB notification, None for other messages."""
     if notification.type not in (_RTM_NEWNEIGH, _RTM_DELNEIGH, _RTM_GETNEIGH):
         return None
     return int(_NEIGHBOUR.unpack_from(notification.payload)[1])
@@ -120,7 +120,7 @@ def create_link(kernel: NetlinkClient, link: Link) -> None:
 def set_network_object(
     kernel: NetlinkClient, target: Link | Address | Route | Neighbour | FdbEntry
 ) -> None:
-    """Change a link like `ip link set`, or add or replace another object."""
+    """Update a link like `ip link set`, or add or replace an address, route or neighbour."""
     flags = NLM_F_CREATE | NLM_F_REPLACE
     if isinstance(target, Link):
         _update_link(kernel, target)

@@ -1,6 +1,6 @@
-"""The IPs on which a machine's own connection depends, and which the pod network must not take.
+"""Keeps cluster CIDRs from shadowing the node's own IPs or its default gateways.
 
-A node that has cut itself off could not even report why.
+That would cut the node off, so that it could not even report why.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class UplinkConflictChecker:
-    """The node's addresses, and the gateways of the machine's default routes."""
+    """Checks that a CIDR contains neither an IP of this node nor one of its default gateways."""
 
     def __init__(self, node_addresses: Iterable[str], observed: ObservedNetwork) -> None:
         self._roles = {

@@ -1,4 +1,4 @@
-"""DNS and the address of the API for the pods of a node, which outlast the agent.
+"""Node-local cluster DNS and the proxy for `kubernetes.default`, which survive agent restarts.
 
     agent       serves them, and has a dormant standby that shares its listening sockets
     standby     wakes when the agent ends for any reason, and serves them from the saved zone

@@ -1,4 +1,4 @@
-"""The protocol by which a standby passes its sockets to the next agent, or is stopped.
+"""The protocol that passes the DNS and API proxy sockets from the standby process to a new agent.
 
 The standby listens on an abstract Unix socket, which belongs to the network namespace, like the
 addresses that it serves. It sends its sockets to each client, and keeps serving until that client
@@ -68,7 +68,10 @@ def socket_from_inherited_fd(descriptor: int) -> socket.socket:
 
 
 def is_peer_trusted(connection: socket.socket) -> bool:
-    """Return whether a client has this user and PID namespace, which pods on the host lack."""
+    """Return whether a Unix socket's peer has this process's uid and PID namespace.
+
+    That excludes `hostNetwork` pods, which can reach the socket too.
+    """
     pid, uid = _peer_pid_and_uid(connection)
     try:
         return uid == os.geteuid() and Path(f"/proc/{pid}/ns/pid").samefile("/proc/self/ns/pid")

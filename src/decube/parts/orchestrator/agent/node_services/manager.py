@@ -1,4 +1,4 @@
-"""Serves DNS and the API's address in the agent, and keeps a standby ready to take them over."""
+"""Serves cluster DNS and the API's cluster IP, with a standby process for agent restarts."""
 
 from __future__ import annotations
 
@@ -107,14 +107,14 @@ class NodeServiceManager:
                 )
 
     def _report_rejected_connection(self, reason: str) -> None:
-        """Report a node problem for one minute when the API relay rejects a connection."""
+        """Set a Node condition for one minute when the API proxy rejects a connection."""
         if _API_RELAY_FULL not in self._problems.messages:
             self._problems.report(_API_RELAY_FULL, f"connections to the API are rejected: {reason}")
             loop = asyncio.get_running_loop()
             loop.call_later(_REJECTION_REPORTED_S, self._problems.clear, _API_RELAY_FULL)
 
     async def maintain_standby_process(self) -> None:
-        """Keep an idle standby process, which serves DNS and the API IP once this is cancelled."""
+        """Keep an idle process that takes over DNS and the API's cluster IP when the agent ends."""
         while True:
             try:
                 await self._supervise_idle_standby_process()
@@ -182,7 +182,10 @@ class NodeServiceManager:
             self._handover = None
 
     def _open_socket(self, kind: socket.SocketKind, address: str, port: int) -> socket.socket:
-        """Return a duplicate of a shared socket, which is bound if necessary. Raises `OSError`."""
+        """Return a `dup` of a socket shared with the standby process. Raises `OSError`.
+
+        The first call for an address binds the socket, unless it was inherited.
+        """
         if (kind, address, port) not in self._sockets:
             self._sockets[kind, address, port] = bind_socket(kind, address, port)
             self._is_standby_outdated.set()

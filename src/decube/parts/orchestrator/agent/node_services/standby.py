@@ -1,7 +1,8 @@
-"""The process that serves DNS and the API's address while no agent runs.
+"""The standby process, which serves cluster DNS and the API's cluster IP while no agent runs.
 
-It has no credentials, and answers from the zone that the agent last saved. It exits when it is
-dismissed, when the node has no pods, and when an agent without the handover has started.
+It has no credentials, and answers from the DNS zone that the agent last saved. It exits when a new
+agent has taken its sockets, when the node has no pods, or when an agent starts that is too old to
+take them.
 """
 
 from __future__ import annotations

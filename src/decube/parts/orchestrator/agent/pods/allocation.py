@@ -1,4 +1,4 @@
-"""The resources that a node has allocated to a pod, and how far its containers follow them.
+"""Checkpoints the allocated and the actuated resources of a pod, for in-place resizes.
 
 The spec only has the desired resources, and the runtime knows neither memory requests nor deferred
 resizes. So the agent keeps a file in the pod's directory, like the kubelet's checkpoints
@@ -55,7 +55,7 @@ class InProgressResize(msgspec.Struct, kw_only=True):
     """The ids of the containers that are replaced instead of updated."""
 
     def pod_limits_during_resize(self, limits: Resources) -> Resources:
-        """Return the limits for the pod's cgroup that leave room for old and new containers."""
+        """Return pod cgroup limits high enough for both the old and the new container resources."""
         memory, cpus = (limits.memory_bytes, self.memory_bytes_max), (limits.cpus, self.cpus_max)
         return replace(
             limits, memory_bytes=min(memory) and max(memory), cpus=min(cpus) and max(cpus)
@@ -103,7 +103,7 @@ class PodResourceAllocation(msgspec.Struct):
         self.resources, self.resize = new, resize
 
     def drop_exited_containers_from_resize(self, state: PodRuntimeState) -> None:
-        """Drop the containers from a resize that have exited, or that have started again."""
+        """Stop tracking the containers that need no resize, as they have exited or restarted."""
         if self.resize is None:
             return
         latest = [
@@ -115,7 +115,7 @@ class PodResourceAllocation(msgspec.Struct):
             del self.resize.outdated[container_id]
 
     def actuated_resources(self) -> PodResources:
-        """Return the resources that are in effect. Those of a stopped container are allocated."""
+        """Return the resources in effect; for a stopped container, its allocated resources."""
         if self.resize is None:
             return self.resources
         actuated = self.resources.copy()

@@ -275,9 +275,9 @@ class PodManager:
             await self._wait_for_next_relist({item.id: item.state for item in containers})
 
     async def _wait_for_next_relist(self, container_states: Mapping[str, str]) -> None:
-        """Wait until a container changes, or until the sandboxes are due to be listed again.
+        """Poll container states until one changes, or until the next full relist is due.
 
-        Listing both in full every second would be most of an idle agent's CPU time.
+        Relisting sandboxes and containers every second would be most of an idle agent's CPU time.
         """
         for _ in range(_POLLS_PER_RELIST - 1):
             await asyncio.sleep(_POLL_INTERVAL_S)

@@ -71,7 +71,7 @@ class PodResizer:
         return limits if resize is None else resize.pod_limits_during_resize(limits)
 
     def mark_containers_to_restart(self, state: PodRuntimeState) -> PodRuntimeState:
-        """Return the runtime state with the containers marked that a resize must restart."""
+        """Return `state` with the ids of the containers that must restart for a resize."""
         resize = self._allocation.resize
         return state._replace(resized_ids=frozenset(() if resize is None else resize.restarting))
 

@@ -124,7 +124,7 @@ class PodWorker:
 
     @property
     def allocated_pod(self) -> Pod:
-        """The pod with the resources that the node has granted, which a resize may not have yet."""
+        """The pod with its allocated resources, which lag behind the spec in a pending resize."""
         return self._resizer.allocated_pod(self.pod)
 
     @property
@@ -160,7 +160,7 @@ class PodWorker:
         self._request_sync(is_urgent=self._grace_period_s() < old_grace_s)
 
     def resume(self) -> None:
-        """Start the pod again if it was stopped by a temporary kill request."""
+        """Restart the pod after a temporary stop, such as for a node shutdown that was aborted."""
         if self._kill_request is not None and self._kill_request.is_temporary:
             self._kill_request = None
             self._request_sync(is_urgent=True)
@@ -175,7 +175,7 @@ class PodWorker:
         self._needs_sync.set()
 
     def _grace_period_s(self) -> float:
-        """Return the seconds that the containers have to stop, infinite unless they have to."""
+        """Return the termination grace period in seconds; infinite if the pod is not stopping."""
         if not self.is_stopping:
             return math.inf
         limit_s = math.inf if self._kill_request is None else self._kill_request.grace_s_max
@@ -228,7 +228,10 @@ class PodWorker:
         return "/".join(key_of(self.pod))
 
     async def _read_runtime_state(self) -> PodRuntimeState:
-        """Return the pod's runtime state. A static pod has no other record than the runtime."""
+        """Return the pod's runtime state, and sync its host ports with it.
+
+        Unless the pod is static, adds the containers that only its status still lists.
+        """
         state = await self._node.read_pod_runtime_state(uid_of(self.pod))
         state = self._resizer.mark_containers_to_restart(state)
         await self._sync_host_ports(state)
@@ -381,7 +384,7 @@ class PodWorker:
             await wait_at_most(self._needs_sync.wait(), retry_after_s)
 
     async def _release_volumes_and_report_final_status(self) -> None:
-        """Give a stopped pod its terminal phase, after which its volumes may move elsewhere."""
+        """Tear down a stopped pod's volumes, and then report its terminal phase."""
         node, request = self._node, self._kill_request
         state = await self._read_runtime_state()
         await self._report_status(state, is_forced=True)  # A CSI driver may take long, or fail.

@@ -41,7 +41,7 @@ class SandboxIsolationManager:
     async def set_up_cgroup_and_user_namespace(
         self, pod: Pod, sandbox: SandboxConfig, limits: Resources
     ) -> SandboxConfig:
-        """Limit the pod's cgroup, and return `sandbox` with that and with its user namespace.
+        """Set up the pod's cgroup and user namespace IDs, and return `sandbox` with both.
 
         Idempotent. Raises `PodConfigError` if the runtime lacks a feature, or `DecubeError`.
         """

@@ -1,4 +1,4 @@
-"""Restores the container instances that the runtime has forgotten from the pod's status.
+"""Recovers containers from a pod's status when the container runtime no longer has them.
 
 A runtime forgets containers when they are pruned, or when its data is lost. With the restored
 instances, a reported exit never changes, finished work does not run again, and `restartCount` does

@@ -53,7 +53,7 @@ class PodRuntimeState(NamedTuple):
     def restart_reason_for_spec_change(
         self, container: Container, instance: ContainerInstance
     ) -> str:
-        """Return why a changed spec restarts an instance, whatever its restart policy, or ""."""
+        """Return why a container must restart for a new image or a resize, "" if it need not."""
         image = instance.annotations.get(IMAGE_ANNOTATION)
         if image is not None and image != container["image"]:
             return "has a new image"

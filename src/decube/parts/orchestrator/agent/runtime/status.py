@@ -141,7 +141,7 @@ def _containers_awaiting_restart_all(pod: Pod, state: PodRuntimeState) -> list[s
 def _incomplete_init_containers(
     pod: Pod, state: PodRuntimeState, statuses: list[ContainerStatus]
 ) -> list[str]:
-    """Return the init containers that keep a pod from being `Initialized`, which it then stays."""
+    """Return the names of the incomplete init containers; none once the pod was `Initialized`."""
     spec, conditions = pod["spec"], pod.get("status", {}).get("conditions")
     if is_condition_true(conditions, "Initialized") or any(
         state.latest_container_instance(container["name"]) for container in spec["containers"]

@@ -138,13 +138,13 @@ class ApiServerStreamConnection:
         await self.writer.drain()
 
     async def end_response(self) -> None:
-        """Tell the API server that a body in frames is complete."""
+        """Send the empty frame that ends a length-prefixed response body, if the body is one."""
         if self._is_framed:
             self.writer.write(bytes(4))
             await self.writer.drain()
 
     async def drain_input_before_close(self) -> None:
-        """Discard the input of a client that still sends, until it has read the end and closes.
+        """Discard incoming data until the peer closes or a timeout passes (a lingering close).
 
         Closing a socket with unread input resets it, and the peer loses what it has not read yet.
         """

@@ -117,7 +117,7 @@ class VolumeManager:
             tasks.create_task(self._refresh_volumes_periodically(), name="agent-csi-remounts")
 
     async def _refresh_volumes_periodically(self) -> None:
-        """Republish the CSI volumes of running pods, and expand those and `local` ones."""
+        """Periodically republish running pods' CSI volumes, and expand CSI and `local` volumes."""
         while True:
             await self._clock.sleep(_CSI_REFRESH_INTERVAL_S)
             for pod in list(self._pods.values()):
@@ -405,7 +405,7 @@ class VolumeManager:
         return await self._mount_if_block_device(pod, volume, persistent)
 
     async def find_mounted_claim(self, pod: Pod, volume: Volume, claim: str) -> MountedClaim:
-        """Return where a running pod's claim is, without mounting it. Raises `DecubeError`."""
+        """Return the host path and plugin of a running pod's mounted PVC. Raises `DecubeError`."""
         if uid_of(pod) not in self._pods:
             raise PodConfigError(f"volume {volume['name']} is not mounted")
         persistent = await self._get_persistent_volume(pod, claim)

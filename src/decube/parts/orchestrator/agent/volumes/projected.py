@@ -176,7 +176,7 @@ async def _files_of_projection_source(
 
 
 def _file_restricted_to_pod_user(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
-    """Return a file that only the pod's user and `fsGroup` can read, if it has one of them."""
+    """Return a projected file, made private if the pod has a common `runAsUser` or an `fsGroup`."""
     user = run_as_user_of_all_containers(pod)
     is_private = user >= 0 or pod_fs_group(pod) >= 0
     return ProjectedFile(data, _PRIVATE_MODE if is_private else mode, user)

@@ -148,9 +148,10 @@ class ProjectedVolumeManager:
     async def lock_volume_for_mount(
         self, pod: Pod, name: str, *, is_in_use: bool
     ) -> AsyncIterator[None]:
-        """Keep the files of a volume in place while a container's mount of it is prepared.
+        """Block rewrites of a volume while a container's mount of it is prepared.
 
-        First writes the volume if it is missing, or can leave the disk now. Raises `DecubeError`.
+        First writes the volume if it is missing, or moves it to a tmpfs if it needs one and is
+        unused. Raises `DecubeError`.
         """
         self.track_pod(pod)
         volume = self._volumes[uid_of(pod)][name]
@@ -239,7 +240,7 @@ class ProjectedVolumeManager:
                     return
 
     def _report_rejected_watch(self, source: VolumeSourceSelector, error: DecubeError) -> None:
-        """Record one event for each volume of a source, because the rejection repeats."""
+        """Record a `FailedWatch` event, once per volume, when the API server rejects a watch."""
         for volume in self._all_volumes():
             if source in volume.sources and source not in volume.unwatched_sources:
                 volume.unwatched_sources.add(source)
@@ -304,7 +305,7 @@ def _write_files(
     *,
     is_in_use: bool,
 ) -> None:
-    """Write a volume's files. First replaces its directory by a tmpfs, if it should and can."""
+    """Write a volume's files, first mounting a tmpfs if it needs one and is not in use."""
     if _needs_tmpfs(volume.spec, path) and not (is_in_use and has_volume_files(path)):
         shutil.rmtree(path, ignore_errors=True)
         path.mkdir(parents=True, exist_ok=True)

@@ -55,7 +55,7 @@ def is_volume_read_only(volume: Volume) -> bool:
 
 
 def verify_volume_mode(pod: Pod, volume: Volume, persistent: PersistentVolume) -> None:
-    """Raise `PodConfigError` if a claim's volume is not of the kind that its containers expect."""
+    """Raise `PodConfigError` if a PV's `volumeMode` does not match how containers use it."""
     name, spec = volume["name"], persistent["spec"]
     mode = spec.get("volumeMode", "Filesystem")
     wrong_field: Literal["volumeMounts", "volumeDevices"] = (
@@ -104,10 +104,10 @@ def is_recursive_read_only(mount: VolumeMount, features: RuntimeFeatures) -> boo
 
 
 def allows_selinux_relabel(volume: Volume, persistent: PersistentVolume | None) -> bool:
-    """Return whether a volume's files may get the SELinux label of a pod.
+    """Return whether a volume's files may be relabeled with the pod's SELinux label.
 
-    `persistent` is that of the volume's claim. The host or other machines could no longer use the
-    files of a `hostPath` or an NFS export.
+    `persistent` is the PersistentVolume, if the volume is a claim. `hostPath` and NFS volumes are
+    never relabeled: the host or other machines could no longer use their files.
     """
     if persistent is not None and is_local_volume(persistent):
         return True

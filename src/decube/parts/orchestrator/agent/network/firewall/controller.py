@@ -1,7 +1,7 @@
 """Keeps the host's firewalls open for pod traffic, and reports those that it cannot open.
 
-A firewall forgets foreign rules when it reloads, so the kernel is polled for changes. Programs run
-only after one, and only those that the firewall has brought.
+A firewall drops the agent's rules when it reloads, so the kernel is polled for changes. Tools such
+as `iptables` run only after a change, and only those that are installed with the firewall.
 """
 
 from __future__ import annotations

@@ -38,7 +38,7 @@ class Zone(NamedTuple):
 
 
 def is_firewalld_running(filters: HostFirewallState) -> bool:
-    """Return whether firewalld runs with its nftables backend; the other counts as iptables."""
+    """Return whether firewalld runs with its nftables backend, as opposed to iptables."""
     return any(chain.table == FIREWALLD_TABLE for chain in filters.chains)
 
 
@@ -72,7 +72,7 @@ def parse_zones(listing: str) -> dict[str, Zone]:
 def plan_commands(
     zones: dict[str, Zone], default_zone: str, traffic: AllowedPodTraffic | None
 ) -> Iterator[list[str]]:
-    """Yield the arguments of each call of `firewall-cmd`. One call has one kind of change."""
+    """Yield the arguments of each `firewall-cmd` call that brings a zone to its desired state."""
     # A link that the administrator has put into another zone stays there.
     assigned = {link for zone in zones.values() for link in zone.interfaces}
     for name, zone in zones.items():

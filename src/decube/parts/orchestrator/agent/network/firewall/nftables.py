@@ -36,7 +36,10 @@ _CIDR: Final = re.compile(r"[0-9a-f.:]+/\d+")
 def find_chain_blocking_pods(
     chain: FilterChain, listing: str, traffic: AllowedPodTraffic
 ) -> DefaultDropChain | None:
-    """Return a chain if it drops pod traffic. `listing` is `nft --stateless list table`."""
+    """Describe `chain` if it drops pod traffic, else return None.
+
+    `listing` is the output of `nft --stateless list table`.
+    """
     networks = {
         family: cidr
         for cidr in traffic.cluster_cidrs
@@ -69,7 +72,7 @@ def find_chain_blocking_pods(
 
 
 def nft_program_name_or_path() -> str:
-    """Return how an administrator calls `nft`: by its path, if only the release has one."""
+    """Return `nft` for use in messages, or the bundled binary's path if `PATH` has no `nft`."""
     release = running_release()
     if release is None or shutil.which("nft", path=user_environment().get("PATH")):
         return "nft"

@@ -37,7 +37,7 @@ class Port(NamedTuple):
 
 
 class ClosedPorts(NamedTuple):
-    """A firewall, the ports that it closes, and the shell command that opens them."""
+    """The ports that one host firewall blocks, and the shell command that opens them."""
 
     firewall: str
     ports: list[Port]

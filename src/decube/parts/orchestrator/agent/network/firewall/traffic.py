@@ -1,4 +1,4 @@
-"""The traffic that a node needs its firewall to accept, and a firewall that may drop it."""
+"""Data types: the pod traffic that host firewalls must allow, and chains that may drop it."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""The paths to the pods of other nodes: direct routes, VXLAN or WireGuard."""
+"""Routing to the pods of other nodes: direct routes, or VXLAN or WireGuard tunnels."""

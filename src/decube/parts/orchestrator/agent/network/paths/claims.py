@@ -1,4 +1,4 @@
-"""Decides which Node has a range of pod IPs or a WireGuard key that several Nodes claim."""
+"""Resolves conflicts between Nodes that have overlapping pod CIDRs or the same WireGuard key."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
-"""Keeps a path from this node to the pods of each peer, as a contribution to the host's network.
+"""Maintains the routes and tunnels to the pod CIDRs of other nodes, like flanneld.
 
-Until the peers are known, the routes and tunnels of the previous agent stay as they are.
+Until the other nodes are known, those that the previous agent process set up stay as they are.
 """
 
 from __future__ import annotations
@@ -101,7 +101,7 @@ class InterNodeRouteController:
         await self._prober.run()
 
     def pod_mtu(self, observed: ObservedNetwork) -> int:
-        """Return the MTU of pods. It leaves room for a tunnel, which any path may come to need."""
+        """Return the pod MTU. It leaves room for tunnel headers even while routes are direct."""
         if not self._configured_mtu and not self._tunnel_mode and BRIDGE in observed.links:
             return self._raise_to_ipv6_minimum_mtu(observed.links[BRIDGE].mtu)
         return self._raise_to_ipv6_minimum_mtu(self._configured_mtu or self._tunnel_mtu(observed))

@@ -1,4 +1,4 @@
-"""Follows the cluster's tunnel mode and the other Nodes, and tells them about this one."""
+"""Watches the other Nodes and the cluster's tunnel mode, and annotates this Node for its peers."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ class PeerNodeTracker:
             self._update_tunnel_mode()
 
     def _parse_peer(self, name: str, node: Node | None) -> PeerNode | None:
-        """Return the peer for a Node that has an address and real pods."""
+        """Parse a Node as a peer; None if it is simulated, invalid, or lacks IPs or pod CIDRs."""
         self._invalid_nodes.pop(f"node {name}", None)
         if node is None or is_simulated(node):
             return None

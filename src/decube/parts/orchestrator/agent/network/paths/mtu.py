@@ -61,7 +61,7 @@ def tunnel_overhead_bytes(mode: TunnelMode, address: str) -> int:
 
 
 def set_pod_interface_mtu(ports: Iterable[str], mtu: int) -> None:
-    """Set the MTU of these veth devices and of their ends in pods. Blocks. Raises `OSError`.
+    """Set the MTU on both ends of the pods' veth pairs. Blocks. Raises `OSError`.
 
     CNI sets it only for new pods, and a bridge silently drops what does not fit into a port.
     """
@@ -87,7 +87,7 @@ def set_pod_interface_mtu(ports: Iterable[str], mtu: int) -> None:
 
 
 def _list_network_namespaces() -> Iterator[Path]:
-    """Yield a file for each namespace that has a name or a process."""
+    """Yield the path of each network namespace that is named or used by a process."""
     seen = set()
     processes = (Path("/proc", name, "ns/net") for name in os.listdir("/proc") if name.isdecimal())  # noqa: PTH208
     for path in chain(Path("/run/netns").glob("*"), processes):

@@ -59,7 +59,7 @@ class LocalNode(NamedTuple):
 
 
 class ProbePacketAddresses(NamedTuple):
-    """The addresses of a probe, and the source from which the peer sends its own."""
+    """The IPs of a reachability probe to a peer node, and the source IP of that peer's probes."""
 
     source: str
     destination: str
@@ -278,7 +278,7 @@ def _reserved_ips_of_pod_cidr(pod_cidr: str) -> _ReservedPodCidrIps:
 def _probe_addresses_per_pod_cidr(
     local: LocalNode, next_hops: Mapping[str, str]
 ) -> Iterator[ProbePacketAddresses]:
-    """Yield a probe between pod addresses for each pod CIDR of a peer, through its next hop."""
+    """Yield the IPs with which to probe the direct route to each pod CIDR of a peer node."""
     for cidr, next_hop in next_hops.items():
         if own_cidr := first_of_family(local.pod_cidrs, ip_family_of(cidr)):
             own, other = _reserved_ips_of_pod_cidr(own_cidr), _reserved_ips_of_pod_cidr(cidr)
@@ -298,7 +298,7 @@ def _peer_tunnel_endpoint_ip(peer: PeerNode, local: LocalNode) -> str:
 
 
 def _vtep_addresses(local: LocalNode, link: str) -> tuple[Address, ...]:
-    """Return the host's source address in a tunnel. IPv6 picks that of the bridge by itself."""
+    """Return the IPv4 addresses of this node's tunnel device. IPv6 uses the bridge's address."""
     cidrs = (cidr for cidr in local.pod_cidrs if not is_ipv6(cidr))
     return tuple(
         Address(link, _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).vtep)) for cidr in cidrs

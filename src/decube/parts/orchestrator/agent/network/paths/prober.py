@@ -1,4 +1,4 @@
-"""Finds out whether the network carries pod addresses to each peer, and which peers are silent.
+"""Probes whether each peer node is reachable without a tunnel, and which peers do not respond.
 
 Clouds such as EC2 and Azure drop packets whose addresses are not those of the machines. So each
 round sends a peer a probe with pod addresses, and a control probe with the addresses of the nodes:
