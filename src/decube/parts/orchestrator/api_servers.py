@@ -1,8 +1,8 @@
-"""Tracks the servers that serve the Kubernetes API of a store, like the lease endpoint reconciler.
+"""Tracks the addresses of a cluster's API servers, like upstream's lease endpoint reconciler.
 
-Each server publishes its address under a lease of the store. Pods and agents find all servers
+Each server publishes its address under an etcd-style lease. Pods and agents find all servers
 through the endpoints of the Service `kubernetes`, and a lost server disappears within seconds.
-Executors and logged-in users get the servers' REST addresses, from a second key on the same lease:
+A second key on the same lease has the address of DeCube's REST API, for job executors and the CLI:
 
     /decube/kubernetes/servers/HOST/PORT        HOST PORT
     /decube/kubernetes/servers/HOST/PORT/info   a `ServerInfo` in JSON

@@ -86,7 +86,7 @@ async def bootstrap_cluster(
 
 
 async def _create_api_services(registry: Registry) -> None:
-    """Create the APIServices that Helm charts and other tools expect."""
+    """Create a local APIService for each built-in group version, as Helm charts expect."""
     missing = []
     for group, version in dict.fromkeys((kind.group, kind.version) for kind in built_in_kinds()):
         try:

@@ -53,7 +53,7 @@ class InvolvedObject(NamedTuple):
 
 
 class EventRecord(NamedTuple):
-    """An event to record. Equal records are aggregated into one Event."""
+    """An event waiting to be written. Equal ones are aggregated into one Event."""
 
     involved_object: InvolvedObject
     reason: str
@@ -63,7 +63,7 @@ class EventRecord(NamedTuple):
 
 
 class EventSink(Protocol):
-    """Stores Events, like client-go's `record.EventSink`. It sets their name and `source`."""
+    """Stores Events, like client-go's `record.EventSink`. The sink sets name and `source`."""
 
     batch_size_max: int
     """How many Events `create` accepts in one call."""

@@ -162,7 +162,10 @@ class KubernetesControlPlanePart(Part):
         return applier.problem_summary
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
-        """Return the REST routes that serve the Kubernetes API to the web UI, and the Mube API."""
+        """Return the REST routes: the Kubernetes API for the web UI, and Mube's node registry.
+
+        Mube is a minimal cluster manager whose agents DeCube supports.
+        """
         from decube.serving.rest.routing import RestRoutes  # noqa: PLC0415 - envtest has no REST
 
         mounts = {"/kubernetes": cast("ASGIApp", self.api)}
@@ -176,7 +179,7 @@ class KubernetesControlPlanePart(Part):
         )
 
     def problem_sources(self) -> Sequence[PerUserProblemSource]:
-        """Return the source `kubernetes`."""
+        """Return the finder of unhealthy Kubernetes objects, for `GET /api/v1/problems`."""
         source = PerUserProblemSource(
             name="kubernetes",
             find=self._diagnosis.problems,

@@ -1,7 +1,7 @@
 """The extension API servers of a cluster, as its APIServices register them.
 
-Every server keeps its own connections and discovery documents. Only the leader checks availability,
-and all servers follow the condition `Available` that it writes.
+Every DeCube server keeps its own connections to them, and caches their discovery documents. Only
+the leader checks availability; all servers use the `Available` condition that it writes.
 """
 
 from __future__ import annotations
@@ -61,13 +61,13 @@ class Aggregator:
 
     @property
     def servers(self) -> Mapping[str, ExtensionServer]:
-        """The extension API servers in use, available or not, by `GROUP/VERSION`."""
+        """The extension API servers by `GROUP/VERSION`, except an unavailable metrics-server."""
         self._sync_servers_with_api_services()
         return self._serving
 
     @property
     def extension_servers_by_api_service(self) -> Mapping[str, ExtensionServer]:
-        """All extension API servers by APIService name, including an unused metrics-server."""
+        """All extension API servers by APIService name, including an unavailable metrics-server."""
         self._sync_servers_with_api_services()
         return self._servers
 
@@ -109,7 +109,7 @@ class Aggregator:
         await self._has_had_server.wait()
 
     async def run(self) -> None:
-        """Keep the discovery and OpenAPI documents of all servers current, until cancelled."""
+        """Keep all extension servers' discovery and OpenAPI documents current, until cancelled."""
         pollers: dict[ExtensionServer, asyncio.Task[None]] = {}
         async with asyncio.TaskGroup() as tasks:
             informer = list_and_watch(self._cache, lambda _: self._sync_servers_with_api_services())

@@ -259,8 +259,8 @@ class ExtensionServerClient:
 def front_proxy_headers(user: User) -> Headers:
     """Return a user's `X-Remote-*` headers, like `SetAuthProxyHeaders`. Raises `StatusError`.
 
-    A group that a header cannot carry is left out: users cannot choose the groups of their
-    directory, and never have more permissions without one.
+    Omits a group whose name is not a valid header value. Rejecting it would lock out users, who
+    cannot choose their directory's groups, and omitting a group never adds permissions.
     """
     headers = [
         (USER_HEADER, user.name),

@@ -1,4 +1,4 @@
-"""One extension API server: its availability, its documents, and requests of controllers to it.
+"""One extension API server: its availability, discovery and OpenAPI, and calls by controllers.
 
 Discovery and OpenAPI are served from what a background task has last read, so that a server that
 hangs delays only the requests for its own resources.
@@ -169,7 +169,7 @@ class ExtensionServer:
     async def call(
         self, method: str, path: str, result: type[T], body: object = None, *, accept: str = _JSON
     ) -> T:
-        """Send a controller's request, and decode the response. Raises `StatusError`.
+        """Call the extension server as a controller; decode its response. Raises `StatusError`.
 
         The body of a PATCH is a JSON merge patch.
         """
@@ -184,7 +184,7 @@ class ExtensionServer:
             return msgspec.json.decode(await response.read_body(_BODY_BYTES_MAX), type=result)
 
     def watch(self, path: str, accept: str) -> AbstractAsyncContextManager[Connection]:
-        """Open a controller's watch. Failures in the `with` block become `StatusError`."""
+        """Watch the extension server as a controller. Failures in `with` become `StatusError`."""
         headers = [("accept", accept)]
         return self._send_request_as_controller(
             ExtensionServerRequest(_CONTROLLERS, "GET", path, headers, is_long_running=True)
@@ -205,7 +205,7 @@ class ExtensionServer:
 
     @property
     def url(self) -> str:
-        """The URL of the discovery document, for messages."""
+        """The URL of the extension server's discovery document, for error messages."""
         target = self.client.target
         return f"https://{target.host}:{target.port}/apis/{self.api_version}"
 

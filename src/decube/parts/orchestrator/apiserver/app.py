@@ -196,7 +196,7 @@ async def _send_streamed_response(
     request: ApiRequest,
     send: Send,
 ) -> None:
-    """Send a chunked or raw response. Abort the connection on an error or loss of access."""
+    """Send a chunked or hijacked response. Abort it on an error or when access is revoked."""
     scope, is_complete = request.scope, False
     with interruptible() as end:
         revocation.add_done_callback(lambda _: end())

@@ -67,7 +67,7 @@ class RequestAuditContext:
         return [] if self._log is None else [(b"audit-id", self._id.encode())]
 
     def record_response(self, response: Response) -> None:
-        """Record a complete response, while it is JSON."""
+        """Keep a response's status and JSON body for the audit event, before protobuf encoding."""
         self._status, self._body = response.status, response.body
 
     def wrap_asgi_send_to_record_status(self, send: Send, *, is_long_running: bool = True) -> Send:

@@ -336,7 +336,7 @@ class Router:
         return response
 
     async def _serve_version(self, request: ApiRequest) -> Response:
-        """Serve `/version` to everybody. Credentials only select the FlowSchema."""
+        """Serve `/version` without authorization. Credentials only select the FlowSchema."""
         with suppress(StatusError, DecubeError):
             await self.access.authenticate_request(request)
         await self._flow_control.admit(request, request.user or ANONYMOUS)

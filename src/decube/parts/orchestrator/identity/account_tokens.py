@@ -1,8 +1,8 @@
 """Authenticates service account tokens.
 
-A token is valid while its account exists, and also the pod, Secret or node that it is bound to. A
-legacy token in a Secret never expires, but is valid only while the Secret holds it. A restore that
-brings one of these objects back does not revive its tokens: see `revocations`.
+A token is valid while its ServiceAccount and its bound pod, Secret or node exist. A legacy token
+never expires, but is valid only while its Secret holds it. Restoring a backup that contains a
+deleted object does not make that object's tokens valid again: see `revocations`.
 """
 
 from __future__ import annotations

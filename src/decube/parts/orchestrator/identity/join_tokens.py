@@ -1,8 +1,9 @@
 """Join tokens, with which new machines get their credentials: `ID.SECRET.HASH`.
 
 `HASH` is the fingerprint of the CA certificate, so that an agent can verify the server from its
-first request. A Secret in `kube-system` stores the hash of `SECRET`, the expiry and the role. A
-token admits only its role, but one for servers admits all: it yields the cluster secret anyway.
+first request. A Secret in `kube-system` stores the hash of `SECRET`, the expiry and the role. The
+role (node, executor or server) limits what a machine may join as. A server token allows every role,
+because its holder obtains the cluster secret anyway.
 """
 
 from __future__ import annotations

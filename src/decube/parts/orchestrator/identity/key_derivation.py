@@ -1,4 +1,4 @@
-"""Derives the orchestrator's keys ahead of their use."""
+"""Precomputes the CA and token signing keys, which are derived from the servers' shared secret."""
 
 from __future__ import annotations
 

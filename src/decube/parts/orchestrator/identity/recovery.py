@@ -1,12 +1,12 @@
-"""Plans which Kubernetes credentials and RBAC bindings stay valid after a restore. Does no IO.
+"""Plans which credentials and RBAC bindings stay valid after a backup is restored. Does no IO.
 
-    deleted since the snapshot     after the restore
+    deleted since the backup       after the restore
     service account, pod, Secret   is back, but its old tokens stay revoked (`revocations`)
     node                           stays deleted with its pods, whose Secrets it could read
-    join token                     stays deleted; all are, if the later data is incomplete
+    join token                     stays deleted; all are deleted unless every later write is known
 
-Roles and bindings survive a restore in place. If the restore removes their namespace they are
-deleted, so that they do not apply to a later namespace of the same name.
+A restore over an existing store keeps the current roles and bindings. Those of a namespace that the
+restore removes are deleted, so that they do not apply to a later namespace of the same name.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ brings the object back with its uid, and records that the tokens issued until th
 
     /decube/access/revocations/kubernetes/core/serviceaccounts/web/deployer    1767225600
 
-Each restore removes the records of objects that it does not contain.
+Each restore deletes these keys for objects that are not in the backup.
 """
 
 from __future__ import annotations

@@ -18,14 +18,14 @@ _REFERENCE: Final = "see https://github.com/kubernetes/enhancements/pull/1111"
 
 
 class ApiApproval(NamedTuple):
-    """What the annotation of a CRD says, with a message for an error or a condition."""
+    """The state of a CRD's `api-approved.kubernetes.io` annotation, with a message for users."""
 
     state: Literal["Approved", "Unapproved", "Missing", "Invalid"]
     message: str
 
 
 def api_approval_of(crd: CustomResourceDefinition) -> ApiApproval | None:
-    """Return the approval of a CRD, or None if its group needs none."""
+    """Check a CRD's `api-approved.kubernetes.io` annotation; None if its group is not protected."""
     if not f".{crd['spec']['group']}".endswith(_PROTECTED_GROUPS):
         return None
     annotation = annotations_of(crd).get(APPROVAL_ANNOTATION, "")

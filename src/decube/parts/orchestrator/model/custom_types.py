@@ -41,7 +41,7 @@ class ConversionWebhookConfig(msgspec.Struct, frozen=True):
 
 
 class CustomResourceVersion(msgspec.Struct, frozen=True, eq=False, dict=True, weakref=True):
-    """One served version of the CustomResourceDefinition that is named `definition`."""
+    """One served version of a CustomResourceDefinition. `definition` is the CRD's name."""
 
     definition: str
     schema_json: msgspec.Raw = msgspec.Raw(_PRESERVE_UNKNOWN_FIELDS)

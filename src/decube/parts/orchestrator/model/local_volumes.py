@@ -1,4 +1,4 @@
-"""The protocol between controllers, agents and the CLI for volumes on the disks of nodes.
+"""How controllers, node agents and the CLI coordinate on local PersistentVolumes' directories.
 
 An agent deletes a directory only if its PersistentVolume requests that, never because the object is
 absent. It reports the directory's state in the annotation `STATE`, and a finalizer keeps the object
@@ -6,7 +6,7 @@ until the files are gone:
 
     Pending -> Present <-> Missing        on request: Deleted, or Kept
 
-Restoring a snapshot can bring an old deletion request back. So the agent increments a generation
+Restoring a backup can bring an old deletion request back. So the agent increments a generation
 whenever a volume's use changes, in the annotation `GENERATION` and on its disk. It keeps the files
 if the request has a lower generation.
 """

@@ -1,4 +1,4 @@
-"""The words in which the nftables rules of Services and NetworkPolicies differ by IP family."""
+"""The IPv4 and IPv6 variants of nftables syntax, for the rules of Services and NetworkPolicies."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How pod traffic travels between nodes: what the server tells agents, and agents each other."""
+"""The ConfigMap and Node annotations that configure the pod network's VXLAN or WireGuard tunnel."""
 
 from __future__ import annotations
 

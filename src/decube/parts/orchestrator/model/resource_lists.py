@@ -112,12 +112,12 @@ def pod_level_requests(spec: PodSpec) -> ResourceList:
 
 
 def aggregate_container_requests(spec: PodSpec) -> ResourceList:
-    """Return the peak of the containers' requests, like `AggregateContainerRequests`."""
+    """Return the containers' effective total requests, like `AggregateContainerRequests`."""
     return _aggregate_container_resources(spec, _container_requests_defaulted_from_limits)
 
 
 def aggregate_container_limits(spec: PodSpec) -> ResourceList:
-    """Return the peak of the containers' limits, like `AggregateContainerLimits`."""
+    """Return the containers' effective total limits, like `AggregateContainerLimits`."""
     return _aggregate_container_resources(spec, _parse_limits)
 
 

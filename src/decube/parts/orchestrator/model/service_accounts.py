@@ -1,4 +1,4 @@
-"""The names by which Secrets and ConfigMaps carry the credentials of service accounts."""
+"""The type and annotations of service account token Secrets, and the root CA ConfigMap's name."""
 
 from typing import Final
 

@@ -203,8 +203,8 @@ class NodeAuthorizer:
     def _pods_that_may_reference(self, node: str, resource: str, name: str) -> Iterator[Pod]:
         """Yield a node's pods, except those that certainly do not reference an object.
 
-        Each change of these pods authorizes all watches of the node again, one for each ConfigMap
-        and Secret. A search in the stored JSON spares most of the decoding.
+        Searching the stored JSON for the name avoids decoding most pods. That matters because every
+        pod change reauthorizes all of the node's watches, one per ConfigMap and Secret.
         """
         words = [name.encode()] if resource in ("configmaps", "secrets") else [b""]
         if resource == "secrets":  # The volume of a claim can name them.

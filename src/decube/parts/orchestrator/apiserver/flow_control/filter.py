@@ -74,7 +74,7 @@ class FlowControlFilter:
         request.seat_releaser = partial(self._seats.release, request_class.level)
 
     def add_metrics(self, page: MetricsPage) -> None:
-        """Add the limits, load and rejections of the priority levels."""
+        """Add each priority level's seats, load and rejections to a Prometheus metrics page."""
         self._reload_flow_control_config()
         levels = [({"priority_level": name}, level) for name, level in self._seats.levels.items()]
         for name, help_text, attribute in (

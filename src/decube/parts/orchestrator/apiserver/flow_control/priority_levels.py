@@ -106,7 +106,7 @@ class SeatAllocator:
         self._dispatch_waiting_requests()
 
     def try_acquire_seat(self, level: PriorityLevel) -> bool:
-        """Take a seat if one is free. Return whether it was."""
+        """Take a concurrency seat without waiting. Return False if the request must queue."""
         if level.waiting or not self._has_free_seat(level):
             return False
         level.executing += 1

@@ -1,4 +1,4 @@
-"""Serves the chain of causes of an object, at its path after the prefix `/decube/v1/why`.
+"""Explains why an object is unhealthy. The URL is `/decube/v1/why` plus the object's API path.
 
     GET /decube/v1/why/apis/apps/v1/namespaces/shop/deployments/web
 
@@ -33,7 +33,7 @@ WHY_PATH: Final = "/decube/v1/why/"
 
 
 class DiagnosisHandler:
-    """Runs the evaluator with the permissions of a user."""
+    """Diagnoses unhealthy objects and their causes, using only what the user may read."""
 
     def __init__(
         self, watch_caches: WatchCacheManager, access: AccessControl, clock: Clock
@@ -43,7 +43,7 @@ class DiagnosisHandler:
         self._evaluator = HealthEvaluator(watch_caches, clock)
 
     async def handle(self, user: User, request: ApiRequest) -> Response:
-        """Serve a request below `WHY_PATH`. Raises `StatusError`."""
+        """Respond with the diagnosis of the object that the URL names. Raises `StatusError`."""
         if request.method != "GET":
             raise StatusError("MethodNotAllowed", f"{WHY_PATH} only supports GET")
         path = request.path.removeprefix(WHY_PATH)
@@ -59,9 +59,9 @@ class DiagnosisHandler:
         return json_response(await self._evaluator.diagnose(target.kind, *target.key, may_read))
 
     async def problems(self, user: User, resource: str) -> list[Problem]:
-        """Return the problems of a resource like `deployments.apps`, or of all for "".
+        """List what is wrong with the objects of a resource, such as `deployments.apps`.
 
-        It is the source `kubernetes` of `GET /api/v1/problems`. Raises `Unavailable`.
+        "" means all resources. Serves DeCube's `GET /api/v1/problems`. Raises `Unavailable`.
         """
         stored = (kind for kind in self._catalogue if "watch" in kind.verbs)
         kind = next((kind for kind in stored if kind.group_resource == resource), None)

@@ -1,7 +1,7 @@
 """API discovery at `/api` and `/apis`, in both the aggregated and the legacy format.
 
-The resources of extension servers come from the aggregator's cache. Those of a server that does not
-respond are marked `Stale`, and the legacy list of each version is proxied before it gets here.
+The resources of extension API servers come from the aggregator's cache, and are marked `Stale` if
+their server does not respond. Requests for their legacy `APIResourceList` are proxied instead.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""Serves timelines and reverts, at the path of an object after the prefix `/decube/v1/history`.
+"""Serves the change history (timeline) of objects, and reverts an object to an earlier version.
 
-    GET  /decube/v1/history/apis/apps/v1/namespaces/shop/deployments/web    its timeline
-    GET  /decube/v1/history/api/v1/namespaces/shop                          that of all in it
-    POST /decube/v1/history/apis/apps/v1/namespaces/shop/deployments/web    a revert
+    GET  /decube/v1/history/apis/apps/v1/namespaces/shop/deployments/web    the object's changes
+    GET  /decube/v1/history/api/v1/namespaces/shop                          changes in the namespace
+    POST /decube/v1/history/apis/apps/v1/namespaces/shop/deployments/web    revert the object
 
-Both need the verb `watch`, which in Kubernetes too reads earlier and deleted versions. A revert is
-then authorized, admitted and audited as the `update` or `create` that it is.
+Both methods need the verb `watch`, which also exposes earlier and deleted versions in Kubernetes. A
+revert is then authorized, admitted and audited as an ordinary `update` or `create`.
 """
 
 from __future__ import annotations
@@ -55,7 +55,7 @@ _NOISY_PREFIXES: Final = (EVENTS.key_prefix, LEASES.key_prefix)
 
 
 class HistoryHandler:
-    """Authorizes and serves the requests below `HISTORY_PATH`."""
+    """Authorizes and serves requests to read an object's change history, or to revert it."""
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
@@ -80,7 +80,7 @@ class HistoryHandler:
         self._reads = asyncio.Semaphore(_READS_MAX)
 
     async def handle(self, user: User, request: ApiRequest) -> Response:
-        """Serve a request. Raises `StatusError`."""
+        """Return an object's change history (GET), or revert it (POST). Raises `StatusError`."""
         if request.method not in ("GET", "POST"):
             raise StatusError("MethodNotAllowed", "GET reads a timeline, and POST reverts")
         target = await self._resolve_object(request)
@@ -125,7 +125,7 @@ class HistoryHandler:
         return msgspec.structs.replace(timeline, forbidden_resources=sorted(forbidden))
 
     def _sources_in_namespace(self, namespace: str) -> list[Source]:
-        """Return each stored kind once, in its preferred version."""
+        """Return the kinds in a namespace's history: one version each, without Events or Leases."""
         catalogue = self._watch_caches.catalogue
         return [
             Source(kind, namespace)
@@ -137,7 +137,7 @@ class HistoryHandler:
         ]
 
     def _denial(self, user: User, source: Source) -> StatusError | None:
-        """Return why a user may not read the history of a source, None if they may."""
+        """Return the error if a user may not read the history of these objects, or else None."""
         try:
             self._access.authorize(
                 user, ResourceRequest(source.kind, "watch", source.namespace, source.name)

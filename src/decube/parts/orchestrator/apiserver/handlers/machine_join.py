@@ -1,7 +1,7 @@
 """`POST /decube/v1/join/ROLE`: admits a machine that has a join token.
 
-The token and the machine's node are checked here. Its executor and its server are not the
-orchestrator's, and belong to the `MachineRegistrar`. `?dryRun=All` only checks.
+This module verifies the token and that the node name is free. The `MachineRegistrar` registers the
+machine as a job executor or a control plane server. `?dryRun=All` runs only the checks.
 """
 
 from __future__ import annotations

@@ -5,7 +5,7 @@ GET  kubelet-authority      the certificate of the CA of the kubelet APIs; publi
 POST node-tokens            a new join token; for cluster-admins
 POST node-certificates      a client certificate, for a join token or to renew the node's own
 POST kubelet-certificates   the serving certificate of a node's kubelet API
-POST join/ROLE              what a machine needs for its role, for a join token
+POST join/ROLE              register a machine as node, executor or server; needs a join token
 """
 
 from __future__ import annotations

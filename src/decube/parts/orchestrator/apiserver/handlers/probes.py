@@ -1,4 +1,4 @@
-"""`/livez`, `/healthz` and `/readyz`, which agree with `/health` of the REST API.
+"""`/livez`, `/healthz` and `/readyz`, which agree with `/health` of DeCube's own REST API.
 
     state                                     /health          /readyz            /livez
     the store stopped writing                 503              500                500
@@ -6,8 +6,8 @@
     the same, with ?exclude=NOSPACE           200              200                200
     unreadable objects, failing controllers   200 `unhealthy`  200 with warning   200
 
-All servers share the last two states. They must stay in a load balancer, because the repair needs
-the API.
+A full store, unreadable objects and failing controllers affect all servers at once. The servers
+must then stay in their load balancer, because the repair needs the API.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ def health_endpoint_response(
 def _run_health_checks(
     endpoint: str, excluded_alarm: str, readiness: ApiServerReadinessTracker
 ) -> dict[str, str]:
-    """Run the health checks; return each one's failure, or "". Only `/readyz` needs start-up."""
+    """Return each health check's failure message, or "". Only `/readyz` fails during start-up."""
     failures = {"ping": "", "etcd": ""}
     if (server := readiness.server) is not None:
         alarm = "" if endpoint == _LIVE or server.alarm() == excluded_alarm else server.alarm()

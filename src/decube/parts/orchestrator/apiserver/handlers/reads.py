@@ -235,7 +235,7 @@ class _WatchEncoder:
     async def encode_initial_events(
         self, listing: ListIterator, rows: list[KeyValue]
     ) -> AsyncGenerator[bytes]:
-        """Yield an `ADDED` event per existing object, in chunks, starting with the page `rows`."""
+        """Yield an `ADDED` event per existing object, in chunks. `rows` is the first page."""
         yield b"".join([self._encode_object_event("ADDED", row) for row in rows])
         while not listing.is_complete:
             rows = await listing.next_chunk()
@@ -382,7 +382,7 @@ async def list_response(
 async def _read_items_for_protobuf(
     listing: ListIterator, encoder: _ListEncoder, first: bytes
 ) -> bytes:
-    """Read more items, because protobuf starts with its length. A huge list is streamed as JSON."""
+    """Buffer a list's items up to a size limit, because a protobuf list cannot be streamed."""
     chunks, size = [first], len(first)
     while not listing.is_complete and size < _PROTOBUF_LIST_BYTES_MAX:
         chunks.append(await encoder.encode_items(await listing.next_chunk()))
@@ -440,7 +440,7 @@ class _ListEncoder:
         return {"kind": self._kind.list_kind, "apiVersion": self._kind.api_version}
 
     def list_metadata(self, listing: ListIterator) -> dict[str, Any]:
-        """Return the `metadata` of a list that has been read."""
+        """Return the `ListMeta` of the response, once all its items have been read."""
         metadata: dict[str, Any] = {"resourceVersion": str(listing.revision)}
         # Lists of custom resources always have `continue`, and untyped clients rely on that.
         if listing.token or (self._kind.custom is not None and self._representation == "object"):

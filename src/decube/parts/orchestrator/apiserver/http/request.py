@@ -86,7 +86,7 @@ class ApiRequest:
 
     @property
     def original_path(self) -> str:
-        """The path as the client sent it. On the REST port, it starts with `/kubernetes`."""
+        """The path as the client sent it, with the prefix `/kubernetes` on DeCube's REST port."""
         return f"{self.scope.get('root_path', '')}{self.path}"
 
     @property
@@ -96,7 +96,7 @@ class ApiRequest:
 
     @property
     def responds_in_protobuf(self) -> bool:
-        """Whether the client prefers whole objects in protobuf, and its resource has that form."""
+        """Whether `Accept` prefers protobuf, and the requested resource supports it."""
         if self.target is None or self.target.kind.custom is not None or self.upgrade:
             return False
         preferred = self._headers_by_name.get(b"accept", b"").partition(b",")[0].strip()

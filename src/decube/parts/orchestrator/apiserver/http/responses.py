@@ -64,7 +64,7 @@ def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - 
 
 
 async def in_protobuf(response: Response) -> Response:
-    """Return a JSON response in protobuf, or unchanged if its kind has no such encoding."""
+    """Re-encode a JSON response as protobuf. Return it unchanged if its kind lacks protobuf."""
     (_, content_type), _, *headers = response.headers
     if content_type != _JSON:
         return response
@@ -101,7 +101,7 @@ def add_warning_headers(response: Response, warnings: Iterable[str]) -> Response
 def with_warnings(
     response: Response | ChunkedResponse | HijackedResponse, warnings: Sequence[str]
 ) -> Response | ChunkedResponse | HijackedResponse:
-    """Return the response with `Warning` headers added, unless it is a relayed one."""
+    """Return the response with `Warning` headers added, unless it hijacks the connection."""
     if isinstance(response, ChunkedResponse):
         return response._replace(warnings=[*warnings, *response.warnings])
     return add_warning_headers(response, warnings) if isinstance(response, Response) else response

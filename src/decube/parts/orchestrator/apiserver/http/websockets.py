@@ -1,7 +1,7 @@
 """Watches and logs as WebSocket messages, for clients such as fabric8 and browsers.
 
-As in kube-apiserver, the origin is not checked on the API's port. The REST port checks it before a
-request gets here.
+As in kube-apiserver, `Origin` is not checked on the Kubernetes API's port. On DeCube's REST port,
+the REST server checks it before a request gets here.
 """
 
 from __future__ import annotations
@@ -85,7 +85,7 @@ def select_log_subprotocol(request: ApiRequest) -> bytes | None:
 
 
 def _offered_subprotocols(request: ApiRequest) -> list[bytes]:
-    """Return the client's WebSocket subprotocols, or [] if the response needs no framing here."""
+    """Return the client's WebSocket subprotocols, or [] if this module need not send frames."""
     offered = offered_subprotocols(_subprotocol_header(request)) if request.is_websocket else []
     # The REST port frames the web page's streams itself.
     return [] if PROTOCOL in offered else offered

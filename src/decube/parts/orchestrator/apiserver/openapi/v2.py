@@ -213,7 +213,7 @@ def _encode_extension_servers_openapi(
 ) -> list[_Fragment]:
     """Encode the OpenAPI paths and definitions of extension API servers, like `MergeSpecs`.
 
-    Each repeats definitions such as `ObjectMeta`. The first member with a name wins.
+    Each server repeats definitions such as `ObjectMeta`. Of entries with one name, the first wins.
     """
     names = {("definitions", name) for name in _read_built_in_definitions()}
     groups = {kind.group for kind in built_in_kinds()}

@@ -1,8 +1,8 @@
 """Encodes Swagger documents as the messages of gnostic's `OpenAPIv2.proto`, which client-go reads.
 
-Each message is a table from the keys of a JSON object to encoders of fields. Keys that Kubernetes'
-documents never have are left out. An object with arbitrary keys is a repeated field of named
-values, so its members can be encoded apart and concatenated.
+Each message type is described by a mapping from JSON keys to field encoders. Keys that Kubernetes'
+documents never have are left out. A JSON object with arbitrary keys becomes a repeated field of
+name-value pairs, so its entries can be encoded separately and concatenated.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ def encode_members(section: str, members: Mapping[str, Any]) -> bytes:
 
 
 def encode_document(head: Mapping[str, Any], sections: Mapping[str, Sequence[bytes]]) -> bytes:
-    """Encode a document from its version and `info`, and the encoded members of its sections."""
+    """Assemble a protobuf Swagger document from its `head` fields and already encoded sections."""
     fields = (
         _length_delimited_field_encoder(_SECTIONS[name][0], b"".join)(members)
         for name, members in sections.items()
@@ -79,7 +79,7 @@ def _name_value_pairs_encoder(number: int, encode: _Encoder) -> _Encoder:
 
 
 def _message_encoder(fields: Mapping[str, _Encoder], extensions: int) -> _Encoder:
-    """Return the encoder of an object. `extensions` is the field for keys that begin with `x-`."""
+    """Return a protobuf encoder for a JSON object. `extensions` is the field for `x-` keys."""
     extension = _name_value_pairs_encoder(extensions, _ANY)
 
     def encode_message(members: Mapping[str, Any]) -> bytes:

@@ -1,7 +1,8 @@
 """Tracks the IPs of the pods that each NetworkPolicy peer selects, and the subscribed agents.
 
-A changed pod is matched only against the groups of its namespace and the groups with a namespace
-selector. Only changed IPs are sent, and only to nodes with a pod whose policy refers to the group.
+A *group* is the set of pods that one peer selects. A changed pod is matched only against the groups
+of its namespace and those with a namespace selector. Only changed IPs are sent, and only to nodes
+with a pod whose policy refers to the group.
 """
 
 from __future__ import annotations
@@ -55,7 +56,7 @@ class NetworkPolicyPeerIpSubscription:
         self.has_update.set()
 
     def queue_ip_set_deletion(self, group_id: str) -> None:
-        """Queue telling the agent to delete a set of pod IPs that its node no longer needs."""
+        """Queue the deletion of a NetworkPolicy peer's IP set that the node no longer needs."""
         self._pending.pop(group_id, None)
         self._dropped.add(group_id)
         self.has_update.set()

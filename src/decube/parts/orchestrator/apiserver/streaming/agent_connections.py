@@ -1,9 +1,9 @@
 """Reverse connections from agents, for logs, `exec`, port-forward, proxies and webhooks.
 
-Nodes need no open port. Each agent keeps one request open, on which it receives tasks. For each
-task it opens a new connection, the link, which starts with a line of JSON: the status and headers
-of the client's response. After that line, bytes are relayed in both directions. The body of a
-proxied response is in frames: each has its length in four bytes, and an empty one is the last.
+Nodes need no open port. Each agent keeps one request open, on which the server asks it for
+connections (*tasks*). For each, the agent opens a connection (a *link*) and sends a line of JSON:
+the status and headers for the client's response. Then bytes are relayed in both directions. The
+body of a proxied response is in frames with a four-byte length; an empty frame ends it.
 """
 
 from __future__ import annotations

@@ -140,8 +140,8 @@ class PodStreamHandler:
     ) -> ChunkedResponse | HijackedResponse:
         """Serve a request from the agent of a node. Raises `StatusError`.
 
-        GET  NODE/tasks              a stream of clients' requests for the node's pods
-        POST NODE/links/ID           the connection that serves one task
+        GET  NODE/tasks              a stream of requests to connect back, as for `exec` or logs
+        POST NODE/links/ID           the connection that the agent opens for one such request
         GET  NODE/policy-addresses   the pod IPs that its NetworkPolicies select
         """
         node, _, rest = request.path.removeprefix(AGENTS_PATH).partition("/")

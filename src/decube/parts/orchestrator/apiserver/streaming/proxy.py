@@ -63,7 +63,7 @@ class _ProxySchemeNamePort(NamedTuple):
 
 
 class _ProxyTarget(NamedTuple):
-    """The target of a proxied request: a node, and the fields of the task sent to its agent."""
+    """The target of a proxied request: a node, and the pod or port that its agent connects to."""
 
     node: str
     kind: str

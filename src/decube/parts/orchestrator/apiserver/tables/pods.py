@@ -92,7 +92,7 @@ def _format_init_container_status(pod: Pod) -> str:
 
 
 def _pod_status_text_from_containers(pod: Pod, reason: str) -> str:
-    """Return the first waiting or termination reason among containers, by default `reason`."""
+    """Return a pod's STATUS text from its containers' states, or `reason` if they give none."""
     has_running, error = False, ""
     for container in reversed(_container_statuses(pod)):
         state = container["state"]

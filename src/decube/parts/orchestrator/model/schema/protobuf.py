@@ -16,12 +16,12 @@ MEDIA_TYPE: Final = "application/vnd.kubernetes.protobuf"
 
 
 def object_to_json(content: bytes) -> bytes:
-    """Convert an object to unvalidated JSON. Raises `ValueError`, or `KeyError` for its kind."""
+    """Convert protobuf to unvalidated JSON. Raises `ValueError`; `KeyError` for an unknown kind."""
     return _codec().object_to_json(content)
 
 
 def object_from_json(content: bytes) -> bytes | None:
-    """Convert an object or a list to protobuf. None if its kind has no such encoding."""
+    """Convert a JSON object or list to protobuf. None if its kind has no protobuf encoding."""
     try:
         return _codec().object_to_protobuf(content)
     except KeyError:

@@ -1,4 +1,4 @@
-"""msgspec types that check stored objects against the schema, at the speed of its decoder.
+"""msgspec types that check stored objects against the API schema while msgspec decodes them.
 
 They accept everything that the API stores, and unknown fields from other releases. They reject
 wrong types, malformed quantities and timestamps, and missing fields that the API always writes and

@@ -51,7 +51,7 @@ class _ApiTypeCatalog(msgspec.Struct, frozen=True):
 
 
 def read_type_table() -> bytes:
-    """Return the content of `types.json`."""
+    """Return `types.json`, the generated description of the Kubernetes API's Go structs."""
     return files(__package__).joinpath(_FILE).read_bytes()
 
 
