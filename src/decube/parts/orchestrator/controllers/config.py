@@ -1,4 +1,4 @@
-"""What the controllers are created with."""
+"""The configuration that is passed to the controllers' constructors."""
 
 from __future__ import annotations
 

@@ -77,7 +77,7 @@ if TYPE_CHECKING:
 
 
 def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list[AnyController]:
-    """Return a new instance of every controller that is not in `api_server`."""
+    """Return a new instance of each controller, except those that kube-apiserver runs itself."""
     return [
         AdmissionPolicyStatusController(),
         AttachDetachController(),

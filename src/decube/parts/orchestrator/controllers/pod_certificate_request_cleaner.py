@@ -20,7 +20,7 @@ _AGE_S_MAX: Final = 15 * 60
 
 
 class PodCertificateRequestCleanerController(Controller[PodCertificateRequest]):
-    """Deletes a PodCertificateRequest after 15 minutes. A node replaces one that was pending."""
+    """Deletes a PodCertificateRequest after 15 minutes. If it was pending, its node asks again."""
 
     name = "podcertificaterequest-cleaner-controller"
     kind = POD_CERTIFICATE_REQUESTS

@@ -1,1 +1,1 @@
-"""Finds what is wrong with Kubernetes objects, and follows it to the root cause."""
+"""Finds what is wrong with Kubernetes objects and its root cause, for `decube why`."""

@@ -1,4 +1,4 @@
-"""Rules for what pods depend on: nodes and claims."""
+"""Diagnoses nodes and PersistentVolumeClaims."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _NODE_FAILURES: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes
 
 
 def diagnose_node(view: ClusterView, node: Node) -> Finding | None:
-    """Find a node that is lost, not ready, under pressure or degraded."""
+    """Return a finding if a node is unreachable, not ready, under pressure or degraded."""
     subject, conditions = Subject.of(NODES, node), node.get("status", {}).get("conditions", [])
     step = "run `decube doctor` on that machine"
     ready = find_condition(conditions, "Ready")
@@ -39,7 +39,7 @@ def diagnose_node(view: ClusterView, node: Node) -> Finding | None:
 
 
 def diagnose_claim(view: ClusterView, claim: PersistentVolumeClaim) -> Finding | None:
-    """Find a claim that is lost or cannot be bound. One that waits for its first pod is healthy."""
+    """Return a finding if a PVC is lost or cannot bind, but not if it awaits its first pod."""
     subject, phase = Subject.of(PERSISTENT_VOLUME_CLAIMS, claim), claim["status"].get("phase")
     if phase == "Bound":
         return None

@@ -1,4 +1,4 @@
-"""Applies the rules to the watch caches, for one object or for all. It works only when asked."""
+"""Diagnoses one object or all objects from the watch caches, on request."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ _log = structlog.get_logger("decube.diagnosis")
 
 
 class HealthEvaluator:
-    """Diagnoses Kubernetes objects, as far as a user may read them."""
+    """Diagnoses Kubernetes objects, using only objects that the requesting user may read."""
 
     def __init__(self, watch_caches: WatchCacheManager, clock: Clock) -> None:
         self._watch_caches = watch_caches
@@ -68,9 +68,9 @@ class HealthEvaluator:
             return Diagnosis(stopped=str(error))
 
     async def problems(self, may_read: MayRead, kind: ResourceKind | None = None) -> list[Problem]:
-        """Return the problems of each object of a kind, or of all kinds. Raises `StatusError`.
+        """Diagnose all objects of a kind, or of all kinds. Raises `StatusError`.
 
-        Among all kinds, a readable workload stands for what it owns.
+        Without `kind`, omits objects whose owner is a workload that the user may list.
         """
         listed = [self._preferred_version(kind)] if kind else self._kinds_that_can_fail()
         await self._wait_until_synced(listed)
@@ -90,7 +90,7 @@ class HealthEvaluator:
             return problems
 
     def _preferred_version(self, kind: ResourceKind) -> ResourceKind:
-        """Return the version of a kind that its rule knows."""
+        """Return a kind in its preferred API version, which the diagnosis rules expect."""
         return self._watch_caches.catalogue.find_by_kind(kind.group, kind.kind) or kind
 
     def _kinds_that_can_fail(self) -> list[ResourceKind]:
@@ -101,7 +101,10 @@ class HealthEvaluator:
     def _is_listed_workload(
         self, may_read: MayRead, namespace: str, owner: OwnerReferenceView
     ) -> bool:
-        """Check the uid too: operators have kinds with the same names, like `StatefulSet`."""
+        """Return whether an owner is an existing built-in workload that the user may list.
+
+        Compares the uid too, because CRDs can reuse the name of a kind, such as `StatefulSet`.
+        """
         kind = _WORKLOADS.get(owner.kind)
         if kind is None or not may_read(kind, namespace, ""):
             return False
@@ -111,7 +114,7 @@ class HealthEvaluator:
     async def _new_view(
         self, needed: Collection[ResourceKind], may_read: MayRead, namespace: str = ""
     ) -> ClusterView:
-        """Return a view for the rules of some kinds, in one namespace or in all."""
+        """Return a cache reader with the indexes needed to diagnose these kinds."""
 
         def entries_of(kind: ResourceKind) -> Iterator[Entry[IndexedFields]]:
             cached = cache_of(kind)
@@ -129,7 +132,7 @@ class HealthEvaluator:
         return view
 
     async def _wait_until_synced(self, needed: Collection[ResourceKind]) -> None:
-        """Wait for the caches: in one that is still loading, objects would seem to be missing."""
+        """Wait for the watch caches to sync, so that no existing object is reported missing."""
         caches = self._watch_caches
         for kind in (*needed, *RULES, *_REFERENCED_KINDS):
             await caches.wait_until_synced(kind)
@@ -141,7 +144,7 @@ class HealthEvaluator:
 def _is_covered(
     entry: Entry[IndexedFields], is_listed: Callable[[str, OwnerReferenceView], bool]
 ) -> bool:
-    """Return whether an object's owner stands for it. No owner reports a stuck deletion."""
+    """Return whether an object's problems are reported on its owner. Not if it is terminating."""
     owner = entry.view.controller_reference
     if owner is None or not is_listed(entry.view.metadata.namespace, owner):
         return False

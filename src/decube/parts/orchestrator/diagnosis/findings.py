@@ -1,4 +1,4 @@
-"""What is wrong with one object, linked to the finding that causes it."""
+"""The results of a diagnosis: findings about objects, chained from symptom to root cause."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ _MESSAGE_LENGTH_MAX: Final = 1024
 
 
 class NotVisible(Exception):
-    """A rule needs objects that the user may not read. The text names the missing permission."""
+    """A diagnosis needs objects that the user may not read. The message names the permission."""
 
 
 class Subject(NamedTuple):
-    """The object of a finding. It need not exist."""
+    """The kind, namespace and name of the object that a finding is about, which may not exist."""
 
     kind: ResourceKind
     namespace: str
@@ -32,7 +32,7 @@ class Subject(NamedTuple):
 
     @classmethod
     def of(cls, kind: ResourceKind, obj: AnyObject) -> Subject:
-        """Return the subject for an existing object."""
+        """Return the kind, namespace and name of an object."""
         return cls(kind, *key_of(obj))
 
     def __str__(self) -> str:
@@ -44,7 +44,7 @@ class Subject(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A link in a chain of causes. `message` continues the subject's name: "has no endpoints"."""
+    """A problem of one object, with its cause. `message` is a predicate: "has no endpoints"."""
 
     subject: Subject
     reason: str
@@ -57,7 +57,7 @@ class Finding:
     """Why the cause is unknown, if the user may not read it."""
 
     def because(self, find_cause: Callable[[], Finding | None]) -> Finding:
-        """Return this finding with its cause, or with the permission that the search lacked."""
+        """Return a copy with the cause from `find_cause`, or with the permission that it lacked."""
         try:
             return replace(self, cause=find_cause())
         except NotVisible as error:
@@ -71,7 +71,7 @@ class Finding:
             finding = finding.cause
 
     def to_problem(self) -> Problem:
-        """Return this link alone."""
+        """Convert this finding, without its causes, to the API's `Problem`."""
         kind, namespace, name = self.subject
         return Problem(
             kind=kind.kind,
@@ -87,7 +87,7 @@ class Finding:
         )
 
     def summary(self) -> Problem:
-        """Return the whole chain as one problem, with the root cause and its next step."""
+        """Return one `Problem` that names this finding, its root cause and the suggested fix."""
         *_, root = self.chain()
         problem = self.to_problem()
         if root is self:
@@ -102,7 +102,7 @@ class Finding:
 
 
 class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
-    """The response of the API: the causes from the object to the root, none if it is healthy."""
+    """The API response for one object: its problems from symptom to root cause, if any."""
 
     causes: list[Problem] = []
     next_step: str = ""
@@ -110,7 +110,7 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, finding: Finding | None) -> Diagnosis:
-        """Flatten a chain. The deepest next step counts."""
+        """List a finding and its causes, with the suggested fix that is closest to the root."""
         if finding is None:
             return cls()
         chain = list(finding.chain())

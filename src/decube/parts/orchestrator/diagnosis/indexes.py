@@ -1,7 +1,7 @@
-"""What rules search by and the watch caches do not index: labels, and the warnings of objects.
+"""Per-request indexes that the watch caches lack: objects by label, and Events by object.
 
-Rules cannot yield to the event loop, so these indexes are built before them, for one request.
-They leave out what the user may not list, so a user without permissions causes little work.
+Diagnosis rules cannot yield to the event loop, so the indexes are built before the rules run. They
+leave out what the user may not list, so a user without permissions causes little work.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ class WarningEvent(NamedTuple):
 
 
 class Indexes:
-    """The keys of objects by the labels of their pods, and warnings by the uid of their object."""
+    """Indexes pods and workloads by pod label, and Warning Events by involved object."""
 
     def __init__(self, may_read: Callable[[ResourceKind, str, str], bool]) -> None:
         self._may_read = may_read
@@ -55,7 +55,7 @@ class Indexes:
                     by_label[label].add(entry.row.key)
 
     async def add_events(self, entries: Iterable[Entry[IndexedFields]]) -> None:
-        """Index the warnings among Events."""
+        """Index the Events of the type Warning by the uid of their `involvedObject`."""
         async for batch in cooperative_batches(entries, _BATCH_SIZE):
             for entry in batch:
                 if b'"Warning"' not in entry.row.value:  # Most events need no decoding.
@@ -70,13 +70,13 @@ class Indexes:
                 )
 
     def keys(self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]) -> set[bytes]:
-        """Return the keys of the objects that match a selector of at least one label."""
+        """Return the storage keys of the objects that match a non-empty label selector."""
         by_label = self._keys.get((kind, namespace), {})
         fewest, *others = sorted((by_label.get(each, set()) for each in selector.items()), key=len)
         return fewest.intersection(*others)
 
     def warnings(self, namespace: str, uid: str) -> list[WarningEvent]:
-        """Return the warnings about an object, the latest first."""
+        """Return the Warning Events about an object, the latest first."""
         return sorted(self._warnings.get((namespace, uid), ()), reverse=True)
 
 

@@ -1,4 +1,4 @@
-"""Rules for pods: why one is not scheduled, does not start, crashes or is not ready."""
+"""Diagnoses why a pod is not scheduled, does not start, crashes or is not ready."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ _SCHEDULING_STEPS: Final = {
 
 
 def diagnose_pod(view: ClusterView, pod: Pod) -> Finding | None:
-    """Find why a pod fails. One that is starting, stopping or has succeeded is healthy."""
+    """Return why a pod fails, or None if it is ready, starting, terminating or has succeeded."""
     if pods.has_no_containers(pod) or is_terminating(pod) or pods.phase_of(pod) == "Succeeded":
         return None
     subject, status = Subject.of(kinds.PODS, pod), pod.get("status", {})
@@ -67,7 +67,7 @@ def _diagnose_containers(view: ClusterView, pod: Pod) -> Finding | None:
 
 
 def first_pod_finding(view: ClusterView, candidates: Iterable[Pod]) -> Finding | None:
-    """Return the finding of the first pod that has one."""
+    """Diagnose pods in order, and return the first problem found."""
     findings = (diagnose_pod(view, pod) for pod in islice(candidates, _CANDIDATES_MAX))
     return next(filter(None, findings), None)
 
@@ -132,7 +132,7 @@ def _title(pod: Pod, status: ContainerStatus) -> str:
 def _failed_run(
     view: ClusterView, pod: Pod, status: ContainerStatus, *, is_looping: bool
 ) -> Finding | None:
-    """Explain how a container ended. In a crash loop, exiting with 0 is a failure too."""
+    """Return a finding if a container exited with an error, or with any code in a crash loop."""
     subject, container = Subject.of(kinds.PODS, pod), _title(pod, status)
     state = status.get("lastState", {}) if is_looping else status.get("state", {})
     ended = state.get("terminated")
@@ -155,7 +155,7 @@ def _failed_run(
 
 
 def _failed_restarting_probe(view: ClusterView, pod: Pod, container: str) -> str:
-    """Return the last failure of a probe that restarts a container. Readiness may fail later."""
+    """Return the message of a container's last failed liveness or startup probe, or ""."""
     for event in view.warnings(pod, "Unhealthy"):
         is_restarting = event.message.startswith(("Liveness", "Startup"))
         if is_restarting and event.field_path.endswith(f"{{{container}}}"):
@@ -164,7 +164,7 @@ def _failed_restarting_probe(view: ClusterView, pod: Pod, container: str) -> str
 
 
 def _missing_reference(view: ClusterView, pod: Pod, error: str) -> Finding | None:
-    """Find the Secret or ConfigMap that an agent's error names, if it is still missing."""
+    """Return a finding if a Secret or ConfigMap that a kubelet error names is still missing."""
     referable = {kind.resource: kind for kind in (kinds.SECRETS, kinds.CONFIG_MAPS)}
     for resource, namespace, name in sorted(pods.objects_referenced_by_pod(pod)):
         kind = referable.get(resource)
@@ -194,7 +194,7 @@ def _not_ready(view: ClusterView, pod: Pod) -> Finding | None:
 
 
 def _probe_delay_s(pod: Pod) -> int:
-    """Return how long the probes of a pod allow it to start."""
+    """Return the longest time that a pod's startup and readiness probes allow for its startup."""
     delays = [0]
     for container in pod["spec"]["containers"]:
         startup = container.get("startupProbe", {})

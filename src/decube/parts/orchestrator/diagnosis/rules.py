@@ -1,4 +1,4 @@
-"""Selects the rule for an object, and has the rules that only read conditions and metadata."""
+"""Maps each kind to its diagnosis function (rule). Diagnoses deletions, CRs, HPAs and PDBs."""
 
 from __future__ import annotations
 
@@ -96,7 +96,7 @@ def _diagnose_custom_resource(view: ClusterView, subject: Subject, obj: Object) 
 
 
 def _failing_conditions(obj: Object) -> Iterator[Object]:
-    """Yield them without trusting the shape of `status`, which a CRD may leave open."""
+    """Yield a custom resource's conditions that signal a failure. Tolerates any `status`."""
     match obj:
         case {"status": {"conditions": list(conditions)}}:
             for each in conditions:
@@ -121,7 +121,7 @@ def _diagnose_autoscaler(view: ClusterView, scaler: api.HorizontalPodAutoscaler)
 
 
 def _diagnose_budget(view: ClusterView, budget: api.PodDisruptionBudget) -> Finding | None:
-    """Find a budget that blocks drains for good. Failing pods are their workload's problem."""
+    """Return a finding if a PDB allows no eviction even when all its pods are healthy."""
     status = budget.get("status", {})
     if not 0 < status.get("expectedPods", 0) <= status.get("desiredHealthy", 0):
         return None

@@ -1,4 +1,4 @@
-"""Rules for Services, and for the Ingresses and APIServices that send requests to them."""
+"""Diagnoses Services, and the Ingresses and APIServices that send requests to them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ SELECTABLE_WORKLOADS: Final[Mapping[ResourceKind, Callable[[ClusterView, Any], F
 
 
 def diagnose_service(view: ClusterView, service: api.Service) -> Finding | None:
-    """Find a Service whose selector or target port reaches no ready pod."""
+    """Return a finding if a Service's selector or `targetPort` reaches no ready pod."""
     subject, spec = Subject.of(kinds.SERVICES, service), service["spec"]
     if not (selector := spec.get("selector")) or spec.get("type") == "ExternalName":
         return None
@@ -55,7 +55,7 @@ def diagnose_service(view: ClusterView, service: api.Service) -> Finding | None:
 def _findings_of_selected_workloads(
     view: ClusterView, namespace: str, selector: dict[str, str]
 ) -> Iterator[Finding | None]:
-    """Yield the result of each workload whose pods the selector would match."""
+    """Diagnose each workload whose pod template matches a Service's selector."""
     for kind, rule in SELECTABLE_WORKLOADS.items():
         if view.may_read(kind, namespace, ""):
             for workload in view.selected_workloads(kind, namespace, selector):
@@ -63,7 +63,10 @@ def _findings_of_selected_workloads(
 
 
 def _wrong_target_port(service: api.Service, pod: api.Pod) -> Finding | None:
-    """Compare with the declared ports. A number may be open undeclared, so that is a warning."""
+    """Return a finding if a Service's `targetPort` is not among a pod's container ports.
+
+    A port number is only a warning, because a container can listen on an undeclared port.
+    """
     containers = pods.init_and_regular_containers(pod["spec"])
     ports = [port for container in containers for port in container.get("ports", ())]
     declared = {value for port in ports for value in (port["containerPort"], port.get("name"))}
@@ -83,7 +86,7 @@ def _wrong_target_port(service: api.Service, pod: api.Pod) -> Finding | None:
 
 
 def diagnose_ingress(view: ClusterView, ingress: api.Ingress) -> Finding | None:
-    """Find an Ingress with a backend that is missing, lacks the port or has no endpoints."""
+    """Return a finding if an Ingress's Service is missing, lacks the port or has no endpoints."""
     subject, spec = Subject.of(INGRESSES, ingress), ingress["spec"]
     paths = (
         path for rule in spec.get("rules", ()) for path in rule.get("http", {}).get("paths", ())
@@ -97,7 +100,7 @@ def diagnose_ingress(view: ClusterView, ingress: api.Ingress) -> Finding | None:
 
 
 def diagnose_api_service(view: ClusterView, api_service: api.APIService) -> Finding | None:
-    """Find an APIService that is not available."""
+    """Return a finding if an APIService is not available."""
     available = find_condition(api_service.get("status", {}).get("conditions"), "Available")
     if available.get("status") != "False":
         return None

@@ -1,7 +1,7 @@
-"""The cached objects that one user may read. Rules read nothing else, so they reveal nothing else.
+"""Gives diagnosis rules the cached objects that one user may read, so that they leak no others.
 
-Permission is checked before existence: a missing Secret looks like any other to those who may not
-read it.
+Permission is checked before existence, so a user who may not read a Secret does not learn whether
+it exists.
 """
 
 from __future__ import annotations
@@ -50,7 +50,7 @@ class _PodStatus(msgspec.Struct, frozen=True, gc=False):
 
 
 class _PodState(msgspec.Struct, gc=False):
-    """What tells the few pods that matter among thousands, at a fraction of a full decoding."""
+    """A pod's phase and conditions, decoded alone to filter thousands of pods quickly."""
 
     status: _PodStatus = _PodStatus()
 
@@ -60,7 +60,7 @@ _READY: Final = _Condition("Ready", "True")
 
 
 class ClusterView:
-    """Reads the watch caches for one request. Its methods raise `NotVisible`."""
+    """Reads the watch caches as one user. Raises `NotVisible` for objects forbidden to the user."""
 
     def __init__(
         self,
@@ -79,11 +79,11 @@ class ClusterView:
         return (self.now - datetime.fromisoformat(timestamp)).total_seconds() if timestamp else 0
 
     def is_new(self, obj: AnyObject) -> bool:
-        """Return whether an object may still be starting."""
+        """Return whether an object was created so recently that it may still be starting."""
         return self.age_s(metadata_of(obj).get("creationTimestamp")) < STARTUP_S
 
     def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
-        """Return an object, None if it does not exist or is unreadable."""
+        """Return an object, or None if it does not exist or is corrupt."""
         self._require(kind, namespace, name)
         entry = self._cache_of(kind).get(kind.key(namespace, name))
         return None if entry is None else decode(kind, entry)
@@ -97,21 +97,21 @@ class ClusterView:
         return Finding(subject, "Unreadable", "is unreadable in the store", REMEDY)
 
     def absence(self, subject: Subject, hint: str = "") -> Finding:
-        """Explain why `get` has returned None."""
+        """Return the finding that an object that `get` did not find is corrupt or missing."""
         return self.unreadable(subject) or missing(subject, hint)
 
     def owned(self, kind: ResourceKind[AnyObjectT], owner: AnyObject) -> Iterator[AnyObjectT]:
-        """Return the objects of a kind that an object owns."""
+        """Return the objects of a kind that `owner` owns."""
         return (decode(kind, entry) for entry in self._owned(kind, owner))
 
     def unready_pods(self, owner: AnyObject) -> Iterator[Pod]:
-        """Return the pods of an owner that are not ready and have not ended."""
+        """Return an owner's active pods that are not ready."""
         return _active_pods(self._owned(PODS, owner), is_ready=False)
 
     def selected_pods(
         self, namespace: str, selector: Mapping[str, str], *, is_ready: bool
     ) -> Iterator[Pod]:
-        """Return the ready or the unready pods that match a selector and have not ended."""
+        """Return either the ready or the unready active pods that match a label selector."""
         return _active_pods(self._selected(PODS, namespace, selector), is_ready=is_ready)
 
     def selected_workloads(
@@ -121,7 +121,7 @@ class ClusterView:
         return (decode(kind, entry) for entry in self._selected(kind, namespace, selector))
 
     def warnings(self, obj: AnyObject, *reasons: str) -> list[WarningEvent]:
-        """Return the readable warnings about an object with one of the reasons, latest first."""
+        """Return an object's Warning Events with these reasons, latest first; [] if forbidden."""
         namespace = namespace_of(obj)
         if not self.may_read(EVENTS, namespace, ""):
             return []
@@ -129,11 +129,11 @@ class ClusterView:
         return [event for event in events if event.reason in reasons]
 
     def last_warning(self, obj: AnyObject, *reasons: str) -> str:
-        """Return the message of an object's latest warning with one of the reasons, or ""."""
+        """Return the message of an object's latest Warning Event with these reasons, or ""."""
         return next((event.message for event in self.warnings(obj, *reasons)), "")
 
     def _owned(self, kind: ResourceKind, owner: AnyObject) -> Iterator[Entry[IndexedFields]]:
-        """Order by name, so that the same pod stands for its replicas each time."""
+        """Return the cache entries of an owner's objects, sorted so that diagnoses are stable."""
         namespace = namespace_of(owner)
         self._require(kind, namespace)
         owned = self._cache_of(kind).select("owner", uid_of(owner))

@@ -1,4 +1,4 @@
-"""Rules for the owners of pods. One failing pod stands for its replicas."""
+"""Diagnoses workloads, such as Deployments. The first failing pod is reported as the cause."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _MISSING_ACCOUNT: Final = re.compile(r'serviceaccount "([a-z0-9.-]+)" not found'
 
 
 def diagnose_deployment(view: ClusterView, deployment: api.Deployment) -> Finding | None:
-    """Find a Deployment that lacks pods, or whose rollout fails while the old pods still serve."""
+    """Return a finding if a Deployment lacks ready pods, or its rollout is stuck."""
     subject, status = Subject.of(kinds.DEPLOYMENTS, deployment), deployment.get("status", {})
     desired, ready = deployment["spec"].get("replicas", 1), status.get("readyReplicas", 0)
     if ready >= desired and status.get("updatedReplicas", 0) == status.get("replicas", 0):
@@ -56,7 +56,7 @@ def diagnose_deployment(view: ClusterView, deployment: api.Deployment) -> Findin
 
 
 def diagnose_replica_set(view: ClusterView, replica_set: api.ReplicaSet) -> Finding | None:
-    """Find a ReplicaSet whose pods are rejected or fail."""
+    """Return a finding if a ReplicaSet cannot create pods, or its pods fail."""
     subject, status = Subject.of(kinds.REPLICA_SETS, replica_set), replica_set.get("status", {})
     failure = find_condition(status.get("conditions"), "ReplicaFailure")
     if failure.get("status") == "True":
@@ -66,7 +66,7 @@ def diagnose_replica_set(view: ClusterView, replica_set: api.ReplicaSet) -> Find
 
 
 def diagnose_stateful_set(view: ClusterView, stateful_set: api.StatefulSet) -> Finding | None:
-    """Find a StatefulSet whose pods or claims are rejected, or whose pods fail."""
+    """Return a finding if a StatefulSet cannot create pods or PVCs, or its pods fail."""
     subject = Subject.of(kinds.STATEFUL_SETS, stateful_set)
     ready = stateful_set["status"].get("readyReplicas", 0)
     desired = stateful_set["spec"].get("replicas", 1)
@@ -78,7 +78,7 @@ def diagnose_stateful_set(view: ClusterView, stateful_set: api.StatefulSet) -> F
 
 
 def diagnose_daemon_set(view: ClusterView, daemon_set: api.DaemonSet) -> Finding | None:
-    """Find a DaemonSet whose pods are rejected or fail."""
+    """Return a finding if a DaemonSet cannot create pods, or its pods fail."""
     subject, status = Subject.of(kinds.DAEMON_SETS, daemon_set), daemon_set["status"]
     ready, desired = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
     return _failing_pods(view, subject, daemon_set, ready, desired) or (
@@ -89,7 +89,7 @@ def diagnose_daemon_set(view: ClusterView, daemon_set: api.DaemonSet) -> Finding
 
 
 def diagnose_job(view: ClusterView, job: api.Job) -> Finding | None:
-    """Find a Job that has failed or cannot run. Failed attempts within its limit are normal."""
+    """Return a finding if a Job has failed or is stuck. Retries within `backoffLimit` are fine."""
     subject, status = Subject.of(kinds.JOBS, job), job.get("status", {})
     if is_condition_true(status.get("conditions"), "Complete") or job["spec"].get("suspend"):
         return None
@@ -108,7 +108,7 @@ def diagnose_job(view: ClusterView, job: api.Job) -> Finding | None:
 
 
 def diagnose_cron_job(view: ClusterView, cron_job: api.CronJob) -> Finding | None:
-    """Find a CronJob whose latest Job fails, or that has missed a scheduled time."""
+    """Return a finding if a CronJob's latest Job fails, or it has missed a scheduled time."""
     subject, spec = Subject.of(kinds.CRON_JOBS, cron_job), cron_job["spec"]
     if spec.get("suspend"):
         return None
@@ -162,7 +162,10 @@ def _last_rejection(view: ClusterView, subject: Subject, owner: AnyObject) -> Fi
 
 
 def _rejected(subject: Subject, error: str) -> Finding:
-    """Explain an error of admission. It is part of the owner, so whoever reads that may see it."""
+    """Return the finding that a workload cannot create pods, with a fix for the API error.
+
+    Checks no permission: a missing ServiceAccount is inferred from the error's text alone.
+    """
     steps = (step for phrase, step in _REJECTION_STEPS.items() if phrase in error)
     step = next(steps, "correct the pod template").format(namespace=subject.namespace)
     cause = None

@@ -1,1 +1,1 @@
-"""Timelines of objects from the store's revisions, and reverts (design note 0034)."""
+"""Lists and reverts past changes of objects, from the store's revisions (design note 0034)."""

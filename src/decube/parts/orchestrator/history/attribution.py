@@ -38,7 +38,10 @@ _UNKNOWN: Final = Attribution()
 
 
 def attribute_write(kind: ResourceKind, before: Object | None, after: Object | None) -> Attribution:
-    """Attribute a write. Without `before`, it is the last recorded write of the configuration."""
+    """Infer the field manager and the time of a write from the object before and after it.
+
+    Without `before`, uses the latest `managedFields` entry that is not for `status`.
+    """
     if after is None:
         return _UNKNOWN
     managers = _managers_of(after)
@@ -60,7 +63,10 @@ def attribute_write(kind: ResourceKind, before: Object | None, after: Object | N
 def _owners_of_written_fields(
     kind: ResourceKind, before: Object, after: Object, managers: Managers
 ) -> list[ManagedEntry]:
-    """Find a manager that wrote twice within a second: it owns the fields that it changed."""
+    """Return the `managedFields` entries that own a field that a write changed.
+
+    This identifies a manager that wrote twice within a second, whose timestamp is unchanged.
+    """
     written = diff_fields(
         without_unmanaged_fields(before),
         without_unmanaged_fields(after),

@@ -1,4 +1,4 @@
-"""Compares two versions of an object, field by field. The values of Secrets end here.
+"""Compares two versions of an object, field by field. Redacts the values of Secrets.
 
 An object has three sorts of fields. Its *configuration* is what users write. Its *status* is what
 controllers report, including the annotations in which they keep notes. The rest repeats other
@@ -46,12 +46,12 @@ _decode_fields: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
 def is_status_annotation(name: str) -> bool:
-    """Return whether a controller keeps its notes in an annotation."""
+    """Return whether an annotation holds a controller's state, such as a Deployment's revision."""
     return name.startswith(_STATUS_ANNOTATIONS)
 
 
 def differ_only_in_status(before: bytes, after: bytes) -> bool:
-    """Recognize most status updates from the stored JSON, without decoding its values."""
+    """Return whether two JSON-encoded objects differ only in `status` and `managedFields`."""
     try:
         return _encoded_configuration(before) == _encoded_configuration(after)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, KeyError):
@@ -67,7 +67,7 @@ def _encoded_configuration(value: bytes) -> tuple[object, object]:
 
 
 def compared_fields(kind: ResourceKind, obj: Object | None, *, with_status: bool = False) -> Object:
-    """Return the configuration of an object, on request with its status; {} for no object."""
+    """Return the fields of an object to diff: what users write, and optionally the status."""
     if obj is None:
         return {}
     metadata = {name: obj["metadata"].get(name) for name in _COMPARED_METADATA}
@@ -87,7 +87,7 @@ def compared_fields(kind: ResourceKind, obj: Object | None, *, with_status: bool
 def field_changes(
     kind: ResourceKind, before: Object, after: Object
 ) -> tuple[list[FieldChange], int]:
-    """Return the first changes between two results of `compared_fields`, and how many follow."""
+    """Diff two results of `compared_fields`. Return the first changes, and the number omitted."""
     differences = list(_compare("", before, after, 0))
     changes = [_to_change(kind, *difference) for difference in differences[:CHANGES_MAX]]
     return changes, len(differences) - len(changes)
@@ -116,7 +116,7 @@ def _compare(path: str, before: JsonValue, after: JsonValue, depth: int) -> Iter
 
 
 def _pair_children(path: str, before: JsonValue, after: JsonValue) -> list[_Difference] | None:
-    """Pair the fields of two maps, or the items of two lists. None if they change as a whole."""
+    """Pair the fields of two maps or the items of two lists; None to diff them as one value."""
     if (before is UNSET or after is UNSET) and _MAPS.fullmatch(path):
         before, after = ({} if side is UNSET else side for side in (before, after))
     if isinstance(before, dict) and isinstance(after, dict):
@@ -134,7 +134,7 @@ def _pair_children(path: str, before: JsonValue, after: JsonValue) -> list[_Diff
 
 
 def _index_lists(before: list[JsonValue], after: list[JsonValue]) -> tuple[Object, Object]:
-    """Index the items of two lists by a unique field or by position; empty if neither fits."""
+    """Index two lists' items by a merge key such as `name`, or by position; else empty."""
     if not all(isinstance(item, dict) for item in (*before, *after)):
         return {}, {}
     for field in _LIST_KEYS:

@@ -1,4 +1,4 @@
-"""Turns two stored versions of an object into an entry of a timeline, unless it is noise.
+"""Converts a watch event of the store to an entry of an object's change history (timeline).
 
 Custom resources are compared as they are stored, so a broken conversion webhook hides nothing.
 """
@@ -31,7 +31,7 @@ _DEPENDENT_KINDS: Final = (
 
 
 class Filter(NamedTuple):
-    """What a timeline shows besides changes of the configuration."""
+    """Whether a change history includes status updates, and objects that controllers create."""
 
     with_status: bool = False
     with_dependents: bool = False
@@ -39,7 +39,7 @@ class Filter(NamedTuple):
 
 
 def entry_for_event(kind: ResourceKind, event: Event, shown: Filter) -> Entry | None:
-    """Describe a write; None if the filter hides it, or no compared field changed."""
+    """Return the history entry for a watch event; None if filtered out or nothing changed."""
     rows = (event.previous, None if event.deleted else event.kv)
     error = next((reason for row in rows if row and (reason := unreadable_reason(row))), "")
     before, after = (

@@ -37,14 +37,14 @@ _ALL_KEYS: Final = KeyRange.prefix(b"")
 
 
 class Window(NamedTuple):
-    """The `span` revisions that end with `last`."""
+    """A range of `span` consecutive store revisions, ending with the revision `last`."""
 
     last: int
     span: int = _FIRST_SPAN
 
 
 class Replay(NamedTuple):
-    """The selected events of a window, the newest first, each with the index of its key range."""
+    """The watch events in a range of revisions, newest first, each with its key range's index."""
 
     events: list[tuple[int, Event]]
     cost: int
@@ -52,7 +52,7 @@ class Replay(NamedTuple):
 
 
 async def oldest_readable_revision(store: Store, current: int) -> int:
-    """Return the revision of the last compaction, or 1. It bisects: etcd does not report it."""
+    """Return the last compacted revision, or 1, by binary search: etcd does not report it."""
     low, high, probe = 1, current, 1
     while low < high:
         try:
@@ -68,7 +68,7 @@ async def oldest_readable_revision(store: Store, current: int) -> int:
 
 
 class HistoryReader:
-    """Replays key ranges that are sorted and disjoint, and keeps the events that `select` wants."""
+    """Reads past watch events of sorted, disjoint key ranges, filtered by `select`."""
 
     def __init__(
         self,
@@ -87,7 +87,7 @@ class HistoryReader:
         self._cost = 0
 
     async def replay(self, window: Window, oldest: int) -> Replay:
-        """Read the part of a window that is after the revision `oldest`. Raises `Compacted`."""
+        """Read the events in a range of revisions, after revision `oldest`. Raises `Compacted`."""
         window = Window(window.last, min(window.span, window.last - oldest))
         self._events, self._cost = [], 0
         for start in range(0, len(self._watched), _WATCHES_MAX):
@@ -103,7 +103,7 @@ class HistoryReader:
         return self._cost > COST_MAX and window.span > 1
 
     async def _replay_concurrently(self, ranges: Sequence[KeyRange], window: Window) -> None:
-        """Replay ranges together: etcd then scans its history once for all of them."""
+        """Watch several key ranges at once, so that etcd scans its history once for all."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 for keys in ranges:
@@ -137,7 +137,10 @@ class HistoryReader:
 
 
 async def _next_batch(watch: Watch) -> WatchBatch:
-    """Wait for events or progress. A store can ignore requests while the watch catches up."""
+    """Return a watch's next events or progress notification, repeating the progress request.
+
+    A store can ignore such requests while the watch catches up.
+    """
     waits_s = iter(_PROGRESS_WAITS_S)
     while True:
         watch.request_progress()

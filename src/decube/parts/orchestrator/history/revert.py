@@ -1,4 +1,4 @@
-"""Reverts an object to the configuration of an earlier revision, with an ordinary write.
+"""Reverts an object's spec, data, labels and annotations to those of an earlier revision.
 
 The object keeps what its controllers maintain: status, finalizers, owners and assigned fields. A
 deleted object is created again, without what referred to its former uid.
@@ -48,7 +48,7 @@ _JOB_UID_LABELS: Final = ("controller-uid", "batch.kubernetes.io/controller-uid"
 
 
 class Revert:
-    """One revert of one object. `store` must return it in the version of its kind."""
+    """Reverts an object to an earlier revision. `store` must serve it in `source`'s API version."""
 
     def __init__(
         self, store: Store, registry: Registry, source: Source, request: RevertRequest
@@ -115,7 +115,7 @@ class Revert:
         )
 
     async def _read_revision(self, revision: int) -> Object | None:
-        """Return the version that a revision wrote; None if there is none, or not any more."""
+        """Return the object with this `resourceVersion`; None if unknown or compacted."""
         current = await self._registry.current_store_revision()
         if not 0 < revision <= current:
             return None
@@ -139,7 +139,7 @@ def _has_same_configuration(kind: ResourceKind, left: Object, right: Object) -> 
 
 
 def _with_configuration_of(kind: ResourceKind, current: Object, earlier: Object) -> Object:
-    """Return the update of `current` that reverts it to `earlier`."""
+    """Return `current` with the spec, data, labels and user annotations of `earlier`."""
     annotations = _annotations(earlier, of_status=False) | _annotations(current, of_status=True)
     metadata = {**current["metadata"], "labels": labels_of(earlier), "annotations": annotations}
     reverted = {**earlier, "metadata": metadata}
@@ -153,7 +153,7 @@ def _with_configuration_of(kind: ResourceKind, current: Object, earlier: Object)
 
 
 def _as_new_object(kind: ResourceKind, earlier: Object) -> Object:
-    """Return what creates an object again. It has no owners, because they may be gone."""
+    """Return a deleted object prepared for re-creation: without status, uid and owners."""
     annotations = _annotations(earlier, of_status=False)
     # A claim that says that it is bound would be lost for good.
     annotations.pop(BIND_COMPLETED, None)

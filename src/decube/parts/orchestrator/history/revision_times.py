@@ -1,4 +1,4 @@
-"""Samples the store's revision, which bounds the time of a write that records none.
+"""Samples the store's revision periodically, to estimate the time of writes without a timestamp.
 
 The samples are in memory, so nothing is known about the time before the server started.
 """
@@ -24,7 +24,7 @@ _SAMPLES_MAX: Final = 4096
 
 
 class _Sample(NamedTuple):
-    """A revision, and two times at which it was the current one."""
+    """A store revision, with the first and the last time at which it was seen as current."""
 
     revision: int
     first_seen: datetime
@@ -32,7 +32,7 @@ class _Sample(NamedTuple):
 
 
 class RevisionTimes:
-    """Knows between which times each revision was written."""
+    """Estimates when each store revision was written, from periodic samples."""
 
     def __init__(self, read_revision: Callable[[], Awaitable[int]], clock: Clock) -> None:
         self._read_revision = read_revision
@@ -40,7 +40,7 @@ class RevisionTimes:
         self._samples: list[_Sample] = []
 
     async def run(self) -> NoReturn:
-        """Take samples until cancelled."""
+        """Sample the store's current revision periodically, until cancelled."""
         while True:
             with suppress(DecubeError):  # A missing sample only widens the bounds.
                 await self.sample()

@@ -1,7 +1,7 @@
-"""Reads the timeline of an object or a namespace, one page at a time, the newest entry first.
+"""Reads the change history (timeline) of an object or a namespace in pages, newest first.
 
-A page ends when it is full or its budget is spent, and never inside a revision. Its token is the
-next window of `replay.py`, so any server can continue it.
+A page ends when it is full or its read budget is spent, and never inside a revision. The continue
+token is the next range of revisions to read, so any server can serve the next page.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _TOKEN: Final = re.compile(r"([1-9][0-9]{0,17})-([1-9][0-9]{0,17})")
 
 
 class Source(NamedTuple):
-    """One object, or without a name all objects of a kind in a namespace."""
+    """The object whose history to read. Without a name: all objects of a kind in a namespace."""
 
     kind: ResourceKind
     namespace: str
@@ -43,13 +43,16 @@ class Source(NamedTuple):
 
     @property
     def keys(self) -> KeyRange:
-        """The keys of the objects in the store."""
+        """The range of these objects' storage keys."""
         key = self.kind.key(self.namespace, self.name)
         return KeyRange(key) if self.name else KeyRange.prefix(key)
 
 
 class TimelineQuery(NamedTuple):
-    """Asks for a page. The named objects among its sources end with their oldest known state."""
+    """A request for one page of change history.
+
+    The history of a source with a name ends with that object's oldest retained state.
+    """
 
     sources: Sequence[Source]
     shown: Filter
@@ -58,7 +61,7 @@ class TimelineQuery(NamedTuple):
 
 
 async def read_timeline(store: Store, times: RevisionTimes, query: TimelineQuery) -> Timeline:
-    """Read one page of a timeline. Raises `StatusError`."""
+    """Read one page of the change history of some objects. Raises `StatusError`."""
     try:
         return await _Page(store, times, query).read()
     except Compacted:
@@ -67,7 +70,7 @@ async def read_timeline(store: Store, times: RevisionTimes, query: TimelineQuery
 
 
 class _Page:
-    """Collects the entries of one page."""
+    """Collects the entries of one page of change history."""
 
     def __init__(self, store: Store, times: RevisionTimes, query: TimelineQuery) -> None:
         self._store = store
@@ -95,7 +98,7 @@ class _Page:
         return len(self._entries) >= self._query.limit or self._size_bytes >= _PAGE_BYTES_MAX
 
     async def _add_windows(self, window: Window, oldest: int) -> Window:
-        """Add entries from a window backwards, and return the window of the next page."""
+        """Add entries from `window` backwards. Return the range of revisions for the next page."""
         reader = HistoryReader(
             self._store,
             [source.keys for source in self._sources],
@@ -121,7 +124,7 @@ class _Page:
         return not differ_only_in_status(event.previous.value, event.kv.value)
 
     async def _add_oldest_states(self, oldest: int) -> bool:
-        """Add the named objects as they were at a revision; False if the page has no room."""
+        """Add each named object's state at the oldest retained revision; False if out of room."""
         for source in self._sources:
             if not source.name:
                 continue
@@ -151,7 +154,7 @@ class _Page:
 
 
 def _parse_token(token: str, current: int) -> Window:
-    """Return the first window of a page. Raises `StatusError`."""
+    """Return the range of revisions at which a continue token resumes. Raises `StatusError`."""
     if not token:
         return Window(current)
     match = _TOKEN.fullmatch(token)

@@ -15,7 +15,7 @@ class _Message(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
 
 
 class FieldChange(_Message, frozen=True):
-    """A changed field, such as `spec.containers[web].image`. Hidden values are left out."""
+    """A changed field, such as `spec.containers[web].image`. A Secret's values are omitted."""
 
     path: str
     operation: Literal["add", "replace", "remove"]
@@ -25,7 +25,7 @@ class FieldChange(_Message, frozen=True):
 
 
 class Entry(_Message, frozen=True, kw_only=True):
-    """One write to an object."""
+    """One write in an object's change history: its revision, field manager and changed fields."""
 
     revision: int
     type: EntryType
@@ -48,7 +48,7 @@ class Entry(_Message, frozen=True, kw_only=True):
 
 
 class Timeline(_Message, frozen=True, kw_only=True):
-    """A page of entries, the newest first. It can be empty although there is a next one."""
+    """A page of change history, newest first. It can be empty and still have a continue token."""
 
     items: list[Entry]
     continue_token: str = msgspec.field(default="", name="continue")
@@ -72,7 +72,10 @@ class RevertRequest(_Message, frozen=True, forbid_unknown_fields=True):
 
 
 class RevertResult(_Message, frozen=True, kw_only=True):
-    """What a revert changed. After a dry run, `resource_version` is the one to confirm it with."""
+    """The fields that a revert changed.
+
+    After a dry run, pass `resource_version` as the precondition of the real revert.
+    """
 
     resource_version: str
     is_created: bool

@@ -1,4 +1,4 @@
-"""Mube's settings: a YAML file that lists the nodes, and two environment variables."""
+"""Reads the settings of the API of Mube, a legacy node registry: node list and timeout."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Converts between Mube's node status and a Kubernetes Node.
+"""Converts between Kubernetes Nodes and the node statuses of Mube, a legacy node registry.
 
 The `Ready` condition stores the time of the last heartbeat, so it survives a restart. Such a node
 has no agent to run pods, so a taint keeps them off.
@@ -26,7 +26,7 @@ _NonEmptyString = Annotated[str, msgspec.Meta(min_length=1)]
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
-    """The body of a Mube node's heartbeat."""
+    """The body of a heartbeat request to the node registry API."""
 
     name: _NonEmptyString
     runtime: _NonEmptyString
@@ -35,7 +35,7 @@ class Heartbeat(msgspec.Struct, frozen=True):
 
 
 class NodeStatusResponse(msgspec.Struct, frozen=True, rename="camel"):
-    """A node in the responses of Mube's API."""
+    """A node's status in the responses of the node registry API."""
 
     name: str
     ip: str

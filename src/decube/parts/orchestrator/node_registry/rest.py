@@ -1,4 +1,4 @@
-"""Mube's routes on the REST port, with Mube's status codes and error bodies."""
+"""The REST routes of Mube, a legacy node registry, with its status codes and error bodies."""
 
 from __future__ import annotations
 

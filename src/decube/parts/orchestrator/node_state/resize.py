@@ -45,8 +45,9 @@ class PodResourceAllocation(NamedTuple):
 class PodResizeState(NamedTuple):
     """The progress of an in-place pod resize on a node.
 
-    `allocated` and `actuated` are the pod with those resources. `deferral` is why its desired ones
-    are not allocated. `progress` is the generation that is being actuated, and why that fails.
+    `allocated` and `actuated` are copies of the pod with its allocated and its actuated resources.
+    `deferral` is why the desired resources are not allocated yet. `progress` is the generation that
+    is being actuated, and the error if that fails.
     """
 
     allocated: Pod

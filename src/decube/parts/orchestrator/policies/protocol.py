@@ -1,4 +1,4 @@
-"""Pod groups, and the messages in which the server streams their IPs to an agent."""
+"""The messages in which the API server streams the pod IPs of NetworkPolicy peers to a node."""
 
 from __future__ import annotations
 

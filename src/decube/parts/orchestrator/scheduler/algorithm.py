@@ -76,7 +76,7 @@ class SchedulingAlgorithm:
         self._framework = Framework(cache)
 
     def schedule_one(self, pod: QueuedPod) -> SchedulingPlan:
-        """Choose a node for one pod, without preferring a node that was reserved for it."""
+        """Choose a node for one pod, or try preemption. A nominated node gets no preference."""
         cache = self._cache
         reservation = cache.remove_pod(pod.key)
         plan = self._find_node_or_try_preemption(pod, reservation)

@@ -109,7 +109,7 @@ class SimulatedNodePool:
             tasks.create_task(run_provisioner(self._api), name="simulated-storage")
 
     async def _ip_families(self) -> tuple[str, ...]:
-        """Return the IP families of the cluster, and IPv4 in any case."""
+        """Return the IP families of the cluster, always including IPv4."""
         try:
             networks = ClusterNetworks.from_fields(await self._api.call("GET", NETWORKS_PATH))
         except (NotFound, Denied):  # Only DeCube has this path.

@@ -54,7 +54,7 @@ _log = structlog.get_logger("decube.simulation")
 
 
 class SimulatedKubelet:
-    """Updates the status of the pods on simulated nodes. `nodes` numbers them from 0."""
+    """Updates the status of the pods on simulated nodes. `nodes` maps node names to indexes."""
 
     def __init__(
         self,
@@ -163,7 +163,7 @@ class SimulatedKubelet:
             self._requeue_pod(key, _RETRY_S)
 
     async def _admit_pod_if_new(self, node: int, pod: Pod) -> PodRejection | None:
-        """Admit a new pod as an agent would, or return its rejection. Raises `DecubeError`."""
+        """Run kubelet admission on a new pod, and return any rejection. Raises `DecubeError`."""
         if not is_active(pod) or has_no_containers(pod) or self._is_pod_admitted(node, pod):
             return None
         name, key = pod["spec"]["nodeName"], key_of(pod)

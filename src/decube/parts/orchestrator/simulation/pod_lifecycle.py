@@ -57,7 +57,7 @@ class PodTransition(NamedTuple):
 def next_pod_transition(
     pod: Pod, addresses: PodAddresses, now: datetime, resize_deferral: str = ""
 ) -> PodTransition:
-    """Return the next state of a pod on a simulated node, which may defer its resize."""
+    """Return a simulated pod's next state. `resize_deferral` is why its resize must wait, or ""."""
     if has_no_containers(pod):
         return PodTransition()
     if is_terminating(pod):

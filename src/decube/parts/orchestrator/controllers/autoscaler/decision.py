@@ -89,7 +89,7 @@ class ScalingDecision:
             self.set_condition("ScaledToZero", "False", "NotScaledToZero", message)
 
     def should_scale_by_metrics(self, replicas: int) -> bool:
-        """Return whether an HPA must read metrics: replicas are in range, or it scaled to 0."""
+        """Return whether replicas are within min and max, or the HPA itself scaled them to 0."""
         if replicas == 0:
             return is_condition_true(self.status.get("conditions"), "ScaledToZero")
         return self._spec.get("minReplicas", 1) <= replicas <= self._spec["maxReplicas"]

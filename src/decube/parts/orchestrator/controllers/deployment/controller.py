@@ -124,7 +124,7 @@ def _plan_collision_count_increment(deployment: Deployment, namesake: ReplicaSet
 
 
 def _plan_replica_set_write(planned: PlannedReplicaSet) -> Step | None:
-    """Return the step that creates or updates a ReplicaSet, or None if it is unchanged."""
+    """Return the API write that creates or updates a ReplicaSet, or None if it is unchanged."""
     stored = planned.obj
     fields: ReplicaSetSpec = {"replicas": planned.replicas, "minReadySeconds": planned.min_ready_s}
     annotations = dict(planned.annotations.items() - annotations_of(stored).items())

@@ -1,6 +1,6 @@
 """Writes the EndpointSlices and the legacy Endpoints object of each Service with a selector.
 
-Upstream has two controllers for this. One reads the pods of a Service only once.
+Upstream has two controllers for this. A single controller lists a Service's pods only once.
 """
 
 from __future__ import annotations

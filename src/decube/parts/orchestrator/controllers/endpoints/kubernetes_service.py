@@ -161,7 +161,7 @@ def _new_endpoints(hosts: list[str], port: int) -> Endpoints:
 
 
 def _new_endpoint_slice(hosts: list[str], port: int, family: str) -> EndpointSlice:
-    """Return the `kubernetes` Service's EndpointSlice, in its IP family if a server has that."""
+    """Return the `kubernetes` Service's EndpointSlice, with `family` addresses if any exist."""
     if hosts and not first_of_family(hosts, family):
         family = ip_family_of(hosts[0])
     hosts = [host for host in hosts if ip_family_of(host) == family]

@@ -184,7 +184,7 @@ class AggregatedObjectMonitor:
     def is_initial_list_pending(self) -> bool:
         """Return whether an informer of an available aggregated API has yet to do its first list.
 
-        A server that is too slow for that holds up deletions only for a while.
+        Returns False after a timeout, so that a slow server cannot block deletions forever.
         """
         now_s = self._clock.monotonic_s()
         if self._are_aggregated_informers_synced():

@@ -6,8 +6,8 @@ The finalizers of a terminating owner select the propagation policy:
 * `foregroundDeletion`: the owner waits for its dependents with `blockOwnerDeletion`
 * `orphan`: the dependents lose their owner reference and stay
 
-An object with several owners stays while any of them exists. A pod without containers (a record of
-the flat pod API) is never collected.
+An object with several owners stays while any of them exists. A pod without containers is never
+collected: DeCube's own REST API stores such pods as data.
 """
 
 from __future__ import annotations
@@ -109,7 +109,7 @@ def classify_owners(node: GraphNode, graph: OwnerGraph) -> OwnerClassification:
 
 
 def plan_cascading_delete(entry: Entry[GraphNode], graph: OwnerGraph) -> DeleteStep:
-    """Return the step that deletes an object of any kind as part of a cascading deletion."""
+    """Return the API write that deletes an object of any kind in a cascading deletion."""
     kind = graph.kind_of_storage_key(entry.row.key)
     return DeleteStep(kind, *kind.parse_key(entry.row.key), entry.view.uid, is_cleanup=True)
 
@@ -155,7 +155,7 @@ def _plan_dependent_delete(
 def _plan_update_if_same_uid(
     entry: Entry[GraphNode], graph: OwnerGraph, mutate: Callable[[Object], Object]
 ) -> Step:
-    """Return a step that updates an object, unless it was recreated with another uid."""
+    """Return an API write that updates an object, unless it was recreated with another uid."""
     kind, uid = graph.kind_of_storage_key(entry.row.key), entry.view.uid
 
     def mutate_if_same_uid(current: Object) -> Object:

@@ -29,7 +29,10 @@ _DELETIONS_PER_KIND_MAX: Final = 500
 async def delete_aggregated_api_objects(
     servers: Iterable[ExtensionServer], namespace: str
 ) -> RemainingNamespaceContent | None:
-    """Delete objects of aggregated APIs in a namespace. Return the rest; None if none can exist."""
+    """Delete a namespace's objects on aggregated API servers, and return what remains.
+
+    Returns None if no such server can store namespaced objects.
+    """
     storing = [server for server in servers if _may_store_namespaced_objects(server)]
     if not storing:
         return None

@@ -1,8 +1,8 @@
 """Plans: the creates, updates and deletes that a controller asks for, and the code that runs them.
 
-Steps are safe to repeat. NotFound, Conflict and AlreadyExists only mean that the cache was stale,
-and the next reconciliation plans again. Any other API error is a rejection, and becomes the step's
-`on_failure` event.
+A step is one API write, and is safe to repeat. NotFound, Conflict and AlreadyExists only mean that
+the cache was stale, and the next reconciliation plans again. Any other API error is a rejection,
+and becomes the step's `on_failure` event.
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ Precondition: TypeAlias = Callable[[Registry], Awaitable[bool]]
 class EventToRecord(msgspec.Struct, frozen=True):
     """An Event to record, by default about the reconciled object.
 
-    In the event of a step, `{name}` stands for the name of the step's object, which may be
+    In the Event of an API write, `{name}` stands for the name of the written object, which may be
     generated, `{kind}` for its kind in lower case, and `{error}` for the API error.
     """
 
@@ -98,8 +98,8 @@ class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
 class DeleteStep(msgspec.Struct, frozen=True):
     """A planned API delete, with `uid` and a non-zero `revision` as preconditions.
 
-    `finalizer` is removed first. An empty `uid` addresses a corrupt object. `is_cleanup` is passed
-    on as `WriteOptions.is_cleanup`.
+    `finalizer` is removed first. An empty `uid` addresses a corrupt object. `is_cleanup` means that
+    the object's owner, namespace or CRD was deleted.
     """
 
     kind: ResourceKind

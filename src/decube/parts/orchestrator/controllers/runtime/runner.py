@@ -4,8 +4,8 @@ An object is reconciled only when the caches contain the writes of its previous 
 earlier leaders. Otherwise a controller would create the same missing pods twice. This replaces
 upstream's `ControllerExpectations`.
 
-A plan decodes all dependents of its object. So the more it decoded, the longer the runner collects
-further changes before the next one, and starting 1,000 pods is not quadratic.
+A reconciliation decodes all dependents of its object. The more it decoded, the longer the next one
+is delayed to batch watch events, so that starting 1,000 pods does not take quadratic time.
 
 Each key fails alone: it is requeued with backoff, and its object gets a warning event.
 """

@@ -1,4 +1,4 @@
-"""Integers in specs, statuses and annotations."""
+"""Helpers for the counts of workloads: `IntOrString` values, annotations, and `omitempty`."""
 
 from __future__ import annotations
 

@@ -57,12 +57,12 @@ def pod_from_template(owner: AnyObject, template: PodTemplateSpec, name: str = "
 
 
 def plan_pod_creates(pod: Pod, count: int = 1) -> CreateStep[Pod]:
-    """Return a step that creates pods and records `SuccessfulCreate`, like `RealPodControl`."""
+    """Return an API write that creates pods and records `SuccessfulCreate`, like `CreatePods`."""
     return CreateStep(PODS, pod, copies=count, on_success=_CREATED)
 
 
 def plan_pod_delete(pod: Pod, *, finalizer: str = "") -> DeleteStep:
-    """Return a step that deletes a pod and records `SuccessfulDelete`, like `RealPodControl`."""
+    """Return an API write that deletes a pod and records `SuccessfulDelete`, like `DeletePod`."""
     return with_outcome_events(plan_delete(pod, finalizer=finalizer), on_success=_DELETED)
 
 

@@ -142,7 +142,7 @@ def _used_fraction(requested: _Amount, capacity: _Amount) -> _Amount:
 
 
 def _clamp(amount: _Amount, capacity: _Amount) -> _Amount:
-    """Limit an amount to 0..capacity. A sum of absurd requests can have wrapped around."""
+    """Limit a resource amount to 0..capacity. A sum of huge requests can overflow to below 0."""
     return amount * ((amount > 0) & (amount <= capacity)) + capacity * (amount > capacity)
 
 
