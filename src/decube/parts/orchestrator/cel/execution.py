@@ -1,7 +1,8 @@
-"""Runs compilations and evaluations on the event loop if they are short, and else in a thread.
+"""Runs CEL compilation and evaluation on the event loop if it is short, and else in a thread.
 
-How long an expression takes is not known in advance. But it has no effects, so it can be started on
-the loop, interrupted after a few milliseconds' worth of steps, and repeated in a thread.
+How long an expression takes is not known in advance. But it has no side effects, so it can be
+started on the loop, aborted after a few milliseconds' worth of work (counted in *steps*, see
+`language/meter.py`), and repeated in a thread.
 """
 
 from __future__ import annotations
@@ -23,11 +24,11 @@ STEPS_MAX: Final = 50_000_000
 
 
 class _AttemptStepLimitExceeded(Exception):
-    """A CEL evaluation exceeded the step limit of this attempt, and is retried in a thread."""
+    """A CEL evaluation used up the work budget of one attempt, and is retried with a larger one."""
 
 
 async def run_with_step_limit(work: Callable[[], T], *, is_large: bool = False) -> T:
-    """Run side-effect-free CEL work with a step limit, retrying in a thread if it takes long.
+    """Run a CEL compilation or evaluation with a work budget; redo it in a thread if it is slow.
 
     With `is_large` it starts in a thread. Work beyond `STEPS_MAX` raises `CostLimitExceeded`.
     """

@@ -1,11 +1,11 @@
-"""Keeps the cluster's DNS zone in a file, for a standby and for a start without a server.
+"""Saves the cluster's DNS zone to a file, to serve it while the agent or API server is down.
 
 Each line has all records of one Service, and replaces earlier lines about it:
 
     ["default", "web", [["03776562...00", [["", 1, 5, "0a600a0b"]]]]]
 
-A change costs one appended line, whatever the size of the zone. Appends are not synced: after a
-power loss the zone may be older, until a server responds.
+A change costs one appended line, whatever the size of the zone. Appends are not fsynced: after a
+power loss the zone may be stale, until the API server responds.
 """
 
 from __future__ import annotations

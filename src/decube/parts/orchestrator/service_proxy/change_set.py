@@ -1,4 +1,4 @@
-"""Translates changed frontends of Services into the fewest changes to their nftables table."""
+"""Translates changed Service addresses and endpoints into minimal nftables updates."""
 
 from __future__ import annotations
 
@@ -148,8 +148,8 @@ def _endpoint_map_elements(
 ) -> tuple[set[Slot], list[str]]:
     """Return a Service address's elements of the nftables maps `endpoints` and `endpoint_ids`.
 
-    An id is a hash of the endpoint, so it also survives a restart of the agent. External clients
-    have other ids, which are valid only while their endpoint is among the external ones.
+    With session affinity, an endpoint's id is its hash, which survives a restart of the agent.
+    External clients use separate ids, valid only while the endpoint takes external traffic.
     """
     if not frontend.affinity_timeout_s:
         slots = enumerate(frontend.endpoints, first_index)

@@ -1,4 +1,4 @@
-"""The desired frontends of all Services on one node, computed incrementally from watch events."""
+"""The Service addresses and endpoints that a node must proxy, updated from watch events."""
 
 from __future__ import annotations
 
@@ -174,7 +174,7 @@ class DesiredProxyState:
     def _build_frontends_or_record_error(
         self, key: ObjectKey
     ) -> tuple[dict[str, ServiceFrontend], set[str]]:
-        """Return a Service's frontends and local endpoint IPs; if it is invalid, record why."""
+        """Return a Service's endpoints by address, and local endpoint IPs; record any error."""
         self.invalid.pop(key, None)
         service, slices = self._services.get(key), self._slices.slices_of_service(key)
         try:

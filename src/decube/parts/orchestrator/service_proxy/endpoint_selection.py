@@ -28,7 +28,7 @@ def select_endpoints(
 ) -> SelectedEndpoints:
     """Return the ready endpoints, falling back to terminating ones that are still serving.
 
-    Topology hints narrow the ready endpoints of the cluster. Raises `ValueError`.
+    Topology hints apply only to the `Cluster` traffic policy. Raises `ValueError`.
     """
     ready: dict[str, bool] = {}
     terminating: dict[str, bool] = {}
@@ -67,7 +67,7 @@ def canonical_ip(ip: str) -> str:
 def _filter_by_topology_hints(
     hints: Mapping[str, EndpointHints], node: str, zone: str
 ) -> tuple[str, ...]:
-    """Return the endpoints whose topology hints name a node, or else its zone, or else none.
+    """Return the endpoints hinted for this node, or else those for its zone, or else none.
 
     Like kube-proxy's `topologyModeFromHints`: a kind of hint counts only if all endpoints have it.
     """

@@ -103,7 +103,7 @@ def list_session_affinity_entries(family: IpFamily) -> dict[str, list[str]]:
 
 
 def can_send_elements_by_netlink(delta: NftablesChangeSet) -> bool:
-    """Return whether changes of set elements can be sent by netlink: none is an interval."""
+    """Return whether changes can be sent by netlink: they touch no nftables interval set."""
     return _INTERVAL_SETS.isdisjoint((*delta.removed, *delta.added))
 
 

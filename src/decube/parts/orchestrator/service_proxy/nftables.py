@@ -1,4 +1,4 @@
-"""The nftables proxier: syncs the kernel's table with the desired frontends.
+"""The nftables proxier: syncs the kernel's table with the desired Service addresses (frontends).
 
 A full sync replaces the table in one `nft` transaction, and carries the session affinity of clients
 over. A partial sync sends only the changed set elements, over netlink.
@@ -89,7 +89,7 @@ class NftablesProxier:
             await self._clean_conntrack(desired.family)
 
     async def retry_rejected_rules(self, desired: DesiredProxyState) -> None:
-        """Request a full sync if `nft` now accepts what it has rejected. Raises `Unavailable`."""
+        """Dry-run the rejected rules; request a full sync on a new result. Raises `Unavailable`."""
         if (self._missing_features or self._rejected) and self.errors_by_service_address(desired):
             await self._record_rules_rejected_by_nft(desired, self._rejected)
 
@@ -106,7 +106,7 @@ class NftablesProxier:
         return {address: errors[address] for address in errors if address in desired.frontends}
 
     def render_table_script(self, family: IpFamily) -> Iterator[str]:
-        """Return the `nft` commands that replace the table. Another thread may read them."""
+        """Snapshot the table; return a lazy `nft` script for it that any thread may iterate."""
         frontends, sets = dict(self._frontends), dict(self._sets)
         empty_table = nft_script_for_empty_table(family, self._missing_features)
 
@@ -124,7 +124,7 @@ class NftablesProxier:
         """Do nothing: the rules stay, so Services keep working while the agent restarts."""
 
     async def _sync_rules_once(self, desired: DesiredProxyState) -> None:
-        """Try once to sync the nftables rules. Raises `Unavailable`, which requires a full sync."""
+        """Try once to sync the rules. Raises `Unavailable`; the next sync is then a full one."""
         is_full_sync, self.is_synced = not self.is_synced, False
         deltas = self._pending_nftables_changes(desired, is_full_sync=is_full_sync)
         family = desired.family

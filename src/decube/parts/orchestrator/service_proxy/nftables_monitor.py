@@ -40,7 +40,8 @@ _monitors: dict[asyncio.AbstractEventLoop, _NftablesMonitor] = {}
 def watch_nftables_tables(names: Collection[str], on_change: Callable[[], None]) -> Iterator[None]:
     """Call `on_change` whenever another program may have changed the named nftables tables.
 
-    `names` have no family. Enter the block before loading the tables. Raises `Unavailable`.
+    Each name covers both IP families. Enter the `with` block before creating the tables.
+    Raises `Unavailable`.
     """
     loop, watch = asyncio.get_running_loop(), (names, on_change)
     if loop not in _monitors:
@@ -60,7 +61,7 @@ def watch_nftables_tables(names: Collection[str], on_change: Callable[[], None])
 
 @contextmanager
 def mark_nftables_transaction_as_own() -> Iterator[None]:
-    """Attribute the block's one nftables transaction to this process, unless the block raises."""
+    """Keep the monitor from reporting the `with` block's transaction as an external change."""
     monitor = _monitors.get(asyncio.get_running_loop())
     if monitor is None:
         yield

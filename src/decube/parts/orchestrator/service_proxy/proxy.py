@@ -1,7 +1,7 @@
 """The sync loop of the Service proxy: from informers to a proxier, with retries and resyncs.
 
 When another program changes the nftables table, a full sync replaces it. Until the informers have
-synced, the table that the previous agent has saved does.
+synced, it is instead restored from the file that the previous agent process saved.
 """
 
 from __future__ import annotations
@@ -170,7 +170,7 @@ class ServiceProxy:
         return chain.from_iterable([proxy.render_table_script() for proxy in self._proxies])
 
     async def _resync_loop(self) -> None:
-        """Retry the ports and Services that failed, and less often sync all Services."""
+        """Periodically retry failed health ports and Services, and less often force a full sync."""
         last_full_sync_s = self._clock.monotonic_s()
         while True:
             await self._clock.sleep(_RETRY_PERIOD_S)

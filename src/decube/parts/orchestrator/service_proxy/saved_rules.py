@@ -1,8 +1,9 @@
-"""Keeps nftables tables in a file, so that an agent without a server can restore them.
+"""Saves nftables tables to a file, so that the agent can restore them without the API server.
 
-The owner of the tables computes them from the API. Until it can, this module loads the file when
-the tables are missing, or when another program changes them. Intact tables stay, because they may
-be newer than the file. The file counts only until the machine reboots, which ends all pods.
+The Service proxy, host ports and network policies each compute their tables from the API. Until
+they can, this module loads the file when the tables are missing, or when another program changes
+them. Intact tables stay, because they may be newer than the file. The file is ignored after a
+reboot, which ends all pods.
 """
 
 from __future__ import annotations
@@ -66,7 +67,7 @@ class NftablesRulesFile:
             await cancel_and_wait(restoring)
 
     def schedule_save(self, snapshot: Callable[[], Iterable[str]]) -> None:
-        """Schedule saving the rules. `snapshot` runs on the event loop; a thread iterates it."""
+        """Schedule a save. `snapshot` is called on the event loop, and returns the `nft` script."""
         self._unsaved = snapshot
         self._needs_save.set()
 

@@ -1,4 +1,4 @@
-"""Validation of the PKCS #10 requests for the signer of client certificates."""
+"""Validation of a CertificateSigningRequest's spec, and of the PKCS #10 request in it."""
 
 from __future__ import annotations
 

@@ -173,7 +173,7 @@ def _validate_owner_references(
 def validate_object_meta_update(
     metadata: dict[str, Any], old: dict[str, Any], errors: FieldErrorList
 ) -> None:
-    """Validate that an update keeps uid, name and namespace, and adds no finalizer once deleted."""
+    """Validate that an update keeps uid, name and namespace, and adds no finalizer in deletion."""
     for name in ("uid", "name", "namespace"):
         if metadata.get(name) != old.get(name):
             errors.invalid(f"metadata.{name}", metadata.get(name, ""), IMMUTABLE)
@@ -189,7 +189,7 @@ def validate_object_meta_update(
 
 
 def validate_conditions(conditions: Sequence[Condition], path: str, errors: FieldErrorList) -> None:
-    """Validate conditions of the standard form, like `ValidateConditions`."""
+    """Validate a list of `metav1.Condition`, like `ValidateConditions`."""
     types = (condition["type"] for condition in conditions)
     for index, name, is_repeated in enumerate_with_duplicate_flag(types):
         condition, field_path = conditions[index], f"{path}[{index}]"

@@ -23,9 +23,10 @@ if TYPE_CHECKING:
 
 
 def set_default_pod_level_resources(spec: PodSpec) -> None:
-    """Complete the pod-level resources of a pod that has some, like `DefaultPodLevelResources`.
+    """Default missing requests and limits in `spec.resources`, like `DefaultPodLevelResources`.
 
-    A missing limit is the containers' total, if each of them has a limit, but at least the request.
+    Does nothing if both are empty. If every container has a limit, a missing pod-level limit
+    becomes their total, or the pod-level request if that is higher.
     """
     given = spec.get("resources", {})
     if not given.get("requests") and not given.get("limits"):

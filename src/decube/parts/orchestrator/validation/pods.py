@@ -106,7 +106,7 @@ def prepare_pod_for_create(pod: Pod) -> None:
 
 
 def validate_pod(pod: Pod, errors: FieldErrorList) -> None:
-    """Validate the spec of a new or updated pod."""
+    """Validate the annotations and spec of a pod, on both create and update."""
     spec = pod["spec"]
     validate_pod_annotations(pod, "metadata.annotations", errors)
     validate_pod_spec(spec, "spec", errors)

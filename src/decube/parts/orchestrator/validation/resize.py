@@ -44,7 +44,7 @@ def validate_pod_resize(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
 
 
 def _does_node_support_resize(pod: Pod) -> bool:
-    """Return False if a running container has no `resources` in its status: its agent is old."""
+    """Infer the node's support for in-place resize: running containers report `resources`."""
     statuses = pod.get("status", {}).get("containerStatuses", ())
     running = (status for status in statuses if "running" in status.get("state", {}))
     return next(("resources" in status for status in running), True)

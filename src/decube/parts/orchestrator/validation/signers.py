@@ -1,4 +1,4 @@
-"""Validates the names of certificate signers, and what pods and their requests tell a signer."""
+"""Validation of signer names, ClusterTrustBundle names and pod certificate parameters."""
 
 from __future__ import annotations
 

@@ -36,7 +36,7 @@ _PERCENT_MAX: Final = 100
 def validate_format(
     value: str, format_check: Callable[[str], str], path: str, errors: FieldErrorList
 ) -> None:
-    """Add a field error if a string does not have a format, such as that of a DNS label."""
+    """Add a field error if `format_check`, such as `dns_label_error`, rejects a string."""
     if problem := format_check(value):
         errors.invalid(path, value, problem)
 
@@ -167,13 +167,13 @@ def validate_cidr(cidr: str, path: str, errors: FieldErrorList) -> None:
 def validate_one_per_ip_family(
     addresses: Sequence[str], noun: str, path: str, errors: FieldErrorList
 ) -> None:
-    """Validate that IPs or CIDRs, as `noun` calls them, are a single one or a dual-stack pair."""
+    """Validate that a list has at most one IP or CIDR per family. `noun` is for the message."""
     if len(addresses) > 1 and len(set(map(ip_family_of, addresses))) < len(addresses):
         errors.invalid(path, addresses, f"may specify no more than one {noun} for each IP family")
 
 
 def _empty_if_ipv6_zone_suffix(address: str) -> str:
-    """Make an address like `fe80::1%eth0` unparsable: Python accepts it, Kubernetes does not."""
+    """Return "" for an IP with a zone (`fe80::1%eth0`), which Python parses but the API rejects."""
     return "" if "%" in address else address
 
 

@@ -88,7 +88,7 @@ def validate_volume_source(
 ) -> None:
     """Validate that a volume has exactly one source, such as `hostPath`, and validate that source.
 
-    Prefers the function in `validators` for the source's type to the default validator.
+    `validators` overrides the default validation function for some types of source.
     """
     present = [name for name in source_names if name in volume]
     if not present:

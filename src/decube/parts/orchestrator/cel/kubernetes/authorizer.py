@@ -1,8 +1,8 @@
-"""Kubernetes' library for authorization checks, which only admission has a variable for.
+"""Kubernetes' CEL library for authorization checks, available only in admission expressions.
 
     authorizer.group('apps').resource('deployments').namespace('web').check('update').allowed()
 
-Each method returns a copy of the question with one more attribute, and `check` asks it.
+Each builder method returns a copy with one more request attribute; `check` calls the authorizer.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ _ESTIMATED_PATTERN_COST: Final = 32
 
 @dataclass(frozen=True, slots=True, eq=False)
 class NamedFormat(OpaqueValue):
-    """A string format of CEL's `format` library. Costs as much as a regex of `pattern_length`."""
+    """A format of CEL's `format` library. `pattern_length` is the regex size used for its cost."""
 
     cel_type = FORMAT
     find_error: Callable[[str], str]

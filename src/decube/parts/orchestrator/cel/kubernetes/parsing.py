@@ -1,4 +1,4 @@
-"""Declares the functions that the types written as strings share, such as `ip` and `isIP`."""
+"""Declares the CEL functions common to types parsed from strings, such as `ip` and `isIP`."""
 
 from __future__ import annotations
 

@@ -35,8 +35,8 @@ _SCALE_MIN: Final = -9
 class QuantityValue(OpaqueValue):
     """A resource quantity as a CEL value, stored in billionths.
 
-    Go keeps most quantities as a 64-bit number times 10 to the power of `scale`, and others (None)
-    as a long decimal. Only those with a scale of 0 or more count as integers, so `1.0` is none.
+    `scale` is the exponent of Go's `int64Amount`, or None where Go uses an `inf.Dec`. As in Go,
+    `isInteger()` requires a scale of 0 or more, so it is false for `1.0`.
     """
 
     cel_type = QUANTITY
@@ -45,7 +45,7 @@ class QuantityValue(OpaqueValue):
 
 
 def _parse_quantity_value(text: str) -> QuantityValue:
-    """Parse a quantity, like `resource.ParseQuantity`, for which the digits are optional."""
+    """Parse a quantity, like `resource.ParseQuantity`. As there, a bare suffix (`Gi`) means 0."""
     match = _PARTS.fullmatch(text) if 0 < len(text) <= _LENGTH_MAX else None
     sign, _, whole, fraction, suffix = match.groups("") if match else ("", "", "", "", "?")
     try:

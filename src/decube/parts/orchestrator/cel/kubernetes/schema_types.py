@@ -60,7 +60,7 @@ def unescape_field_name(name: str) -> str:
 
 
 class CelSchemaNode:
-    """A node of a CRD's OpenAPI schema, with its CEL type. `name` names an object's CEL type."""
+    """A node of a CRD's OpenAPI schema, with its CEL type and size bounds, like `DeclType`."""
 
     __slots__ = (
         "_fields",
@@ -144,7 +144,7 @@ class CelSchemaNode:
         return SizeRange(0, node.max_elements())
 
     def max_elements(self) -> int:
-        """Return the largest number of bytes, items or entries: `MaxElements`."""
+        """Return the most bytes, items or entries that a value can have, like `MaxElements`."""
         source = self.source
         if self.element is not None:
             is_list = source.get("type") == "array"

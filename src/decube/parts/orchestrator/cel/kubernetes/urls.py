@@ -41,7 +41,7 @@ class UrlValue(OpaqueValue):
 
 
 def request_uri_parse_error(text: str) -> str:
-    """Return the error of Go's `url.ParseRequestURI`, or ""."""
+    """Return why a string is not a valid URL, or "". Like Go's `url.ParseRequestURI`."""
     try:
         _split_url(text)
     except ValueError as error:
@@ -62,7 +62,7 @@ def _parse_url(text: str) -> UrlValue:
 
 
 def _split_url(text: str, *, may_omit_scheme: bool = False) -> UrlValue:
-    """Split an absolute URL or path. With `may_omit_scheme`, `//a/b` has a host."""
+    """Parse an absolute URL or path. With `may_omit_scheme`, `//a/b` is host `a`, path `/b`."""
     if _CONTROL_CHARACTER.search(text):
         raise ValueError("net/url: invalid control character in URL")
     if not text or text.startswith(":"):

@@ -60,7 +60,7 @@ def _normalize_semver(text: str) -> str:
 
 
 def _trim_leading_zeros(part: str) -> str:
-    """Strip a version part's leading zeros. As upstream, prepend `0` if no digit is left first."""
+    """Strip leading zeros from a version part, keeping one if no digit follows: `00` is `0`."""
     if len(part.encode()) <= 1:
         return part
     trimmed = part.lstrip("0")

@@ -1,4 +1,4 @@
-"""Plans variables, selections and indexes: `a`, `a.b`, `a[b]`, `a.?b`, `a[?b]` and `has(a.b)`."""
+"""Compiles variables, fields and indexes: `a`, `a.b`, `a[b]`, `a.?b`, `a[?b]` and `has(a.b)`."""
 
 from __future__ import annotations
 
@@ -130,7 +130,7 @@ def _get_element_or_raise(container: Value, key: Value) -> Value:
 
 
 def _find_element_by_key_or_index(container: Value, key: Value) -> Value:
-    """Return the value of a key or index, or `MISSING`, like `refQualify`."""
+    """Return a map's value or a list's item, or `MISSING`, like cel-go's `refQualify`."""
     if type(container) is OptionalValue:
         container = container.value
     if type(key) not in KEY_CLASSES:

@@ -1,7 +1,7 @@
-"""Plans calls of declared functions.
+"""Compiles calls of declared CEL functions to closures.
 
-A call chooses its overload by the classes of its operands, also if the checker has left only one:
-`dyn` and nullable fields can hold anything. Each call remembers its choices.
+A call chooses its overload by the runtime types of its arguments, even if the type checker has left
+only one candidate: `dyn` and nullable fields can hold anything. Each call site caches its choices.
 """
 
 from __future__ import annotations

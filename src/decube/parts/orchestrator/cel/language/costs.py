@@ -61,7 +61,7 @@ class OperandSizeInfo(NamedTuple):
         return self.known_size or UNKNOWN_SIZE
 
     def integer_literal_or_default(self, default: int, if_negative: int = 0) -> int:
-        """Return the operand if it is an integer literal, and else a default."""
+        """Return the argument's value if it is an integer literal, and else `default`."""
         if not isinstance(self.node, Constant) or type(self.node.value) is not int:
             return default
         return self.node.value if self.node.value >= 0 else if_negative
@@ -102,5 +102,5 @@ def estimate_string_traversal_cost(operands: Sequence[OperandSizeInfo]) -> CallC
 
 
 def estimate_string_copy_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
-    """Estimate the cost of a function that scans its first argument and returns no more data."""
+    """Estimate the cost of a function whose result is at most as long as the string it scans."""
     return CallCostEstimate(string_traversal_cost(operands[0].size.max), operands[0].size)

@@ -23,7 +23,7 @@ class FunctionOverload:
     """One signature of a global function or an operator, with its implementation and cost.
 
     The implementation gets values of the declared types, but must check the items of lists. It
-    raises `EvaluationError`, and charges steps for work that its cost does not cover.
+    raises `EvaluationError`, and calls `charge_evaluation_steps` for work beyond its CEL cost.
     """
 
     is_member: ClassVar[bool] = False

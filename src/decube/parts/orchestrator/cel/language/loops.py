@@ -1,4 +1,4 @@
-"""Plans comprehensions as Python loops, with the cost that their expansions have in cel-go."""
+"""Compiles CEL comprehensions to Python loops that have the same runtime cost as in cel-go."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ _TRUE: Final = compile_constant(value=True)
 
 
 class CompiledLoopParts(NamedTuple):
-    """The compiled parts of a comprehension. `slots` locate its one or two loop variables."""
+    """A comprehension's compiled subexpressions. `slots` index its variables among the locals."""
 
     kind: LoopKind
     range: CompiledExpression
@@ -68,7 +68,7 @@ def compile_comprehension_loop(loop: CompiledLoopParts) -> CompiledExpression:
 
 
 def _all_or_exists_evaluator(loop: CompiledLoopParts) -> Callable[[EvaluationState], bool]:
-    """Return the evaluator of `all` or `exists`. An item that decides the result hides errors."""
+    """Return the evaluator of `all` or `exists`. Short-circuiting discards earlier errors."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
     decisive = loop.kind == "exists"
     neutral, condition_cost = not decisive, 3 if decisive else 2
@@ -155,7 +155,7 @@ def _iterate_values_and_bind_keys(
 
 
 def _iterate_with_step_limit(items: Iterable[Value], steps_per_item: int) -> Iterator[Value]:
-    """Yield items, and count them against the step limit in batches, as the loop may end early."""
+    """Yield items, charging the CEL work budget batch by batch, as the loop may end early."""
     iterator, batch_size = iter(items), 1 + _STEPS_PER_BATCH // steps_per_item
     for first in iterator:
         charge_evaluation_steps(batch_size * steps_per_item)

@@ -48,7 +48,7 @@ class MacroError(Exception):
 
 
 def expand_macro(call: Call) -> Node:
-    """Return the expansion of a macro, or the call itself if it is none. Raises `MacroError`."""
+    """Expand a call if it is a macro, and else return it unchanged. Raises `MacroError`."""
     if not call.is_member:
         return (
             _expand_has_macro(call) if (call.function, len(call.operands)) == ("has", 1) else call

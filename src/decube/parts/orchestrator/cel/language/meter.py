@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class CostLimitExceeded(Exception):
-    """A CEL expression exceeded its cost or step limit. `||` and `&&` do not suppress this."""
+    """A CEL expression exceeded its cost limit or work budget. `||` and `&&` never suppress it."""
 
     def __str__(self) -> str:
         return "operation cancelled: actual cost limit exceeded"
@@ -33,7 +33,7 @@ METER: Final = _RemainingStepCounter()
 
 
 def charge_evaluation_steps(steps: int) -> None:
-    """Deduct steps from the CEL work budget. Raises the budget's error once it runs out."""
+    """Deduct from this thread's CEL work budget (a step is about 0.1 µs); raise if it runs out."""
     METER.steps_left = steps_left = METER.steps_left - steps
     if steps_left < 0:
         raise METER.error

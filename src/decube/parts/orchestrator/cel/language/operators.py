@@ -1,4 +1,4 @@
-"""Plans the operators that need not evaluate all operands, and equality."""
+"""Compiles CEL's short-circuiting operators, equality, and `in` with a constant list."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _FIXED_SIZE_CLASSES: Final = (int, bool, float)
 def compile_logical_and_or(
     operands: Sequence[CompiledExpression], *, decisive: bool
 ) -> CompiledExpression:
-    """Compile `||` (`decisive` is true) or `&&`. An operand that decides it hides errors."""
+    """Compile `||` (`decisive` is true) or `&&`. Short-circuiting discards earlier errors."""
     terms = [(operand.run, operand.cost) for operand in operands]
     neutral = not decisive
 
@@ -100,7 +100,7 @@ def compile_equality_operator(
 def compile_in_constant_list(
     item: CompiledExpression, constants: list[Value]
 ) -> CompiledExpression | None:
-    """Compile `item in [constants]` to a zero-cost lookup, if the constants allow it."""
+    """Compile `item in [constants]` to a zero-cost set lookup; None unless all are primitives."""
     if not constants:
         return compile_constant(value=False)
     if any(type(constant) not in KEY_CLASSES for constant in constants):

@@ -1,7 +1,7 @@
-"""What the planner turns each node into: a closure, and the cost that running it always has.
+"""The compiled form of a CEL syntax node: a closure, and the fixed cost of evaluating it.
 
-A closure does not count its own fixed cost. Whoever decides to run it adds
-`CompiledExpression.cost` to the frame, so that `a.b.c > 1` costs one addition instead of four.
+A closure does not count its own fixed cost. Its caller adds `CompiledExpression.cost` to the
+`EvaluationState`, so that `a.b.c > 1` needs one addition instead of four.
 """
 
 from __future__ import annotations

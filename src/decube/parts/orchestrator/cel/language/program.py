@@ -54,7 +54,7 @@ class TypeCheckedExpression(NamedTuple):
 
 
 def parse_and_type_check(source: str, environment: Environment) -> TypeCheckedExpression:
-    """Parse and type-check an expression. Raises `CompileError`, or a step limit's error."""
+    """Parse and type-check an expression, charging the CEL work budget. Raises `CompileError`."""
     charge_evaluation_steps(len(source) * _COMPILE_STEPS_PER_CHARACTER)
     try:
         root = parse(source)
@@ -102,7 +102,7 @@ class Program:
         self.variables = frozenset(planner.variables)
 
     def evaluate(self, variables: Mapping[str, Value], cost_limit: int) -> EvaluationResult:
-        """Evaluate the expression. Raises only the error of an enclosing step limit."""
+        """Return the value or error, and the cost. Raises only if the caller's work budget ends."""
         frame = EvaluationState(variables, self._local_count, cost_limit)
         withheld_steps = max(0, METER.steps_left - cost_limit * _STEPS_PER_COST)
         METER.steps_left -= withheld_steps

@@ -133,8 +133,9 @@ ACCUMULATOR: Final = "@result"
 class Comprehension(Node):
     """A loop that a macro expands to.
 
-    Types and cost estimates come from the expansion (`initial` to `result`), as in cel-go. The
-    planner runs a faster loop for each `kind`, from the `predicate` and `transform` in `step`.
+    `initial`, `condition`, `step` and `result` are cel-go's `AccuInit`, `LoopCondition`, `LoopStep`
+    and `Result`, and determine types and cost estimates. Evaluation instead uses a faster loop for
+    each `kind`, built from the macro's arguments `predicate` and `transform`.
     """
 
     kind: LoopKind
@@ -148,7 +149,7 @@ class Comprehension(Node):
     result: Node
 
     def children(self) -> Sequence[Node]:
-        """Return the range and the expansion."""
+        """Return the iterated collection, the initializer, condition, loop step and result."""
         return self.range, self.initial, self.condition, self.step, self.result
 
 

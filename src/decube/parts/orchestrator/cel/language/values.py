@@ -52,7 +52,7 @@ class Duration(OpaqueValue):
 
 @dataclass(frozen=True, slots=True, order=True)
 class Timestamp(OpaqueValue):
-    """A `google.protobuf.Timestamp`, since 1970. Its zone only matters when it is formatted."""
+    """A `google.protobuf.Timestamp`, in Unix nanoseconds. The zone affects only formatting."""
 
     cel_type = types.TIMESTAMP
     nanoseconds: int
@@ -60,7 +60,7 @@ class Timestamp(OpaqueValue):
 
 
 class OptionalValue(OpaqueValue):
-    """The result of `optional.of(value)`, or `NONE`."""
+    """A CEL optional: `optional.of(value)`, or the singleton `NONE` for `optional.none()`."""
 
     __slots__ = ("value",)
     cel_type = types.OPTIONAL
@@ -121,7 +121,7 @@ _TYPES: Final[dict[type, Type]] = {
 
 
 def type_of(value: Value) -> Type:
-    """Return the type of a value. The items of all lists and maps are `dyn`."""
+    """Return a value's runtime CEL type. The element type of lists and maps is always `dyn`."""
     if isinstance(value, list):
         return types.LIST
     return _TYPES.get(type(value)) or value.cel_type

@@ -1,4 +1,4 @@
-"""`'%s has %d'.format([name, count])`, as version 2 of cel-go's extension for strings has it."""
+"""CEL's `'%s has %d'.format([name, count])`, as in version 2 of cel-go's `ext.Strings`."""
 
 from __future__ import annotations
 

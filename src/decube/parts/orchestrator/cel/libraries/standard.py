@@ -1,4 +1,4 @@
-"""The operators of CEL, `size`, and the tests for parts of strings."""
+"""CEL's standard operators, `size`, `contains`, `startsWith` and `endsWith`."""
 
 from __future__ import annotations
 

@@ -109,7 +109,7 @@ def _spread_and_pod_affinity_warnings(spec: PodSpec, path: str) -> Iterator[str]
 
 
 def _annotation_warnings(spec: PodSpec) -> Iterator[tuple[str, str]]:
-    """Yield each annotation that this pod should not have, with the reason."""
+    """Yield the annotation keys that are deprecated for this pod spec, each with its warning."""
     yield from _DEPRECATED_ANNOTATIONS.items()
     pod_context = spec.get("securityContext", {})
     if "seccompProfile" not in pod_context:
@@ -211,7 +211,7 @@ def _volume_warnings(volume: Volume, path: str) -> Iterator[str]:
 
 
 def _file_paths_of_volume_source(source: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the paths that a volume or a projection names, each with a description of it."""
+    """Yield each file path of a volume or projection, with its source, such as `Secret "a"`."""
     for field, kind in (("configMap", "ConfigMap"), ("secret", "Secret"), ("downwardAPI", "")):
         content = source.get(field, {})
         name = content.get("name") or content.get("secretName", "")
