@@ -8,9 +8,9 @@ import msgspec
 
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.history import replay
-from decube.parts.orchestrator.history.entries import Filter
-from decube.parts.orchestrator.history.revision_times import RevisionTimes
-from decube.parts.orchestrator.history.timeline import Source, TimelineQuery, read_timeline
+from decube.parts.orchestrator.history.entries import TimelineFilter
+from decube.parts.orchestrator.history.revision_times import RevisionTimeEstimator
+from decube.parts.orchestrator.history.timeline import TimelineQuery, TimelineSource, read_timeline
 from decube.parts.orchestrator.model.kinds import DEPLOYMENTS, SECRETS
 from decube.store.types import Delete, KeyRange, Put, Txn
 
@@ -44,9 +44,11 @@ async def test_pages_have_each_retained_change_once_and_no_status_updates(
     deleted = (await store.txn(Txn(success=(Delete(KeyRange(key)),)))).revision
     await scene.put("other")
 
-    times = RevisionTimes(current_revision, ManualClock())
+    times = RevisionTimeEstimator(current_revision, ManualClock())
     query = TimelineQuery(
-        [Source(DEPLOYMENTS, "shop", "web"), Source(SECRETS, "shop")], Filter(), 1
+        [TimelineSource(DEPLOYMENTS, "shop", "web"), TimelineSource(SECRETS, "shop")],
+        TimelineFilter(),
+        1,
     )
     pages = [await read_timeline(store, times, query)]
     while token := pages[-1].continue_token:

@@ -122,9 +122,9 @@ def test_only_own_ips_outside_the_pod_cidrs_need_a_new_sandbox(tmp_path: Path) -
     tracker = PodCidrTracker(CniPaths(tmp_path, tmp_path), problems)
 
     async def move_pod() -> None:
-        assert not tracker.detect_ips_from_former_pod_cidr(["10.240.1.2"])
-        assert not tracker.detect_ips_from_former_pod_cidr(["10.240.7.2"])  # of another CNI plugin
-        assert tracker.detect_ips_from_former_pod_cidr(["10.240.1.2", "fd00:42:0:2::2"])
+        assert not tracker.detect_outdated_pod_ips(["10.240.1.2"])
+        assert not tracker.detect_outdated_pod_ips(["10.240.7.2"])  # of another CNI plugin
+        assert tracker.detect_outdated_pod_ips(["10.240.1.2", "fd00:42:0:2::2"])
         assert [problem.reason for problem in problems.messages] == ["PodCIDRChanged"]
         problems.changed.clear()
         (allocated / "fd00:42:0:2::2").unlink()

@@ -60,7 +60,7 @@ class RowCollector:
         if not (key.startswith(_PREFIXES) or key in self._results) or self._is_skipped_pod_key(key):
             return
         if key.startswith(kubernetes.SUMMARIZED):
-            value = kubernetes.encode_fields_compared_after_restore(key, value, self._encryption)
+            value = kubernetes.encode_credential_fingerprint(key, value, self._encryption)
         self.rows[key] = b"" if key.startswith(_JOBS) else value
 
     def _is_skipped_pod_key(self, key: bytes) -> bool:
@@ -97,7 +97,7 @@ def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPl
     jobs.plan_jobs(rollback, plan)
     if rollback.cause == "restore":
         access.plan_revocations(rollback, plan)
-        kubernetes.plan_credential_cleanup_after_restore(rollback, plan)
+        kubernetes.plan_post_restore_auth_cleanup(rollback, plan)
     if end_tokens:
         kubernetes.plan_revoking_all_service_account_tokens(rollback, plan)
     if any(key.startswith(_JOB_PREFIXES) for key in (*rollback.restored, *plan.writes)):

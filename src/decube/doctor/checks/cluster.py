@@ -21,7 +21,7 @@ from decube.model.problems import FULL_STORE_STEP
 from decube.parts.etcd_clusters.problems import find_cluster_problems
 from decube.parts.etcd_clusters.types import KnownCluster
 from decube.parts.orchestrator.diagnosis.cluster import diagnose_node
-from decube.parts.orchestrator.diagnosis.findings import NotVisible
+from decube.parts.orchestrator.diagnosis.findings import ReadForbidden
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S, ClusterView
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.replication.problems import find_replication_problems
@@ -147,7 +147,7 @@ def _find_node_problems(node: Node) -> Iterator[Result]:
 
 
 def _no_cache(kind: ResourceKind) -> NoReturn:
-    raise NotVisible(f"doctor does not read {kind.group_resource}")
+    raise ReadForbidden(f"doctor does not read {kind.group_resource}")
 
 
 def check_executors(target: Target) -> Iterator[Result]:

@@ -26,7 +26,7 @@ from decube.parts.orchestrator.model.namespaces import SYSTEM_NAMESPACES
 from decube.parts.orchestrator.model.pod_tunnel import TUNNEL_CONFIG_MAP, TUNNEL_MODE_KEY
 from decube.parts.orchestrator.registry.admission.plugins.priority import SYSTEM_PRIORITY_CLASSES
 from decube.parts.orchestrator.registry.networks import (
-    require_settings_match_stored_networks,
+    require_matching_network_settings,
     store_cluster_networks_if_absent,
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -51,7 +51,7 @@ async def create_system_objects(
 ) -> None:
     """Create the system namespaces, PriorityClasses, default ServiceCIDR and DNS Service."""
     networks = registry.networks
-    require_settings_match_stored_networks(
+    require_matching_network_settings(
         networks._asdict(), await store_cluster_networks_if_absent(store, networks)
     )
     secret = Put(KUBERNETES_SECRET_KEY, RandomIds().token().encode())

@@ -33,7 +33,7 @@ class PodWriter(Protocol):
         """Delete a pod gracefully as this user. Return whether it existed."""
         ...
 
-    def reject_name_reserved_by_stateful_set(self, namespace: str, name: str) -> None:
+    def reject_stateful_set_pod_name(self, namespace: str, name: str) -> None:
         """Raise `Invalid` if a workload controller needs this pod name for one of its pods."""
         ...
 
@@ -59,10 +59,10 @@ class RealPods:
         metadata = msgspec.structs.replace(pod.metadata, annotations=annotations)
         return msgspec.structs.replace(pod, metadata=metadata)
 
-    def reject_name_reserved_by_stateful_set(self, namespace: str, name: str) -> None:
+    def reject_stateful_set_pod_name(self, namespace: str, name: str) -> None:
         """Raise `Invalid` if a pod without containers would take a name that a workload needs."""
         if self.writer is not None:
-            self.writer.reject_name_reserved_by_stateful_set(namespace, name)
+            self.writer.reject_stateful_set_pod_name(namespace, name)
 
     async def update(self, user: User, pod: Pod, patch: PodPatch, resource_version: str) -> None:
         """Patch a pod. Hidden annotations are preserved."""

@@ -123,7 +123,7 @@ class Pods:
             labels=draft.labels,
             annotations=draft.annotations,
         )
-        self._real_pods.reject_name_reserved_by_stateful_set(metadata.namespace, metadata.name)
+        self._real_pods.reject_stateful_set_pod_name(metadata.namespace, metadata.name)
         return await self._objects.create(
             Pod(metadata, PodSpec(draft.node_name), PodStatus(draft.status))
         )

@@ -108,7 +108,7 @@ class ImageSourceManager:
                 errors = {
                     self._directory.name_of(file): error for file, error in self._errors.items()
                 }
-                self._problems.report_problem_if_errors_else_clear(_IMPORT_FAILED, errors)
+                self._problems.report_or_clear_problem(_IMPORT_FAILED, errors)
             finally:
                 self._has_imported.set()
             if is_retry:

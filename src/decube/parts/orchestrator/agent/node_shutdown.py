@@ -88,7 +88,7 @@ class NodeShutdownManager:
         grace_period_s = await self._negotiate_grace_period_s(bus)
         while True:
             await _wait_for_logind_shutdown_state(bus, is_shutting_down=False)
-            self._resume_pods_after_aborted_shutdown()
+            self._handle_cancelled_shutdown()
             (lock,) = await bus.call(
                 _LOGIND, "Inhibit", "shutdown", "DeCube", "Pods need time to stop", "delay"
             )
@@ -134,7 +134,7 @@ class NodeShutdownManager:
             await wait_until_pods_stop(group, grace_s + _REPORT_S)
         await wait_at_most(self._node_status.wait_until_reported_not_ready(), _REPORT_S)
 
-    def _resume_pods_after_aborted_shutdown(self) -> None:
+    def _handle_cancelled_shutdown(self) -> None:
         """Restart the pods that were only stopped temporarily, after a shutdown was cancelled."""
         if not self._pods.is_shutting_down:
             return

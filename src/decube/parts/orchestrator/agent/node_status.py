@@ -117,7 +117,7 @@ class NodeStatusUpdater:
     async def register(self) -> None:
         """Create the Node, or update the status of an existing one. Raises `DecubeError`."""
         host = self._host
-        status = self._build_node_status(await self._find_reasons_for_not_ready())
+        status = self._build_node_status(await self._not_ready_reasons())
         node: Node = {
             "metadata": {
                 "name": host.name,
@@ -222,7 +222,7 @@ class NodeStatusUpdater:
 
         Also corrects a status that the node lifecycle controller or a restore has overwritten.
         """
-        problems = await self._find_reasons_for_not_ready()
+        problems = await self._not_ready_reasons()
         self._is_ready = not problems
         status = self._build_node_status(problems)
         conditions = [
@@ -288,7 +288,7 @@ class NodeStatusUpdater:
             self._events.record_node_event("ProblemResolved", f"{problem.reason} is resolved")
         self._recorded = current
 
-    async def _find_reasons_for_not_ready(self) -> list[str]:
+    async def _not_ready_reasons(self) -> list[str]:
         """Return a message for each reason why the node is `NotReady`; none if it is ready."""
         if self._is_shutting_down:
             return ["node is shutting down"]

@@ -65,7 +65,7 @@ async def run_preflight_checks(
         PreflightResult("root", is_root, "yes" if is_root else "no", "run the agent as root")
     ]
     with _hold_preflight_lock():
-        runtime_config, runtime_results = await _read_runtime_config_and_run_checks(socket)
+        runtime_config, runtime_results = await _check_runtime_and_host(socket)
         results += runtime_results
         if is_root and _check_cni_plugins(runtime_config).is_met:
             async for name, outcome, remedy in run_connectivity_checks(
@@ -109,7 +109,7 @@ def _hold_preflight_lock() -> Iterator[None]:
         yield
 
 
-async def _read_runtime_config_and_run_checks(
+async def _check_runtime_and_host(
     socket: Path,
 ) -> tuple[_ContainerRuntimeConfig, list[PreflightResult]]:
     """Check the container runtime and the host, temporarily starting containerd if needed."""
@@ -231,7 +231,7 @@ def _find_missing_cni_plugins(directories: Iterable[Path]) -> list[str]:
     ]
 
 
-class PreflightFindingAndRemedy(NamedTuple):
+class PreflightFailure(NamedTuple):
     """Why a check failed, and the remedy."""
 
     finding: str
@@ -241,35 +241,33 @@ class PreflightFindingAndRemedy(NamedTuple):
 _KNOWN_ERRORS: Final = (
     (
         r'sandbox image "([^"]+)"',
-        PreflightFindingAndRemedy(
+        PreflightFailure(
             r"no registry has \1, the sandbox image", "ctr -n k8s.io images import FILE"
         ),
     ),
     (
         r"oom_score_adj|child's PID from pipe",
-        PreflightFindingAndRemedy(
+        PreflightFailure(
             "this machine may not lower oom_score_adj",
             f"set restrict_oom_score_adj = true in the settings of pods {_RESTART_HINT}",
         ),
     ),
     (
         r"/ns/\w+: no such file|has stopped",
-        PreflightFindingAndRemedy(
+        PreflightFailure(
             "the sandbox image's process has exited",
             f"remove sandbox_image or sandbox {_RESTART_HINT}",
         ),
     ),
     (
         r"(?i)systemd|dbus",
-        PreflightFindingAndRemedy(
-            r"systemd does not run", f"set SystemdCgroup = false {_RESTART_HINT}"
-        ),
+        PreflightFailure(r"systemd does not run", f"set SystemdCgroup = false {_RESTART_HINT}"),
     ),
 )
 """Patterns of runtime errors, each with its diagnosis."""
 
 
-async def _try_starting_sandbox(runtime: ContainerRuntime) -> PreflightFindingAndRemedy | None:
+async def _try_starting_sandbox(runtime: ContainerRuntime) -> PreflightFailure | None:
     """Start and remove a host-network sandbox. Return why that failed, None on success."""
     config = SandboxConfig(
         namespace="decube-trial",
@@ -295,17 +293,15 @@ async def _try_starting_sandbox(runtime: ContainerRuntime) -> PreflightFindingAn
     return _diagnose_runtime_error(problem) if problem else None
 
 
-def _diagnose_runtime_error(message: str) -> PreflightFindingAndRemedy:
+def _diagnose_runtime_error(message: str) -> PreflightFailure:
     """Return the cause and remedy of a container runtime error, as far as they are known."""
     for pattern, (finding, remedy) in _KNOWN_ERRORS:
         if match := re.search(pattern, message):
-            return PreflightFindingAndRemedy(match.expand(finding), remedy)
-    return PreflightFindingAndRemedy(
-        message[-_REASON_MAX:], "read the log of the container runtime"
-    )
+            return PreflightFailure(match.expand(finding), remedy)
+    return PreflightFailure(message[-_REASON_MAX:], "read the log of the container runtime")
 
 
-def find_cgroup_problem(root: Path) -> PreflightFindingAndRemedy | None:
+def find_cgroup_problem(root: Path) -> PreflightFailure | None:
     """Check that cgroups (v1 or v2) below `root` have the needed controllers and are writable."""
     v2_controllers = root / "cgroup.controllers"
     if v2_controllers.exists():
@@ -317,12 +313,12 @@ def find_cgroup_problem(root: Path) -> PreflightFindingAndRemedy | None:
         ]
         hierarchy = root / _NEEDED_CONTROLLERS[-1]
     if not controllers:
-        return PreflightFindingAndRemedy("not mounted", f"mount -t cgroup2 cgroup2 {root}")
+        return PreflightFailure("not mounted", f"mount -t cgroup2 cgroup2 {root}")
     if missing := [name for name in _NEEDED_CONTROLLERS if name not in controllers]:
         # Kernels for boards such as the Raspberry Pi disable the memory controller by default.
         parameter = "cgroup_enable=memory" if missing == ["memory"] else "cgroup_no_v1=all"
         remedy = f"add {parameter} to the kernel's command line, and reboot"
-        return PreflightFindingAndRemedy(f"missing: {', '.join(missing)}", remedy)
+        return PreflightFailure(f"missing: {', '.join(missing)}", remedy)
     trial = hierarchy / _TRIAL_CGROUP
     try:
         with suppress(FileExistsError):
@@ -330,5 +326,5 @@ def find_cgroup_problem(root: Path) -> PreflightFindingAndRemedy | None:
         trial.rmdir()
     except OSError as error:
         remedy = "allow it to this machine: a container needs --privileged"
-        return PreflightFindingAndRemedy(f"cannot be changed: {error.strerror}", remedy)
+        return PreflightFailure(f"cannot be changed: {error.strerror}", remedy)
     return None

@@ -21,9 +21,9 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     HijackedResponse,
     Response,
+    convert_response_to_protobuf,
     encode_watch_error_event,
     error_response,
-    in_protobuf,
     warning_headers,
     with_warnings,
 )
@@ -92,13 +92,13 @@ class KubernetesApi:
         request = ApiRequest(scope, receive)
         audit = self._auditor.begin_request_audit(request, started_s)
         try:
-            response = await self._route_and_convert_errors_to_status(request, audit)
+            response = await self._route_catching_errors(request, audit)
             if warnings := request.warnings:
                 response = with_warnings(response, warnings)
             if isinstance(response, Response):
                 audit.record_response(response)
                 if request.responds_in_protobuf:
-                    response = await in_protobuf(response)
+                    response = await convert_response_to_protobuf(response)
                 request.release_seat()
                 headers = [*response.headers, *audit.headers, *request.flow_control_headers]
                 await _send_response(response, headers, scope, send)
@@ -111,7 +111,7 @@ class KubernetesApi:
                 running = self._metrics.track_streamed_request(request.target, _OK, started_s)
                 request.cleanup_callbacks.enter_context(running)
             revocation = self.streams.add(
-                self._router.access.reauthorization_callbacks_for_stream(request)
+                self._router.access.stream_reauthorization_callbacks(request)
             )
             request.cleanup_callbacks.callback(revocation.cancel)
             if isinstance(response, ChunkedResponse) and response.is_endless:
@@ -119,12 +119,10 @@ class KubernetesApi:
                     request,
                     response,
                     revocation,
-                    wrap_send_for_websocket_watch(
-                        request, audit.wrap_asgi_send_to_record_status(send)
-                    ),
+                    wrap_send_for_websocket_watch(request, audit.wrap_send_for_audit(send)),
                 )
             else:
-                observed = audit.wrap_asgi_send_to_record_status(
+                observed = audit.wrap_send_for_audit(
                     send, is_long_running=isinstance(response, HijackedResponse)
                 )
                 await _send_streamed_response(response, revocation, request, observed)
@@ -137,7 +135,7 @@ class KubernetesApi:
             request.run_cleanup_callbacks()
             audit.log_response_complete()
 
-    async def _route_and_convert_errors_to_status(
+    async def _route_catching_errors(
         self, request: ApiRequest, audit: RequestAuditContext
     ) -> Response | ChunkedResponse | HijackedResponse:
         try:

@@ -70,7 +70,7 @@ class RequestAuditContext:
         """Keep a response's status and JSON body for the audit event, before protobuf encoding."""
         self._status, self._body = response.status, response.body
 
-    def wrap_asgi_send_to_record_status(self, send: Send, *, is_long_running: bool = True) -> Send:
+    def wrap_send_for_audit(self, send: Send, *, is_long_running: bool = True) -> Send:
         """Wrap the ASGI `send` to record a streamed response's status code and add `Audit-Id`."""
         if self._log is None:
             return send

@@ -54,7 +54,7 @@ class RestApiPodWriter:
         self._registry = registry
         self._watch_caches = watch_caches
 
-    def reject_name_reserved_by_stateful_set(self, namespace: str, name: str) -> None:
+    def reject_stateful_set_pod_name(self, namespace: str, name: str) -> None:
         """Raise `Invalid` if a pod name is reserved for a StatefulSet, like `web-0` for `web`."""
         owner, _, ordinal = name.rpartition("-")
         if not (ordinal.isdecimal() and owner.isascii() and namespace.isascii()):
@@ -73,7 +73,7 @@ class RestApiPodWriter:
             check_preconditions(
                 PODS, cast(Object, current), _delete_options_with_preconditions(pod)
             )
-            targets = _translate_rest_patch_to_kubernetes_requests(current, pod, patch)
+            targets = _kubernetes_requests_for_patch(current, pod, patch)
             for target in targets:
                 self._access.authorize(user, target)
             for target in targets if len(targets) > 1 else ():
@@ -130,7 +130,7 @@ class RestApiPodWriter:
         await self._registry.update(target.kind, target.key, apply_pod_patch, options)
 
 
-def _translate_rest_patch_to_kubernetes_requests(
+def _kubernetes_requests_for_patch(
     current: Pod, pod: PodReference, patch: PodPatch
 ) -> list[ResourceRequest]:
     """Translate a pod patch from DeCube's REST API to Kubernetes requests. Raises `Invalid`."""

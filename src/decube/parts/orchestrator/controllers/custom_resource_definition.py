@@ -69,9 +69,7 @@ class _PartialCrd(TypedDict):
 _decode_status: Final = new_partial_object_decoder(_PartialCrd)
 
 
-def _map_crd_to_self_and_name_conflicts(
-    changed: CachedObject, snapshot: CacheSnapshot
-) -> Iterator[ObjectKey]:
+def _map_to_affected_crds(changed: CachedObject, snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
     """Yield the keys of a changed CRD and of the CRDs in its API group with name conflicts.
 
     Two CRDs share a name if they were reconciled at the same time.
@@ -106,7 +104,7 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
 
     name = "customresourcedefinition-controller"
     kind = CUSTOM_RESOURCE_DEFINITIONS
-    watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _map_crd_to_self_and_name_conflicts),)
+    watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _map_to_affected_crds),)
     runs_on_full_store = True
     field_manager = "kube-apiserver"
 

@@ -64,9 +64,7 @@ _SERVICE_TYPE: Final = new_partial_object_decoder(_PartialService, memoize=True)
 _NODE_ADDRESSES: Final = new_partial_object_decoder(_PartialNode)
 
 
-def _node_spec_labels_or_addresses_changed(
-    old: CachedObject | None, new: CachedObject | None
-) -> bool:
+def _is_relevant_node_change(old: CachedObject | None, new: CachedObject | None) -> bool:
     """Filter watch events: ignore the status updates of a node that keep its addresses."""
     if old is None or new is None or spec_labels_or_owners_changed(old, new):
         return True
@@ -88,7 +86,7 @@ class LoadBalancerController(Controller[Service]):
     event_source = "service-controller"
     kind = SERVICES
     watches = (
-        Watch(NODES, _map_to_load_balancer_services, _node_spec_labels_or_addresses_changed),
+        Watch(NODES, _map_to_load_balancer_services, _is_relevant_node_change),
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
     )
 

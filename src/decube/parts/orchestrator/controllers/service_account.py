@@ -62,7 +62,7 @@ _ACCOUNT_CACHE_GRACE: Final = timedelta(seconds=10)
 _ACCOUNT_POLL_S: Final = 1.0
 
 
-def _map_to_namespace_if_name_is(name: str) -> MapFunc:
+def _map_named_object_to_namespace(name: str) -> MapFunc:
     return lambda changed, _: [("", changed.namespace)] if changed.name == name else []
 
 
@@ -71,7 +71,7 @@ class ServiceAccountController(Controller[Namespace]):
 
     name = "serviceaccount-controller"
     kind = NAMESPACES
-    watches = (Watch(SERVICE_ACCOUNTS, _map_to_namespace_if_name_is(_DEFAULT_SERVICE_ACCOUNT)),)
+    watches = (Watch(SERVICE_ACCOUNTS, _map_named_object_to_namespace(_DEFAULT_SERVICE_ACCOUNT)),)
 
     @override
     def plan(self, namespace: Namespace, snapshot: CacheSnapshot) -> ReconcilePlan:
@@ -91,7 +91,7 @@ class RootCaPublisherController(Controller[Namespace]):
 
     name = "root-ca-certificate-publisher-controller"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _map_to_namespace_if_name_is(ROOT_CA_CONFIG_MAP)),)
+    watches = (Watch(CONFIG_MAPS, _map_named_object_to_namespace(ROOT_CA_CONFIG_MAP)),)
 
     def __init__(self, ca_bundle: str) -> None:
         self._data = {"ca.crt": ca_bundle}

@@ -27,7 +27,7 @@ def diagnose_node(view: ClusterView, node: Node) -> Finding | None:
     if ready.get("status") == "Unknown":
         step = f"check that the machine and its agent run, and {step}"
         return Finding(subject, "NodeLost", "has stopped reporting", step, since=since)
-    if ready.get("status") != "True" and not view.is_new(node):
+    if ready.get("status") != "True" and not view.is_recently_created(node):
         message = f"is not ready: {detail or 'it has never reported'}"
         return Finding(subject, "NodeNotReady", message, step, since=since)
     for condition in conditions:
@@ -45,28 +45,30 @@ def diagnose_claim(view: ClusterView, claim: PersistentVolumeClaim) -> Finding |
         return None
     if phase == "Lost":
         return Finding(subject, "ClaimLost", "has lost its volume", "restore the PersistentVolume")
-    return _pending_claim(view, subject, claim)
+    return _diagnose_pending_claim(view, subject, claim)
 
 
-def _pending_claim(
+def _diagnose_pending_claim(
     view: ClusterView, subject: Subject, claim: PersistentVolumeClaim
 ) -> Finding | None:
     name = storage_class_of(claim)
     if not name and not claim["spec"].get("volumeName"):
         step = "create it again with a class of `decube get storageclasses`, or create a volume"
         return Finding(subject, "NoStorageClass", "has no StorageClass and no volume", step)
-    warning = view.last_warning(claim, "ProvisioningFailed", "FailedBinding", "VolumeMismatch")
+    warning = view.last_warning_message(
+        claim, "ProvisioningFailed", "FailedBinding", "VolumeMismatch"
+    )
     message = f"is not bound: {warning or 'no volume was provided'}"
     unbound = Finding(subject, "Unbound", message, "check the provisioner of its StorageClass")
     if name and view.may_read(STORAGE_CLASSES, "", name):
         storage_class = view.get(STORAGE_CLASSES, "", name)
         if storage_class is None:
             hint = "create it, or use one of `decube get storageclasses`"
-            cause = view.absence(Subject(STORAGE_CLASSES, "", name), hint)
+            cause = view.diagnose_missing_object(Subject(STORAGE_CLASSES, "", name), hint)
             return Finding(subject, "Unbound", "is not bound", cause=cause)
         is_delayed = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
         if is_delayed and SELECTED_NODE not in annotations_of(claim):
             return None
     elif name and not warning:
         return None  # It may only be waiting for its first pod.
-    return unbound if warning or not view.is_new(claim) else None
+    return unbound if warning or not view.is_recently_created(claim) else None

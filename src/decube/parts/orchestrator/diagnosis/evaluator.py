@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.parts.orchestrator.diagnosis.findings import Diagnosis, NotVisible, Subject
+from decube.parts.orchestrator.diagnosis.findings import Diagnosis, ReadForbidden, Subject
 from decube.parts.orchestrator.diagnosis.rules import RULES, diagnose
 from decube.parts.orchestrator.diagnosis.services import INGRESSES, SELECTABLE_WORKLOADS
 from decube.parts.orchestrator.diagnosis.view import ClusterView, decode
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.selection import (
         IndexedFields,
-        OwnerReferenceView,
+        PartialOwnerReference,
     )
 
 _TIME_SLICE_S: Final = 0.005
@@ -57,14 +57,14 @@ class HealthEvaluator:
         """Return the chain of causes of one object. Raises `StatusError`."""
         kind = self._preferred_version(kind)
         await self._wait_until_synced([kind])
-        view = await self._new_view([kind], may_read, namespace)
+        view = await self._new_cluster_view([kind], may_read, namespace)
         try:
             if (obj := view.get(kind, namespace, name)) is not None:
                 return Diagnosis.of(diagnose(view, kind, obj))
             if unreadable := view.unreadable(Subject(kind, namespace, name)):
                 return Diagnosis.of(unreadable)
             raise not_found(kind, name)
-        except NotVisible as error:
+        except ReadForbidden as error:
             return Diagnosis(stopped=str(error))
 
     async def problems(self, may_read: MayRead, kind: ResourceKind | None = None) -> list[Problem]:
@@ -72,17 +72,17 @@ class HealthEvaluator:
 
         Without `kind`, omits objects whose owner is a workload that the user may list.
         """
-        listed = [self._preferred_version(kind)] if kind else self._kinds_that_can_fail()
+        listed = [self._preferred_version(kind)] if kind else self._diagnosable_kinds()
         await self._wait_until_synced(listed)
         async with self._listing:
-            view = await self._new_view(listed, may_read)
-            is_listed = cache(partial(self._is_listed_workload, view.may_read))
+            view = await self._new_cluster_view(listed, may_read)
+            is_listed = cache(partial(self._is_listable_workload, view.may_read))
             problems: list[Problem] = []
             slice_start_s = self._clock.monotonic_s()
             for each in listed:
                 for entry in list(self._watch_caches.for_kind(each).cache.entries()):
-                    is_covered = kind is None and _is_covered(entry, is_listed)
-                    if not is_covered and (found := _problem_of(view, each, entry)):
+                    is_covered = kind is None and _is_reported_by_owner(entry, is_listed)
+                    if not is_covered and (found := _diagnose_cache_entry(view, each, entry)):
                         problems.append(found)
                     if self._clock.monotonic_s() - slice_start_s > _TIME_SLICE_S:
                         await asyncio.sleep(0)
@@ -93,13 +93,13 @@ class HealthEvaluator:
         """Return a kind in its preferred API version, which the diagnosis rules expect."""
         return self._watch_caches.catalogue.find_by_kind(kind.group, kind.kind) or kind
 
-    def _kinds_that_can_fail(self) -> list[ResourceKind]:
+    def _diagnosable_kinds(self) -> list[ResourceKind]:
         custom = self._watch_caches.catalogue.custom_kinds()
         preferred = (kind for kind in custom if self._preferred_version(kind) is kind)
         return [*RULES, kinds.NAMESPACES, *preferred]
 
-    def _is_listed_workload(
-        self, may_read: MayRead, namespace: str, owner: OwnerReferenceView
+    def _is_listable_workload(
+        self, may_read: MayRead, namespace: str, owner: PartialOwnerReference
     ) -> bool:
         """Return whether an owner is an existing built-in workload that the user may list.
 
@@ -111,7 +111,7 @@ class HealthEvaluator:
         entry = self._watch_caches.for_kind(kind).cache.get(kind.key(namespace, owner.name))
         return entry is not None and owner.uid.encode() in entry.row.value
 
-    async def _new_view(
+    async def _new_cluster_view(
         self, needed: Collection[ResourceKind], may_read: MayRead, namespace: str = ""
     ) -> ClusterView:
         """Return a cache reader with the indexes needed to diagnose these kinds."""
@@ -125,10 +125,10 @@ class HealthEvaluator:
 
         view = ClusterView(cache_of, cache(may_read), self._clock.now())
         if any(kind is not kinds.NODES for kind in needed):
-            await view.indexes.add_events(entries_of(kinds.EVENTS))
+            await view.indexes.index_warning_events(entries_of(kinds.EVENTS))
         if any(kind in _KINDS_WITH_SELECTORS for kind in needed):
             for kind in (kinds.PODS, *SELECTABLE_WORKLOADS):
-                await view.indexes.add_labels(kind, entries_of(kind))
+                await view.indexes.index_by_pod_labels(kind, entries_of(kind))
         return view
 
     async def _wait_until_synced(self, needed: Collection[ResourceKind]) -> None:
@@ -141,8 +141,8 @@ class HealthEvaluator:
                 raise StatusError("ServiceUnavailable", message)
 
 
-def _is_covered(
-    entry: Entry[IndexedFields], is_listed: Callable[[str, OwnerReferenceView], bool]
+def _is_reported_by_owner(
+    entry: Entry[IndexedFields], is_listed: Callable[[str, PartialOwnerReference], bool]
 ) -> bool:
     """Return whether an object's problems are reported on its owner. Not if it is terminating."""
     owner = entry.view.controller_reference
@@ -155,7 +155,7 @@ def _may_be_terminating(entry: Entry[IndexedFields]) -> bool:
     return b'"deletionTimestamp"' in entry.row.value
 
 
-def _problem_of(
+def _diagnose_cache_entry(
     view: ClusterView, kind: ResourceKind, entry: Entry[IndexedFields]
 ) -> Problem | None:
     can_fail = kind in RULES or kind.custom is not None or _may_be_terminating(entry)
@@ -163,9 +163,9 @@ def _problem_of(
         return None
     try:
         finding = diagnose(view, kind, decode(kind, entry))
-    except NotVisible:
+    except ReadForbidden:
         return None
     except (KeyError, TypeError, ValueError):  # One malformed object must not hide all problems.
         _log.exception("an object cannot be diagnosed", key=entry.row.key)
         return None
-    return finding.summary() if finding else None
+    return finding.to_root_cause_problem() if finding else None

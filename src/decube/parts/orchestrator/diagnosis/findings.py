@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _MESSAGE_LENGTH_MAX: Final = 1024
 
 
-class NotVisible(Exception):
+class ReadForbidden(Exception):
     """A diagnosis needs objects that the user may not read. The message names the permission."""
 
 
@@ -56,14 +56,14 @@ class Finding:
     stopped: str = ""
     """Why the cause is unknown, if the user may not read it."""
 
-    def because(self, find_cause: Callable[[], Finding | None]) -> Finding:
+    def with_cause(self, find_cause: Callable[[], Finding | None]) -> Finding:
         """Return a copy with the cause from `find_cause`, or with the permission that it lacked."""
         try:
             return replace(self, cause=find_cause())
-        except NotVisible as error:
+        except ReadForbidden as error:
             return replace(self, stopped=str(error))
 
-    def chain(self) -> Iterator[Finding]:
+    def cause_chain(self) -> Iterator[Finding]:
         """Yield this finding and its causes, the root cause last."""
         finding: Finding | None = self
         while finding is not None:
@@ -86,9 +86,9 @@ class Finding:
             since=self.since,
         )
 
-    def summary(self) -> Problem:
+    def to_root_cause_problem(self) -> Problem:
         """Return one `Problem` that names this finding, its root cause and the suggested fix."""
-        *_, root = self.chain()
+        *_, root = self.cause_chain()
         problem = self.to_problem()
         if root is self:
             return problem
@@ -113,7 +113,7 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
         """List a finding and its causes, with the suggested fix that is closest to the root."""
         if finding is None:
             return cls()
-        chain = list(finding.chain())
+        chain = list(finding.cause_chain())
         return cls(
             causes=[link.to_problem() for link in chain],
             next_step=next((link.next_step for link in reversed(chain) if link.next_step), ""),

@@ -33,7 +33,7 @@ class WarningEvent(NamedTuple):
     field_path: str
 
 
-class Indexes:
+class DiagnosisIndexes:
     """Indexes pods and workloads by pod label, and Warning Events by involved object."""
 
     def __init__(self, may_read: Callable[[ResourceKind, str, str], bool]) -> None:
@@ -41,7 +41,9 @@ class Indexes:
         self._keys: dict[tuple[ResourceKind, str], dict[tuple[str, str], set[bytes]]] = {}
         self._warnings: dict[tuple[str, str], list[WarningEvent]] = defaultdict(list)
 
-    async def add_labels(self, kind: ResourceKind, entries: Iterable[Entry[IndexedFields]]) -> None:
+    async def index_by_pod_labels(
+        self, kind: ResourceKind, entries: Iterable[Entry[IndexedFields]]
+    ) -> None:
         """Index pods by their labels, or workloads by those of their pod template."""
         async for batch in cooperative_batches(entries, _BATCH_SIZE):
             for entry in batch:
@@ -50,11 +52,13 @@ class Indexes:
                     continue
                 if (by_label := self._keys.get(scope)) is None:
                     by_label = self._keys[scope] = defaultdict(set)
-                labels = entry.view.labels if kind is PODS else _template_labels(entry.row.value)
+                labels = (
+                    entry.view.labels if kind is PODS else _pod_template_labels(entry.row.value)
+                )
                 for label in labels.items():
                     by_label[label].add(entry.row.key)
 
-    async def add_events(self, entries: Iterable[Entry[IndexedFields]]) -> None:
+    async def index_warning_events(self, entries: Iterable[Entry[IndexedFields]]) -> None:
         """Index the Events of the type Warning by the uid of their `involvedObject`."""
         async for batch in cooperative_batches(entries, _BATCH_SIZE):
             for entry in batch:
@@ -69,17 +73,19 @@ class Indexes:
                     WarningEvent(entry.row.mod_revision, reason, message, field_path)
                 )
 
-    def keys(self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]) -> set[bytes]:
+    def keys_matching_selector(
+        self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]
+    ) -> set[bytes]:
         """Return the storage keys of the objects that match a non-empty label selector."""
         by_label = self._keys.get((kind, namespace), {})
         fewest, *others = sorted((by_label.get(each, set()) for each in selector.items()), key=len)
         return fewest.intersection(*others)
 
-    def warnings(self, namespace: str, uid: str) -> list[WarningEvent]:
+    def warning_events(self, namespace: str, uid: str) -> list[WarningEvent]:
         """Return the Warning Events about an object, the latest first."""
         return sorted(self._warnings.get((namespace, uid), ()), reverse=True)
 
 
-def _template_labels(workload: bytes) -> Mapping[str, str]:
+def _pod_template_labels(workload: bytes) -> Mapping[str, str]:
     template = msgspec.json.decode(workload).get("spec", {}).get("template", {})
     return template.get("metadata", {}).get("labels") or {}

@@ -44,10 +44,10 @@ def diagnose_pod(view: ClusterView, pod: Pod) -> Finding | None:
     node = pod["spec"].get("nodeName", "")
     if not pods.is_terminal(pod):
         if not node:
-            return _unscheduled(view, pod)
+            return _diagnose_unscheduled_pod(view, pod)
         if pods.is_ready(pod):
             return None
-        if cause := _failed_node(view, node):
+        if cause := _diagnose_node_if_not_ready(view, node):
             return Finding(subject, "NodeNotReady", f"is on the node {node}", cause=cause)
     elif reason := status.get("reason"):
         message = f"has failed: {status.get('message', reason)}"
@@ -61,24 +61,28 @@ def _diagnose_containers(view: ClusterView, pod: Pod) -> Finding | None:
         *status.get("initContainerStatuses", ()),
         *status.get("containerStatuses", ()),
     ):
-        if finding := _failed_container(view, pod, container):
+        if finding := _diagnose_container(view, pod, container):
             return finding
-    return _not_started(view, pod) if pods.phase_of(pod) == "Pending" else _not_ready(view, pod)
+    return (
+        _diagnose_pending_pod(view, pod)
+        if pods.phase_of(pod) == "Pending"
+        else _diagnose_unready_pod(view, pod)
+    )
 
 
-def first_pod_finding(view: ClusterView, candidates: Iterable[Pod]) -> Finding | None:
+def diagnose_first_failing_pod(view: ClusterView, candidates: Iterable[Pod]) -> Finding | None:
     """Diagnose pods in order, and return the first problem found."""
     findings = (diagnose_pod(view, pod) for pod in islice(candidates, _CANDIDATES_MAX))
     return next(filter(None, findings), None)
 
 
-def _failed_node(view: ClusterView, name: str) -> Finding | None:
+def _diagnose_node_if_not_ready(view: ClusterView, name: str) -> Finding | None:
     node = view.get(kinds.NODES, "", name) if view.may_read(kinds.NODES, "", name) else None
     is_down = node is not None and ready_condition_status(node) != "True"
     return diagnose_node(view, node) if node and is_down else None
 
 
-def _unscheduled(view: ClusterView, pod: Pod) -> Finding | None:
+def _diagnose_unscheduled_pod(view: ClusterView, pod: Pod) -> Finding | None:
     subject = Subject.of(kinds.PODS, pod)
     condition = find_condition(pod.get("status", {}).get("conditions"), "PodScheduled")
     if condition.get("reason") == "SchedulingGated":
@@ -86,7 +90,11 @@ def _unscheduled(view: ClusterView, pod: Pod) -> Finding | None:
     if condition.get("status") != "False":
         message = f"is ignored by the scheduler {pod['spec'].get('schedulerName')}"
         step = "start that scheduler, or remove `schedulerName`"
-        return None if view.is_new(pod) else Finding(subject, "NotScheduled", message, step)
+        return (
+            None
+            if view.is_recently_created(pod)
+            else Finding(subject, "NotScheduled", message, step)
+        )
     detail = condition.get("message", "").partition(" preemption:")[0].rstrip(".")
     steps = (step for phrase, step in _SCHEDULING_STEPS.items() if phrase in detail)
     step = next(steps, "check the nodes with `decube get nodes`")
@@ -94,23 +102,25 @@ def _unscheduled(view: ClusterView, pod: Pod) -> Finding | None:
     finding = Finding(subject, "Unschedulable", f"cannot be scheduled: {detail}", step, since=since)
     if "volume" not in detail.lower():
         return finding
-    finding = finding.because(lambda: next(_claim_findings(view, pod), None))
+    finding = finding.with_cause(lambda: next(_diagnose_pod_claims(view, pod), None))
     are_claims_healthy = not finding.cause and not finding.stopped
-    is_provisioning = "unbound" in detail and are_claims_healthy and view.is_new(pod)
+    is_provisioning = "unbound" in detail and are_claims_healthy and view.is_recently_created(pod)
     return None if is_provisioning else finding
 
 
-def _claim_findings(view: ClusterView, pod: Pod) -> Iterator[Finding]:
+def _diagnose_pod_claims(view: ClusterView, pod: Pod) -> Iterator[Finding]:
     for volume in pod["spec"].get("volumes", ()):
         if name := pods.pvc_name_of_pod_volume(pod, volume):
             claim = view.get(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
             if claim is None:
-                yield view.absence(Subject(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name))
+                yield view.diagnose_missing_object(
+                    Subject(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
+                )
             elif finding := diagnose_claim(view, claim):
                 yield finding
 
 
-def _failed_container(view: ClusterView, pod: Pod, status: ContainerStatus) -> Finding | None:
+def _diagnose_container(view: ClusterView, pod: Pod, status: ContainerStatus) -> Finding | None:
     subject, waiting = Subject.of(kinds.PODS, pod), status.get("state", {}).get("waiting", {})
     reason, detail = waiting.get("reason", ""), waiting.get("message", "")
     if "Image" in reason:
@@ -118,22 +128,22 @@ def _failed_container(view: ClusterView, pod: Pod, status: ContainerStatus) -> F
         step = "correct the image's name and tag, or add `imagePullSecrets`"
         return Finding(subject, "ImagePullFailed", message, step)
     if reason not in (*_STARTING, "CrashLoopBackOff"):
-        message = f"cannot start its {_title(pod, status)}: {detail}"
+        message = f"cannot start its {_container_display_name(pod, status)}: {detail}"
         finding = Finding(subject, reason, message, "correct the pod's spec, or what it refers to")
-        return finding.because(lambda: _missing_reference(view, pod, detail))
-    return _failed_run(view, pod, status, is_looping=reason == "CrashLoopBackOff")
+        return finding.with_cause(lambda: _find_missing_secret_or_config_map(view, pod, detail))
+    return _diagnose_container_exit(view, pod, status, is_looping=reason == "CrashLoopBackOff")
 
 
-def _title(pod: Pod, status: ContainerStatus) -> str:
+def _container_display_name(pod: Pod, status: ContainerStatus) -> str:
     is_init = status in pod["status"].get("initContainerStatuses", ())
     return f"{'init ' * is_init}container {status['name']}"
 
 
-def _failed_run(
+def _diagnose_container_exit(
     view: ClusterView, pod: Pod, status: ContainerStatus, *, is_looping: bool
 ) -> Finding | None:
     """Return a finding if a container exited with an error, or with any code in a crash loop."""
-    subject, container = Subject.of(kinds.PODS, pod), _title(pod, status)
+    subject, container = Subject.of(kinds.PODS, pod), _container_display_name(pod, status)
     state = status.get("lastState", {}) if is_looping else status.get("state", {})
     ended = state.get("terminated")
     if not ended or not (is_looping or ended["exitCode"]):
@@ -146,7 +156,7 @@ def _failed_run(
         message = f"cannot start its {container}: {said.rpartition('container process: ')[2]}"
         return Finding(subject, "StartError", message, "correct its `command`, or its mounts")
     step = f"read `decube logs {subject} -c {status['name']}{' --previous' * is_looping}`"
-    probe = _failed_restarting_probe(view, pod, status["name"])
+    probe = _liveness_or_startup_probe_failure(view, pod, status["name"])
     if probe and ended["exitCode"] in _EXIT_CODES_OF_STOPS:
         return Finding(subject, "ProbeFailed", f"is restarted: {probe}", f"check the probe; {step}")
     exited = f"fails: its {container} exits with code {ended['exitCode']}"
@@ -154,46 +164,48 @@ def _failed_run(
     return Finding(subject, "CrashLoopBackOff" if is_looping else "ContainerFailed", message, step)
 
 
-def _failed_restarting_probe(view: ClusterView, pod: Pod, container: str) -> str:
+def _liveness_or_startup_probe_failure(view: ClusterView, pod: Pod, container: str) -> str:
     """Return the message of a container's last failed liveness or startup probe, or ""."""
-    for event in view.warnings(pod, "Unhealthy"):
+    for event in view.warning_events(pod, "Unhealthy"):
         is_restarting = event.message.startswith(("Liveness", "Startup"))
         if is_restarting and event.field_path.endswith(f"{{{container}}}"):
             return event.message
     return ""
 
 
-def _missing_reference(view: ClusterView, pod: Pod, error: str) -> Finding | None:
+def _find_missing_secret_or_config_map(view: ClusterView, pod: Pod, error: str) -> Finding | None:
     """Return a finding if a Secret or ConfigMap that a kubelet error names is still missing."""
     referable = {kind.resource: kind for kind in (kinds.SECRETS, kinds.CONFIG_MAPS)}
     for resource, namespace, name in sorted(pods.objects_referenced_by_pod(pod)):
         kind = referable.get(resource)
         if kind and f'"{name}"' in error and view.get(kind, namespace, name) is None:
-            return view.absence(Subject(kind, namespace, name))
+            return view.diagnose_missing_object(Subject(kind, namespace, name))
     return None
 
 
-def _not_started(view: ClusterView, pod: Pod) -> Finding | None:
+def _diagnose_pending_pod(view: ClusterView, pod: Pod) -> Finding | None:
     subject = Subject.of(kinds.PODS, pod)
     step = f"run `decube describe {subject}`"
-    error = view.last_warning(pod, "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox")
+    error = view.last_warning_message(
+        pod, "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"
+    )
     finding = Finding(subject, "NotStarted", f"has not started{error and ': '}{error}", step)
-    finding = finding.because(lambda: _missing_reference(view, pod, error))
-    return finding if finding.cause or not view.is_new(pod) else None
+    finding = finding.with_cause(lambda: _find_missing_secret_or_config_map(view, pod, error))
+    return finding if finding.cause or not view.is_recently_created(pod) else None
 
 
-def _not_ready(view: ClusterView, pod: Pod) -> Finding | None:
+def _diagnose_unready_pod(view: ClusterView, pod: Pod) -> Finding | None:
     subject, ready = Subject.of(kinds.PODS, pod), pods.ready_condition(pod)
     since = ready.get("lastTransitionTime") or ""
-    if view.age_s(since) < STARTUP_S + _probe_delay_s(pod):
+    if view.age_s(since) < STARTUP_S + _probe_startup_allowance_s(pod):
         return None
-    probe = view.last_warning(pod, "Unhealthy")
+    probe = view.last_warning_message(pod, "Unhealthy")
     message = f"is not ready: {probe or ready.get('message', 'its node reports no reason')}"
     step = f"check its probes, and read `decube logs {subject}`"
     return Finding(subject, "ProbeFailed" if probe else "NotReady", message, step, since=since)
 
 
-def _probe_delay_s(pod: Pod) -> int:
+def _probe_startup_allowance_s(pod: Pod) -> int:
     """Return the longest time that a pod's startup and readiness probes allow for its startup."""
     delays = [0]
     for container in pod["spec"]["containers"]:

@@ -38,16 +38,16 @@ _LASTING_KINDS: Final[tuple[ResourceKind, ...]] = (
 
 
 def diagnose(view: ClusterView, kind: ResourceKind, obj: Object) -> Finding | None:
-    """Return what is wrong with an object, None if nothing is. Raises `NotVisible`."""
+    """Return what is wrong with an object, None if nothing is. Raises `ReadForbidden`."""
     if is_terminating(obj):
-        return _stuck_in_deletion(view, Subject.of(kind, obj), obj)
+        return _diagnose_stuck_deletion(view, Subject.of(kind, obj), obj)
     if kind.custom is not None:
         return _diagnose_custom_resource(view, Subject.of(kind, obj), obj)
     rule = RULES.get(kind)
     return rule(view, obj) if rule else None
 
 
-def _stuck_in_deletion(view: ClusterView, subject: Subject, obj: Object) -> Finding | None:
+def _diagnose_stuck_deletion(view: ClusterView, subject: Subject, obj: Object) -> Finding | None:
     since = obj["metadata"]["deletionTimestamp"]  # It includes the grace period.
     if view.age_s(since) < STARTUP_S:
         return None
@@ -80,19 +80,23 @@ def _diagnose_custom_resource(view: ClusterView, subject: Subject, obj: Object) 
     def failing_dependent() -> Finding | None:
         # Operators keep failed Jobs and pods as history: they count only if a condition fails.
         suspects = (*_LASTING_KINDS, kinds.JOBS, kinds.PODS) if failing else _LASTING_KINDS
-        owned = ((kind, each) for kind in suspects for each in view.owned(kind, obj))
+        owned = ((kind, each) for kind in suspects for each in view.list_owned_objects(kind, obj))
         found = next(filter(None, (diagnose(view, *each) for each in owned)), None)
-        return found if found or failing else pods.first_pod_finding(view, view.unready_pods(obj))
+        return (
+            found
+            if found or failing
+            else pods.diagnose_first_failing_pod(view, view.unready_pods(obj))
+        )
 
     if failing is None:
         finding = Finding(subject, "DependentFailing", "owns a failing object")
-        finding = finding.because(failing_dependent)
+        finding = finding.with_cause(failing_dependent)
         return finding if finding.cause else None
     message = f"has {failing['type']}={failing['status']}: {failing.get('message', 'no message')}"
     reason = str(failing.get("reason") or failing["type"])
     finding = Finding(subject, reason, message, "read the log of its operator")
-    finding = finding.because(failing_dependent)
-    return finding if finding.cause or not view.is_new(obj) else None
+    finding = finding.with_cause(failing_dependent)
+    return finding if finding.cause or not view.is_recently_created(obj) else None
 
 
 def _failing_conditions(obj: Object) -> Iterator[Object]:
@@ -120,7 +124,9 @@ def _diagnose_autoscaler(view: ClusterView, scaler: api.HorizontalPodAutoscaler)
     return None
 
 
-def _diagnose_budget(view: ClusterView, budget: api.PodDisruptionBudget) -> Finding | None:
+def _diagnose_disruption_budget(
+    view: ClusterView, budget: api.PodDisruptionBudget
+) -> Finding | None:
     """Return a finding if a PDB allows no eviction even when all its pods are healthy."""
     status = budget.get("status", {})
     if not 0 < status.get("expectedPods", 0) <= status.get("desiredHealthy", 0):
@@ -128,7 +134,7 @@ def _diagnose_budget(view: ClusterView, budget: api.PodDisruptionBudget) -> Find
     subject = Subject.of(kinds.POD_DISRUPTION_BUDGETS, budget)
     message, step = "allows no eviction, so drains cannot finish", "relax it, or add a replica"
     finding = Finding(subject, "NoDisruptionAllowed", message, step, "warning")
-    return None if view.is_new(budget) else finding
+    return None if view.is_recently_created(budget) else finding
 
 
 RULES: Final[Mapping[ResourceKind, Callable[[ClusterView, Any], Finding | None]]] = {
@@ -145,5 +151,5 @@ RULES: Final[Mapping[ResourceKind, Callable[[ClusterView, Any], Finding | None]]
     services.INGRESSES: services.diagnose_ingress,
     kinds.PERSISTENT_VOLUME_CLAIMS: cluster.diagnose_claim,
     kinds.HORIZONTAL_POD_AUTOSCALERS: _diagnose_autoscaler,
-    kinds.POD_DISRUPTION_BUDGETS: _diagnose_budget,
+    kinds.POD_DISRUPTION_BUDGETS: _diagnose_disruption_budget,
 }

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.diagnosis import workloads
 from decube.parts.orchestrator.diagnosis.findings import Finding, Subject
-from decube.parts.orchestrator.diagnosis.pods import first_pod_finding
+from decube.parts.orchestrator.diagnosis.pods import diagnose_first_failing_pod
 from decube.parts.orchestrator.model import kinds, pods
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.label_selectors import format_label_selector
@@ -36,23 +36,25 @@ def diagnose_service(view: ClusterView, service: api.Service) -> Finding | None:
         return None
     pod = next(view.selected_pods(subject.namespace, selector, is_ready=True), None)
     if pod is not None:
-        return _wrong_target_port(service, pod)
+        return _diagnose_target_ports(service, pod)
     finding = Finding(subject, "NoEndpoints", "has no endpoints")
     unready = view.selected_pods(subject.namespace, selector, is_ready=False)
     if (pod := next(unready, None)) is not None:
         if spec.get("publishNotReadyAddresses"):
-            return _wrong_target_port(service, pod)
-        finding = finding.because(lambda: first_pod_finding(view, chain([pod], unready)))
+            return _diagnose_target_ports(service, pod)
+        finding = finding.with_cause(
+            lambda: diagnose_first_failing_pod(view, chain([pod], unready))
+        )
         return finding if finding.cause else None
-    if owners := list(_findings_of_selected_workloads(view, subject.namespace, selector)):
-        finding = finding.because(lambda: next(filter(None, owners), None))
+    if owners := list(_diagnose_selected_workloads(view, subject.namespace, selector)):
+        finding = finding.with_cause(lambda: next(filter(None, owners), None))
         return finding if finding.cause else None  # They are starting, or scaled to zero.
     message = f"has no endpoints: no pod has the labels {format_label_selector(selector)}"
     step = f"compare its selector with `decube get pods -n {subject.namespace} --show-labels`"
     return Finding(subject, "NoMatchingPods", message, step)
 
 
-def _findings_of_selected_workloads(
+def _diagnose_selected_workloads(
     view: ClusterView, namespace: str, selector: dict[str, str]
 ) -> Iterator[Finding | None]:
     """Diagnose each workload whose pod template matches a Service's selector."""
@@ -62,7 +64,7 @@ def _findings_of_selected_workloads(
                 yield rule(view, workload)
 
 
-def _wrong_target_port(service: api.Service, pod: api.Pod) -> Finding | None:
+def _diagnose_target_ports(service: api.Service, pod: api.Pod) -> Finding | None:
     """Return a finding if a Service's `targetPort` is not among a pod's container ports.
 
     A port number is only a warning, because a container can listen on an undeclared port.
@@ -94,7 +96,9 @@ def diagnose_ingress(view: ClusterView, ingress: api.Ingress) -> Finding | None:
     for backend in (spec.get("defaultBackend", {}), *(path["backend"] for path in paths)):
         if target := backend.get("service"):
             port = target["port"].get("name") or target["port"].get("number", 0)
-            if cause := _failing_backend(view, namespace_of(ingress), target["name"], port):
+            if cause := _diagnose_backend_service(
+                view, namespace_of(ingress), target["name"], port
+            ):
                 return Finding(subject, "BackendUnavailable", "has a failing backend", cause=cause)
     return None
 
@@ -107,18 +111,20 @@ def diagnose_api_service(view: ClusterView, api_service: api.APIService) -> Find
     subject, target = Subject.of(kinds.API_SERVICES, api_service), api_service["spec"]["service"]
     message = f"is not available: {available.get('message')}"
     step = f"repair its server, or run `decube delete {subject}`"
-    return Finding(subject, available.get("reason", "Unavailable"), message, step).because(
-        lambda: _failing_backend(view, target["namespace"], target["name"], target.get("port", 443))
+    return Finding(subject, available.get("reason", "Unavailable"), message, step).with_cause(
+        lambda: _diagnose_backend_service(
+            view, target["namespace"], target["name"], target.get("port", 443)
+        )
     )
 
 
-def _failing_backend(
+def _diagnose_backend_service(
     view: ClusterView, namespace: str, name: str, port: int | str
 ) -> Finding | None:
     subject = Subject(kinds.SERVICES, namespace, name)
     service = view.get(kinds.SERVICES, namespace, name)
     if service is None:
-        return view.absence(subject)
+        return view.diagnose_missing_object(subject)
     ports = service["spec"].get("ports", ())
     if ports and all(port not in (each["port"], each.get("name")) for each in ports):
         return Finding(subject, "NoSuchPort", f"has no port {port}", "correct the backend's port")

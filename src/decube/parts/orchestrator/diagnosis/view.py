@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.diagnosis.findings import Finding, NotVisible, missing
-from decube.parts.orchestrator.diagnosis.indexes import Indexes
+from decube.parts.orchestrator.diagnosis.findings import Finding, ReadForbidden, missing
+from decube.parts.orchestrator.diagnosis.indexes import DiagnosisIndexes
 from decube.parts.orchestrator.model.kinds import EVENTS, PODS
 from decube.parts.orchestrator.model.metadata import AnyObjectT, metadata_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_active
@@ -49,18 +49,18 @@ class _PodStatus(msgspec.Struct, frozen=True, gc=False):
     conditions: tuple[_Condition, ...] | None = None
 
 
-class _PodState(msgspec.Struct, gc=False):
+class _PartialPod(msgspec.Struct, gc=False):
     """A pod's phase and conditions, decoded alone to filter thousands of pods quickly."""
 
     status: _PodStatus = _PodStatus()
 
 
-_POD_STATE: Final = msgspec.json.Decoder(_PodState)
+_POD_STATE: Final = msgspec.json.Decoder(_PartialPod)
 _READY: Final = _Condition("Ready", "True")
 
 
 class ClusterView:
-    """Reads the watch caches as one user. Raises `NotVisible` for objects forbidden to the user."""
+    """Reads the watch caches as one user. Raises `ReadForbidden` for what the user may not read."""
 
     def __init__(
         self,
@@ -71,87 +71,96 @@ class ClusterView:
         self.now = now
         self.may_read = may_read
         self._cache_of = cache_of
-        self.indexes = Indexes(may_read)
+        self.indexes = DiagnosisIndexes(may_read)
         """Filled by the creator of the view, before rules run."""
 
     def age_s(self, timestamp: str | None) -> float:
         """Return the seconds since an RFC 3339 time, 0 without one."""
         return (self.now - datetime.fromisoformat(timestamp)).total_seconds() if timestamp else 0
 
-    def is_new(self, obj: AnyObject) -> bool:
+    def is_recently_created(self, obj: AnyObject) -> bool:
         """Return whether an object was created so recently that it may still be starting."""
         return self.age_s(metadata_of(obj).get("creationTimestamp")) < STARTUP_S
 
     def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
         """Return an object, or None if it does not exist or is corrupt."""
-        self._require(kind, namespace, name)
+        self._require_read_permission(kind, namespace, name)
         entry = self._cache_of(kind).get(kind.key(namespace, name))
         return None if entry is None else decode(kind, entry)
 
     def unreadable(self, subject: Subject) -> Finding | None:
         """Return a finding if an object is stored, but cannot be decoded."""
         kind, namespace, name = subject
-        self._require(kind, namespace, name)
+        self._require_read_permission(kind, namespace, name)
         if kind.key(namespace, name) not in self._cache_of(kind).unreadable:
             return None
         return Finding(subject, "Unreadable", "is unreadable in the store", REMEDY)
 
-    def absence(self, subject: Subject, hint: str = "") -> Finding:
+    def diagnose_missing_object(self, subject: Subject, hint: str = "") -> Finding:
         """Return the finding that an object that `get` did not find is corrupt or missing."""
         return self.unreadable(subject) or missing(subject, hint)
 
-    def owned(self, kind: ResourceKind[AnyObjectT], owner: AnyObject) -> Iterator[AnyObjectT]:
+    def list_owned_objects(
+        self, kind: ResourceKind[AnyObjectT], owner: AnyObject
+    ) -> Iterator[AnyObjectT]:
         """Return the objects of a kind that `owner` owns."""
-        return (decode(kind, entry) for entry in self._owned(kind, owner))
+        return (decode(kind, entry) for entry in self._owned_cache_entries(kind, owner))
 
     def unready_pods(self, owner: AnyObject) -> Iterator[Pod]:
         """Return an owner's active pods that are not ready."""
-        return _active_pods(self._owned(PODS, owner), is_ready=False)
+        return _active_pods(self._owned_cache_entries(PODS, owner), is_ready=False)
 
     def selected_pods(
         self, namespace: str, selector: Mapping[str, str], *, is_ready: bool
     ) -> Iterator[Pod]:
         """Return either the ready or the unready active pods that match a label selector."""
-        return _active_pods(self._selected(PODS, namespace, selector), is_ready=is_ready)
+        return _active_pods(
+            self._cache_entries_by_selector(PODS, namespace, selector), is_ready=is_ready
+        )
 
     def selected_workloads(
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Mapping[str, str]
     ) -> Iterator[AnyObjectT]:
         """Return the workloads whose pod template matches a selector."""
-        return (decode(kind, entry) for entry in self._selected(kind, namespace, selector))
+        return (
+            decode(kind, entry)
+            for entry in self._cache_entries_by_selector(kind, namespace, selector)
+        )
 
-    def warnings(self, obj: AnyObject, *reasons: str) -> list[WarningEvent]:
+    def warning_events(self, obj: AnyObject, *reasons: str) -> list[WarningEvent]:
         """Return an object's Warning Events with these reasons, latest first; [] if forbidden."""
         namespace = namespace_of(obj)
         if not self.may_read(EVENTS, namespace, ""):
             return []
-        events = self.indexes.warnings(namespace, uid_of(obj))
+        events = self.indexes.warning_events(namespace, uid_of(obj))
         return [event for event in events if event.reason in reasons]
 
-    def last_warning(self, obj: AnyObject, *reasons: str) -> str:
+    def last_warning_message(self, obj: AnyObject, *reasons: str) -> str:
         """Return the message of an object's latest Warning Event with these reasons, or ""."""
-        return next((event.message for event in self.warnings(obj, *reasons)), "")
+        return next((event.message for event in self.warning_events(obj, *reasons)), "")
 
-    def _owned(self, kind: ResourceKind, owner: AnyObject) -> Iterator[Entry[IndexedFields]]:
+    def _owned_cache_entries(
+        self, kind: ResourceKind, owner: AnyObject
+    ) -> Iterator[Entry[IndexedFields]]:
         """Return the cache entries of an owner's objects, sorted so that diagnoses are stable."""
         namespace = namespace_of(owner)
-        self._require(kind, namespace)
+        self._require_read_permission(kind, namespace)
         owned = self._cache_of(kind).select("owner", uid_of(owner))
         entries = sorted(owned, key=attrgetter("row.key"))
         return (entry for entry in entries if namespace in ("", entry.view.metadata.namespace))
 
-    def _selected(
+    def _cache_entries_by_selector(
         self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]
     ) -> Iterator[Entry[IndexedFields]]:
-        self._require(kind, namespace)
-        keys = sorted(self.indexes.keys(kind, namespace, selector))
+        self._require_read_permission(kind, namespace)
+        keys = sorted(self.indexes.keys_matching_selector(kind, namespace, selector))
         return filter(None, map(self._cache_of(kind).get, keys))
 
-    def _require(self, kind: ResourceKind, namespace: str, name: str = "") -> None:
+    def _require_read_permission(self, kind: ResourceKind, namespace: str, name: str = "") -> None:
         if not self.may_read(kind, namespace, name):
             scope = f" in the namespace {namespace}" if namespace else ""
             verb = "get" if name else "list"
-            raise NotVisible(f"you may not {verb} {kind.group_resource}{scope}")
+            raise ReadForbidden(f"you may not {verb} {kind.group_resource}{scope}")
 
 
 def decode(kind: ResourceKind[AnyObjectT], entry: Entry[IndexedFields]) -> AnyObjectT:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
-from decube.parts.orchestrator.diagnosis.pods import first_pod_finding
+from decube.parts.orchestrator.diagnosis.pods import diagnose_first_failing_pod
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
@@ -39,16 +39,20 @@ def diagnose_deployment(view: ClusterView, deployment: api.Deployment) -> Findin
         return None
 
     def failing_replica_set() -> Finding | None:
-        owned = sorted(view.owned(kinds.REPLICA_SETS, deployment), key=_revision, reverse=True)
+        owned = sorted(
+            view.list_owned_objects(kinds.REPLICA_SETS, deployment),
+            key=_rollout_revision,
+            reverse=True,
+        )
         return next(filter(None, (diagnose_replica_set(view, each) for each in owned)), None)
 
-    finding = _unavailable(subject, ready, desired).because(failing_replica_set)
+    finding = _unavailable_replicas_finding(subject, ready, desired).with_cause(failing_replica_set)
     if ready and status.get("updatedReplicas", 0) < status.get("replicas", 0):
         step = f"roll back with `decube rollout undo {subject}`"
         finding = replace(finding, reason="RolloutStuck", message="cannot roll out", next_step=step)
     progress = find_condition(status.get("conditions"), "Progressing")
     if progress.get("reason") == "ReplicaSetCreateError":
-        return _rejected(subject, progress.get("message", ""))
+        return _failed_create_finding(subject, progress.get("message", ""))
     if not finding.cause and not finding.next_step:
         finding = replace(finding, next_step=f"run `decube describe {subject}`")
     is_overdue = progress.get("status") == "False" or (finding.stopped and ready < desired)
@@ -60,9 +64,11 @@ def diagnose_replica_set(view: ClusterView, replica_set: api.ReplicaSet) -> Find
     subject, status = Subject.of(kinds.REPLICA_SETS, replica_set), replica_set.get("status", {})
     failure = find_condition(status.get("conditions"), "ReplicaFailure")
     if failure.get("status") == "True":
-        return _rejected(subject, failure.get("message", ""))
+        return _failed_create_finding(subject, failure.get("message", ""))
     desired = replica_set["spec"].get("replicas", 1)
-    return _failing_pods(view, subject, replica_set, status.get("readyReplicas", 0), desired)
+    return _diagnose_unready_replicas(
+        view, subject, replica_set, status.get("readyReplicas", 0), desired
+    )
 
 
 def diagnose_stateful_set(view: ClusterView, stateful_set: api.StatefulSet) -> Finding | None:
@@ -70,8 +76,8 @@ def diagnose_stateful_set(view: ClusterView, stateful_set: api.StatefulSet) -> F
     subject = Subject.of(kinds.STATEFUL_SETS, stateful_set)
     ready = stateful_set["status"].get("readyReplicas", 0)
     desired = stateful_set["spec"].get("replicas", 1)
-    return _failing_pods(view, subject, stateful_set, ready, desired) or (
-        _last_rejection(view, subject, stateful_set)
+    return _diagnose_unready_replicas(view, subject, stateful_set, ready, desired) or (
+        _diagnose_failed_create_event(view, subject, stateful_set)
         if stateful_set["status"].get("replicas", 0) < desired
         else None
     )
@@ -81,8 +87,8 @@ def diagnose_daemon_set(view: ClusterView, daemon_set: api.DaemonSet) -> Finding
     """Return a finding if a DaemonSet cannot create pods, or its pods fail."""
     subject, status = Subject.of(kinds.DAEMON_SETS, daemon_set), daemon_set["status"]
     ready, desired = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
-    return _failing_pods(view, subject, daemon_set, ready, desired) or (
-        _last_rejection(view, subject, daemon_set)
+    return _diagnose_unready_replicas(view, subject, daemon_set, ready, desired) or (
+        _diagnose_failed_create_event(view, subject, daemon_set)
         if status.get("currentNumberScheduled", 0) < desired
         else None
     )
@@ -98,11 +104,13 @@ def diagnose_job(view: ClusterView, job: api.Job) -> Finding | None:
         message, step = f"has failed: {failed.get('message')}", f"read `decube logs {subject}`"
         since = failed.get("lastTransitionTime") or ""
         finding = Finding(subject, failed.get("reason", "Failed"), message, step, since=since)
-        return finding.because(lambda: first_pod_finding(view, view.owned(kinds.PODS, job)))
+        return finding.with_cause(
+            lambda: diagnose_first_failing_pod(view, view.list_owned_objects(kinds.PODS, job))
+        )
     if not status.get("active"):
-        return _last_rejection(view, subject, job)
-    finding = Finding(subject, "Stuck", "makes no progress").because(
-        lambda: first_pod_finding(view, view.unready_pods(job))
+        return _diagnose_failed_create_event(view, subject, job)
+    finding = Finding(subject, "Stuck", "makes no progress").with_cause(
+        lambda: diagnose_first_failing_pod(view, view.unready_pods(job))
     )
     return finding if finding.cause else None
 
@@ -114,7 +122,7 @@ def diagnose_cron_job(view: ClusterView, cron_job: api.CronJob) -> Finding | Non
         return None
 
     def failing_job() -> Finding | None:
-        jobs = view.owned(kinds.JOBS, cron_job)
+        jobs = view.list_owned_objects(kinds.JOBS, cron_job)
         latest = max(jobs, key=lambda job: job["metadata"]["creationTimestamp"], default=None)
         return diagnose_job(view, latest) if latest else None
 
@@ -124,44 +132,50 @@ def diagnose_cron_job(view: ClusterView, cron_job: api.CronJob) -> Finding | Non
         datetime.fromisoformat(last), view.now - timedelta(seconds=STARTUP_S)
     )
     if missed is None:
-        finding = Finding(subject, "JobFailed", "has a failing Job").because(failing_job)
+        finding = Finding(subject, "JobFailed", "has a failing Job").with_cause(failing_job)
         return finding if finding.cause else None
     message = f"has missed its schedule at {rfc3339(missed)}"
     step = "check `startingDeadlineSeconds`"
     if status.get("active") and spec.get("concurrencyPolicy") == "Forbid":
         message, step = f"{message}: its last Job still runs", "wait for that Job, or delete it"
-    elif rejection := view.last_warning(cron_job, "FailedCreate"):
+    elif rejection := view.last_warning_message(cron_job, "FailedCreate"):
         message, step = f"{message}: {rejection}", "correct its Job template"
-    return Finding(subject, "MissedSchedule", message, step, "warning").because(failing_job)
+    return Finding(subject, "MissedSchedule", message, step, "warning").with_cause(failing_job)
 
 
-def _revision(replica_set: api.ReplicaSet) -> int:
+def _rollout_revision(replica_set: api.ReplicaSet) -> int:
     text = annotations_of(replica_set).get(REVISION_ANNOTATION, "")
     return int(text) if text.isdecimal() else 0
 
 
-def _unavailable(subject: Subject, ready: int, desired: int) -> Finding:
+def _unavailable_replicas_finding(subject: Subject, ready: int, desired: int) -> Finding:
     message = f"has {ready} of {desired} pods ready"
     return Finding(subject, "Unavailable", message, severity="warning" if ready else "error")
 
 
-def _failing_pods(
+def _diagnose_unready_replicas(
     view: ClusterView, subject: Subject, owner: AnyObject, ready: int, desired: int
 ) -> Finding | None:
     if ready >= desired:
         return None
-    finding = _unavailable(subject, ready, desired).because(
-        lambda: first_pod_finding(view, view.unready_pods(owner))
+    finding = _unavailable_replicas_finding(subject, ready, desired).with_cause(
+        lambda: diagnose_first_failing_pod(view, view.unready_pods(owner))
     )
-    return finding if finding.cause or (finding.stopped and not view.is_new(owner)) else None
+    return (
+        finding
+        if finding.cause or (finding.stopped and not view.is_recently_created(owner))
+        else None
+    )
 
 
-def _last_rejection(view: ClusterView, subject: Subject, owner: AnyObject) -> Finding | None:
-    error = view.last_warning(owner, "FailedCreate")
-    return _rejected(subject, error) if error else None
+def _diagnose_failed_create_event(
+    view: ClusterView, subject: Subject, owner: AnyObject
+) -> Finding | None:
+    error = view.last_warning_message(owner, "FailedCreate")
+    return _failed_create_finding(subject, error) if error else None
 
 
-def _rejected(subject: Subject, error: str) -> Finding:
+def _failed_create_finding(subject: Subject, error: str) -> Finding:
     """Return the finding that a workload cannot create pods, with a fix for the API error.
 
     Checks no permission: a missing ServiceAccount is inferred from the error's text alone.

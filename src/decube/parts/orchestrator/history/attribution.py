@@ -27,40 +27,44 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.patches.managed.entries import ManagedEntry, Managers
 
 
-class Attribution(NamedTuple):
+class WriteAttribution(NamedTuple):
     """The field manager and the time of a write, each "" if it is not known."""
 
     manager: str = ""
     time: str = ""
 
 
-_UNKNOWN: Final = Attribution()
+_UNKNOWN: Final = WriteAttribution()
 
 
-def attribute_write(kind: ResourceKind, before: Object | None, after: Object | None) -> Attribution:
+def infer_write_attribution(
+    kind: ResourceKind, before: Object | None, after: Object | None
+) -> WriteAttribution:
     """Infer the field manager and the time of a write from the object before and after it.
 
     Without `before`, uses the latest `managedFields` entry that is not for `status`.
     """
     if after is None:
         return _UNKNOWN
-    managers = _managers_of(after)
+    managers = _managed_fields_by_manager(after)
     if before is None:
         entries = [entry for entry in managers.values() if entry.get("subresource") != "status"]
         created = after["metadata"].get("creationTimestamp") or ""
-        return _latest(entries) if entries else Attribution(time=created)
+        return _latest_manager_and_time(entries) if entries else WriteAttribution(time=created)
     if is_terminating(after) and not is_terminating(before):
-        return Attribution(time=_time_of_deletion_request(after["metadata"]))
-    earlier = _managers_of(before)
+        return WriteAttribution(time=_time_of_deletion_request(after["metadata"]))
+    earlier = _managed_fields_by_manager(before)
     renewed = [
         entry
         for name, entry in managers.items()
         if name not in earlier or entry.get("time") != earlier[name].get("time")
     ]
-    return _latest(renewed or _owners_of_written_fields(kind, before, after, managers))
+    return _latest_manager_and_time(
+        renewed or _managers_of_changed_fields(kind, before, after, managers)
+    )
 
 
-def _owners_of_written_fields(
+def _managers_of_changed_fields(
     kind: ResourceKind, before: Object, after: Object, managers: Managers
 ) -> list[ManagedEntry]:
     """Return the `managedFields` entries that own a field that a write changed.
@@ -80,16 +84,16 @@ def _owners_of_written_fields(
     ]
 
 
-def _managers_of(obj: Object) -> Managers:
+def _managed_fields_by_manager(obj: Object) -> Managers:
     try:
         return index_managed_fields_by_manager(obj["metadata"].get("managedFields"))
     except ValueError:
         return {}
 
 
-def _latest(entries: list[ManagedEntry]) -> Attribution:
+def _latest_manager_and_time(entries: list[ManagedEntry]) -> WriteAttribution:
     entry = max(entries, key=lambda entry: entry.get("time") or "", default={})
-    return Attribution(entry.get("manager", ""), entry.get("time") or "")
+    return WriteAttribution(entry.get("manager", ""), entry.get("time") or "")
 
 
 def _time_of_deletion_request(metadata: Object) -> str:

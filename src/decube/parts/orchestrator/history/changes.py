@@ -53,12 +53,12 @@ def is_status_annotation(name: str) -> bool:
 def differ_only_in_status(before: bytes, after: bytes) -> bool:
     """Return whether two JSON-encoded objects differ only in `status` and `managedFields`."""
     try:
-        return _encoded_configuration(before) == _encoded_configuration(after)
+        return _raw_fields_without_status(before) == _raw_fields_without_status(after)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError, KeyError):
         return False
 
 
-def _encoded_configuration(value: bytes) -> tuple[object, object]:
+def _raw_fields_without_status(value: bytes) -> tuple[object, object]:
     fields = _decode_fields(value)
     metadata = _decode_fields(fields.pop("metadata"))
     fields.pop("status", None)
@@ -66,7 +66,7 @@ def _encoded_configuration(value: bytes) -> tuple[object, object]:
     return fields, metadata
 
 
-def compared_fields(kind: ResourceKind, obj: Object | None, *, with_status: bool = False) -> Object:
+def fields_to_diff(kind: ResourceKind, obj: Object | None, *, with_status: bool = False) -> Object:
     """Return the fields of an object to diff: what users write, and optionally the status."""
     if obj is None:
         return {}
@@ -87,13 +87,17 @@ def compared_fields(kind: ResourceKind, obj: Object | None, *, with_status: bool
 def field_changes(
     kind: ResourceKind, before: Object, after: Object
 ) -> tuple[list[FieldChange], int]:
-    """Diff two results of `compared_fields`. Return the first changes, and the number omitted."""
-    differences = list(_compare("", before, after, 0))
-    changes = [_to_change(kind, *difference) for difference in differences[:CHANGES_MAX]]
+    """Diff two results of `fields_to_diff`. Return the first changes, and the number omitted."""
+    differences = list(_diff_values("", before, after, 0))
+    changes = [
+        _to_redacted_field_change(kind, *difference) for difference in differences[:CHANGES_MAX]
+    ]
     return changes, len(differences) - len(changes)
 
 
-def _to_change(kind: ResourceKind, path: str, before: JsonValue, after: JsonValue) -> FieldChange:
+def _to_redacted_field_change(
+    kind: ResourceKind, path: str, before: JsonValue, after: JsonValue
+) -> FieldChange:
     if kind is SECRETS and not path.startswith(_PUBLIC_IN_SECRETS):
         change = FieldChange(path, "replace", is_hidden=True)
     else:
@@ -103,19 +107,21 @@ def _to_change(kind: ResourceKind, path: str, before: JsonValue, after: JsonValu
     return change
 
 
-def _compare(path: str, before: JsonValue, after: JsonValue, depth: int) -> Iterator[_Difference]:
+def _diff_values(
+    path: str, before: JsonValue, after: JsonValue, depth: int
+) -> Iterator[_Difference]:
     if before == after:
         return
     is_whole = depth >= _DEPTH_MAX or len(path) > _PATH_LENGTH_MAX
-    children = None if is_whole else _pair_children(path, before, after)
+    children = None if is_whole else _pair_child_values(path, before, after)
     if children is None:
         yield path, before, after
         return
     for child in children:
-        yield from _compare(*child, depth + 1)
+        yield from _diff_values(*child, depth + 1)
 
 
-def _pair_children(path: str, before: JsonValue, after: JsonValue) -> list[_Difference] | None:
+def _pair_child_values(path: str, before: JsonValue, after: JsonValue) -> list[_Difference] | None:
     """Pair the fields of two maps or the items of two lists; None to diff them as one value."""
     if (before is UNSET or after is UNSET) and _MAPS.fullmatch(path):
         before, after = ({} if side is UNSET else side for side in (before, after))
@@ -125,7 +131,7 @@ def _pair_children(path: str, before: JsonValue, after: JsonValue) -> list[_Diff
             for name in {**before, **after}
         ]
     if isinstance(before, list) and isinstance(after, list):
-        old, new = _index_lists(before, after)
+        old, new = _index_lists_by_merge_key(before, after)
         pairs = [
             (f"{path}[{key}]", old.get(key, UNSET), new.get(key, UNSET)) for key in {**old, **new}
         ]
@@ -133,7 +139,9 @@ def _pair_children(path: str, before: JsonValue, after: JsonValue) -> list[_Diff
     return None
 
 
-def _index_lists(before: list[JsonValue], after: list[JsonValue]) -> tuple[Object, Object]:
+def _index_lists_by_merge_key(
+    before: list[JsonValue], after: list[JsonValue]
+) -> tuple[Object, Object]:
     """Index two lists' items by a merge key such as `name`, or by position; else empty."""
     if not all(isinstance(item, dict) for item in (*before, *after)):
         return {}, {}

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.history.attribution import attribute_write
-from decube.parts.orchestrator.history.changes import compared_fields, field_changes
+from decube.parts.orchestrator.history.attribution import infer_write_attribution
+from decube.parts.orchestrator.history.changes import field_changes, fields_to_diff
 from decube.parts.orchestrator.history.types import Entry
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.metadata import controller_of, is_terminating, labels_of
@@ -30,7 +30,7 @@ _DEPENDENT_KINDS: Final = (
 )
 
 
-class Filter(NamedTuple):
+class TimelineFilter(NamedTuple):
     """Whether a change history includes status updates, and objects that controllers create."""
 
     with_status: bool = False
@@ -38,7 +38,7 @@ class Filter(NamedTuple):
     """Objects that a controller derives from others, such as the pods of a Deployment."""
 
 
-def entry_for_event(kind: ResourceKind, event: Event, shown: Filter) -> Entry | None:
+def entry_for_event(kind: ResourceKind, event: Event, shown: TimelineFilter) -> Entry | None:
     """Return the history entry for a watch event; None if filtered out or nothing changed."""
     rows = (event.previous, None if event.deleted else event.kv)
     error = next((reason for row in rows if row and (reason := unreadable_reason(row))), "")
@@ -47,15 +47,15 @@ def entry_for_event(kind: ResourceKind, event: Event, shown: Filter) -> Entry | 
         for row in rows
     )
     obj = after or before
-    if obj is not None and not shown.with_dependents and _is_dependent(kind, obj):
+    if obj is not None and not shown.with_dependents and _is_created_by_controller(kind, obj):
         return None
     old, new = (
-        compared_fields(kind, side, with_status=shown.with_status) for side in (before, after)
+        fields_to_diff(kind, side, with_status=shown.with_status) for side in (before, after)
     )
     if old == new and not error:
         return None
     changes, omitted_changes = field_changes(kind, old, new)
-    manager, time = attribute_write(kind, before, after)
+    manager, time = infer_write_attribution(kind, before, after)
     namespace, name = kind.parse_key(event.kv.key)
     return Entry(
         revision=event.kv.mod_revision,
@@ -85,11 +85,11 @@ def _entry_type(
         return "Updated"
     if is_terminating(after) and not is_terminating(before):
         return "Terminating"
-    is_status = compared_fields(kind, before) == compared_fields(kind, after)
+    is_status = fields_to_diff(kind, before) == fields_to_diff(kind, after)
     return "StatusUpdated" if is_status else "Updated"
 
 
-def _is_dependent(kind: ResourceKind, obj: Object) -> bool:
+def _is_created_by_controller(kind: ResourceKind, obj: Object) -> bool:
     if kind is kinds.ENDPOINTS:
         return "endpoints.kubernetes.io/managed-by" in labels_of(obj)
     return kind in _DEPENDENT_KINDS and controller_of(obj) is not None

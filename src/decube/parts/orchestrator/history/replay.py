@@ -36,19 +36,19 @@ _PROGRESS_WAITS_S: Final = (0.002, 0.01, 0.05)
 _ALL_KEYS: Final = KeyRange.prefix(b"")
 
 
-class Window(NamedTuple):
+class RevisionRange(NamedTuple):
     """A range of `span` consecutive store revisions, ending with the revision `last`."""
 
     last: int
     span: int = _FIRST_SPAN
 
 
-class Replay(NamedTuple):
+class ReplayResult(NamedTuple):
     """The watch events in a range of revisions, newest first, each with its key range's index."""
 
     events: list[tuple[int, Event]]
     cost: int
-    next_window: Window
+    next_window: RevisionRange
 
 
 async def oldest_readable_revision(store: Store, current: int) -> int:
@@ -86,45 +86,49 @@ class HistoryReader:
         self._events: list[tuple[int, Event]] = []
         self._cost = 0
 
-    async def replay(self, window: Window, oldest: int) -> Replay:
+    async def replay(self, window: RevisionRange, oldest: int) -> ReplayResult:
         """Read the events in a range of revisions, after revision `oldest`. Raises `Compacted`."""
-        window = Window(window.last, min(window.span, window.last - oldest))
+        window = RevisionRange(window.last, min(window.span, window.last - oldest))
         self._events, self._cost = [], 0
         for start in range(0, len(self._watched), _WATCHES_MAX):
             await self._replay_concurrently(self._watched[start : start + _WATCHES_MAX], window)
         if self._is_over_budget(window):
-            return Replay([], self._cost, Window(window.last, max(1, window.span // _SPAN_FACTOR)))
+            return ReplayResult(
+                [], self._cost, RevisionRange(window.last, max(1, window.span // _SPAN_FACTOR))
+            )
         is_sparse = self._cost * _SPAN_FACTOR < COST_MAX
         span = window.span * _SPAN_FACTOR if is_sparse else window.span
         self._events.sort(key=lambda item: (-item[1].kv.mod_revision, item[1].kv.key))
-        return Replay(self._events, self._cost, Window(window.last - window.span, span))
+        return ReplayResult(
+            self._events, self._cost, RevisionRange(window.last - window.span, span)
+        )
 
-    def _is_over_budget(self, window: Window) -> bool:
+    def _is_over_budget(self, window: RevisionRange) -> bool:
         return self._cost > COST_MAX and window.span > 1
 
-    async def _replay_concurrently(self, ranges: Sequence[KeyRange], window: Window) -> None:
+    async def _replay_concurrently(self, ranges: Sequence[KeyRange], window: RevisionRange) -> None:
         """Watch several key ranges at once, so that etcd scans its history once for all."""
         try:
             async with asyncio.TaskGroup() as tasks:
                 for keys in ranges:
-                    tasks.create_task(self._replay_range(keys, window))
+                    tasks.create_task(self._replay_key_range(keys, window))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
 
-    async def _replay_range(self, keys: KeyRange, window: Window) -> None:
+    async def _replay_key_range(self, keys: KeyRange, window: RevisionRange) -> None:
         reached = window.last - window.span
         request = WatchRequest(
             range=keys, start_revision=Revision(reached + 1), prev_kv=True, progress=True
         )
         async with self._store.watch(request) as watch:
             while reached < window.last and not self._is_over_budget(window):
-                batch = await _next_batch(watch)
+                batch = await _next_watch_batch(watch)
                 reached = batch.revision
                 for event in batch.events:
                     if event.kv.mod_revision <= window.last:
-                        self._add(event)
+                        self._add_event(event)
 
-    def _add(self, event: Event) -> None:
+    def _add_event(self, event: Event) -> None:
         key, previous = event.kv.key, event.previous
         if previous is None and event.kv.version != 1:
             # As kube-apiserver concludes: a compaction has overtaken this watch.
@@ -136,7 +140,7 @@ class HistoryReader:
             self._events.append((index, event))
 
 
-async def _next_batch(watch: Watch) -> WatchBatch:
+async def _next_watch_batch(watch: Watch) -> WatchBatch:
     """Return a watch's next events or progress notification, repeating the progress request.
 
     A store can ignore such requests while the watch catches up.

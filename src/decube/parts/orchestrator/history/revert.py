@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Compacted
 from decube.parts.orchestrator.history.changes import (
-    compared_fields,
     field_changes,
+    fields_to_diff,
     is_status_annotation,
 )
 from decube.parts.orchestrator.history.replay import oldest_readable_revision
@@ -28,7 +28,7 @@ from decube.store.types import RangeRequest, Revision
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.parts.orchestrator.history.timeline import Source
+    from decube.parts.orchestrator.history.timeline import TimelineSource
     from decube.parts.orchestrator.history.types import RevertRequest
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
@@ -47,11 +47,11 @@ _ASSIGNED_FIELDS: Final = {
 _JOB_UID_LABELS: Final = ("controller-uid", "batch.kubernetes.io/controller-uid")
 
 
-class Revert:
+class ObjectReverter:
     """Reverts an object to an earlier revision. `store` must serve it in `source`'s API version."""
 
     def __init__(
-        self, store: Store, registry: Registry, source: Source, request: RevertRequest
+        self, store: Store, registry: Registry, source: TimelineSource, request: RevertRequest
     ) -> None:
         self._store = store
         self._registry = registry
@@ -68,7 +68,7 @@ class Revert:
         """Revert the existing object. Raises `StatusError`."""
         kind, version = self._kind, self._request.resource_version
         earlier = await self._read_requested_revision()
-        expected = await self._read_revision(int(version)) if version else None
+        expected = await self._read_object_at_revision(int(version)) if version else None
         replaced: Object = {}
 
         def revert(current: Object) -> Object:
@@ -80,18 +80,20 @@ class Revert:
 
         key = (self._source.namespace, self._source.name)
         updated = await self._registry.update(kind, key, revert, options)
-        return self._result(replaced, updated, updated["metadata"]["resourceVersion"])
+        return self._revert_result(replaced, updated, updated["metadata"]["resourceVersion"])
 
     async def create(self, create_object: Callable[[Object], Awaitable[Object]]) -> RevertResult:
         """Create the deleted object again, with the given function. Raises `StatusError`."""
         if self._request.resource_version not in ("", _ABSENT):
             raise self._conflict_error()
         earlier = await self._read_requested_revision()
-        created = await create_object(_as_new_object(self._kind, earlier))
-        return self._result(None, created, created["metadata"].get("resourceVersion") or _ABSENT)
+        created = await create_object(_prepare_for_recreation(self._kind, earlier))
+        return self._revert_result(
+            None, created, created["metadata"].get("resourceVersion") or _ABSENT
+        )
 
-    def _result(self, before: Object | None, after: Object, version: str) -> RevertResult:
-        old, new = (compared_fields(self._kind, side) for side in (before, after))
+    def _revert_result(self, before: Object | None, after: Object, version: str) -> RevertResult:
+        old, new = (fields_to_diff(self._kind, side) for side in (before, after))
         changes, omitted = field_changes(self._kind, old, new)
         return RevertResult(
             resource_version=version,
@@ -106,7 +108,7 @@ class Revert:
 
     async def _read_requested_revision(self) -> Object:
         revision = self._request.revision
-        if obj := await self._read_revision(revision):
+        if obj := await self._read_object_at_revision(revision):
             return obj
         raise StatusError(
             "NotFound",
@@ -114,7 +116,7 @@ class Revert:
             "retained history: choose one from its timeline, or the one before a deletion",
         )
 
-    async def _read_revision(self, revision: int) -> Object | None:
+    async def _read_object_at_revision(self, revision: int) -> Object | None:
         """Return the object with this `resourceVersion`; None if unknown or compacted."""
         current = await self._registry.current_store_revision()
         if not 0 < revision <= current:
@@ -135,12 +137,14 @@ class Revert:
 
 def _has_same_configuration(kind: ResourceKind, left: Object, right: Object) -> bool:
     is_same_object = left["metadata"].get("uid") == right["metadata"].get("uid")
-    return is_same_object and compared_fields(kind, left) == compared_fields(kind, right)
+    return is_same_object and fields_to_diff(kind, left) == fields_to_diff(kind, right)
 
 
 def _with_configuration_of(kind: ResourceKind, current: Object, earlier: Object) -> Object:
     """Return `current` with the spec, data, labels and user annotations of `earlier`."""
-    annotations = _annotations(earlier, of_status=False) | _annotations(current, of_status=True)
+    annotations = _status_or_user_annotations(
+        earlier, of_status=False
+    ) | _status_or_user_annotations(current, of_status=True)
     metadata = {**current["metadata"], "labels": labels_of(earlier), "annotations": annotations}
     reverted = {**earlier, "metadata": metadata}
     reverted.pop("status", None)
@@ -152,9 +156,9 @@ def _with_configuration_of(kind: ResourceKind, current: Object, earlier: Object)
     return reverted
 
 
-def _as_new_object(kind: ResourceKind, earlier: Object) -> Object:
+def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
     """Return a deleted object prepared for re-creation: without status, uid and owners."""
-    annotations = _annotations(earlier, of_status=False)
+    annotations = _status_or_user_annotations(earlier, of_status=False)
     # A claim that says that it is bound would be lost for good.
     annotations.pop(BIND_COMPLETED, None)
     annotations.pop(BOUND_BY_CONTROLLER, None)
@@ -171,6 +175,6 @@ def _as_new_object(kind: ResourceKind, earlier: Object) -> Object:
     return obj
 
 
-def _annotations(obj: Object, *, of_status: bool) -> dict[str, str]:
+def _status_or_user_annotations(obj: Object, *, of_status: bool) -> dict[str, str]:
     annotations = annotations_of(obj).items()
     return {name: value for name, value in annotations if is_status_annotation(name) == of_status}

@@ -16,8 +16,8 @@ from decube.kit.errors import Compacted
 from decube.kit.offload import estimate_json_cost, offload
 from decube.parts.orchestrator.history import replay
 from decube.parts.orchestrator.history.changes import differ_only_in_status
-from decube.parts.orchestrator.history.entries import Filter, entry_for_event
-from decube.parts.orchestrator.history.replay import HistoryReader, Window
+from decube.parts.orchestrator.history.entries import TimelineFilter, entry_for_event
+from decube.parts.orchestrator.history.replay import HistoryReader, RevisionRange
 from decube.parts.orchestrator.history.types import Entry, Timeline
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.store.types import Event, KeyRange, RangeRequest, Revision
@@ -25,7 +25,7 @@ from decube.store.types import Event, KeyRange, RangeRequest, Revision
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.history.revision_times import RevisionTimes
+    from decube.parts.orchestrator.history.revision_times import RevisionTimeEstimator
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.store.protocol import Store
 
@@ -34,7 +34,7 @@ _WINDOWS_MAX: Final = 8
 _TOKEN: Final = re.compile(r"([1-9][0-9]{0,17})-([1-9][0-9]{0,17})")
 
 
-class Source(NamedTuple):
+class TimelineSource(NamedTuple):
     """The object whose history to read. Without a name: all objects of a kind in a namespace."""
 
     kind: ResourceKind
@@ -54,25 +54,27 @@ class TimelineQuery(NamedTuple):
     The history of a source with a name ends with that object's oldest retained state.
     """
 
-    sources: Sequence[Source]
-    shown: Filter
+    sources: Sequence[TimelineSource]
+    shown: TimelineFilter
     limit: int
     continue_token: str = ""
 
 
-async def read_timeline(store: Store, times: RevisionTimes, query: TimelineQuery) -> Timeline:
+async def read_timeline(
+    store: Store, times: RevisionTimeEstimator, query: TimelineQuery
+) -> Timeline:
     """Read one page of the change history of some objects. Raises `StatusError`."""
     try:
-        return await _Page(store, times, query).read()
+        return await _TimelinePageReader(store, times, query).read()
     except Compacted:
         # A compaction or a restore has just moved the beginning of the history.
-        return await _Page(store, times, query).read()
+        return await _TimelinePageReader(store, times, query).read()
 
 
-class _Page:
+class _TimelinePageReader:
     """Collects the entries of one page of change history."""
 
-    def __init__(self, store: Store, times: RevisionTimes, query: TimelineQuery) -> None:
+    def __init__(self, store: Store, times: RevisionTimeEstimator, query: TimelineQuery) -> None:
         self._store = store
         self._times = times
         self._query = query
@@ -82,27 +84,27 @@ class _Page:
 
     async def read(self) -> Timeline:
         current = await self._times.sample()
-        window = _parse_token(self._query.continue_token, current)
+        window = _parse_continue_token(self._query.continue_token, current)
         oldest = await replay.oldest_readable_revision(self._store, current)
-        window = await self._add_windows(window, oldest)
-        has_more = window.last > oldest or not await self._add_oldest_states(oldest)
+        window = await self._collect_entries_backwards(window, oldest)
+        has_more = window.last > oldest or not await self._add_oldest_retained_versions(oldest)
         is_compacted = oldest > 1
         return Timeline(
             items=self._entries,
             continue_token=f"{window.last}-{window.span}" if has_more else "",
             compacted_revision=oldest if is_compacted else 0,
-            complete_since=self._times.bounds(oldest)[1] if is_compacted else "",
+            complete_since=self._times.write_time_bounds(oldest)[1] if is_compacted else "",
         )
 
     def _is_full(self) -> bool:
         return len(self._entries) >= self._query.limit or self._size_bytes >= _PAGE_BYTES_MAX
 
-    async def _add_windows(self, window: Window, oldest: int) -> Window:
+    async def _collect_entries_backwards(self, window: RevisionRange, oldest: int) -> RevisionRange:
         """Add entries from `window` backwards. Return the range of revisions for the next page."""
         reader = HistoryReader(
             self._store,
             [source.keys for source in self._sources],
-            self._may_be_shown,
+            self._passes_status_filter,
             reports_progress=(await self._store.status()).reports_progress,
         )
         spent = 0
@@ -113,17 +115,17 @@ class _Page:
             for index, event in events:
                 if self._is_full() and event.kv.mod_revision < self._entries[-1].revision:
                     return window._replace(last=event.kv.mod_revision)
-                if entry := await self._describe(self._sources[index], event):
+                if entry := await self._to_timeline_entry(self._sources[index], event):
                     self._entries.append(entry)
             window, spent = next_window, spent + cost
         return window
 
-    def _may_be_shown(self, event: Event) -> bool:
+    def _passes_status_filter(self, event: Event) -> bool:
         if self._query.shown.with_status or event.deleted or event.previous is None:
             return True
         return not differ_only_in_status(event.previous.value, event.kv.value)
 
-    async def _add_oldest_states(self, oldest: int) -> bool:
+    async def _add_oldest_retained_versions(self, oldest: int) -> bool:
         """Add each named object's state at the oldest retained revision; False if out of room."""
         for source in self._sources:
             if not source.name:
@@ -132,11 +134,11 @@ class _Page:
             for row in (await self._store.range(request)).kvs:
                 if self._is_full():
                     return False
-                if entry := await self._describe(source, Event(row)):
+                if entry := await self._to_timeline_entry(source, Event(row)):
                     self._entries.append(replace(entry, type="Oldest"))
         return True
 
-    async def _describe(self, source: Source, event: Event) -> Entry | None:
+    async def _to_timeline_entry(self, source: TimelineSource, event: Event) -> Entry | None:
         await asyncio.sleep(0)  # A window can have thousands of events.
         value = max(event.kv.value, event.previous.value if event.previous else b"", key=len)
         entry = await offload(
@@ -147,19 +149,19 @@ class _Page:
         self._size_bytes += len(value)
         if entry.time:
             return entry
-        not_before, not_after = self._times.bounds(entry.revision)
+        not_before, not_after = self._times.write_time_bounds(entry.revision)
         if not_before == not_after:
             return replace(entry, time=not_after)
         return replace(entry, not_before=not_before, not_after=not_after)
 
 
-def _parse_token(token: str, current: int) -> Window:
+def _parse_continue_token(token: str, current: int) -> RevisionRange:
     """Return the range of revisions at which a continue token resumes. Raises `StatusError`."""
     if not token:
-        return Window(current)
+        return RevisionRange(current)
     match = _TOKEN.fullmatch(token)
     if match is None:
         raise bad_request("the parameter continue is not the token of a timeline")
     if int(match[1]) > current:
         raise StatusError("Expired", "the continue token is from another store: start again")
-    return Window(int(match[1]), int(match[2]))
+    return RevisionRange(int(match[1]), int(match[2]))

@@ -125,7 +125,7 @@ class ServiceAccountAuthenticator:
         """Return a service account token's user, if its account and bound object still exist."""
         private_claims = claims["kubernetes.io"]
         namespace, account = private_claims["namespace"], private_claims["serviceaccount"]
-        await self._reject_if_object_gone_or_token_revoked(
+        await self._validate_token_object_reference(
             SERVICE_ACCOUNTS, namespace, account, claims["iat"]
         )
         extra = {"credential-id": f"JTI={claims['jti']}"}
@@ -134,7 +134,7 @@ class ServiceAccountAuthenticator:
                 continue
             # In a pod-bound token, the node claim is only informational.
             if name != "node" or "pod" not in private_claims:
-                await self._reject_if_object_gone_or_token_revoked(
+                await self._validate_token_object_reference(
                     kind, namespace if kind.is_namespaced else "", bound, claims["iat"]
                 )
             if name != "secret":
@@ -166,19 +166,17 @@ class ServiceAccountAuthenticator:
         # A legacy token has no `iat` claim.
         metadata = secret["metadata"]
         issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
-        await self._reject_if_object_gone_or_token_revoked(SECRETS, namespace, metadata, issued_s)
+        await self._validate_token_object_reference(SECRETS, namespace, metadata, issued_s)
         uid = claims[f"{_LEGACY_PREFIX}service-account.uid"]
         account = {"name": claims[f"{_LEGACY_PREFIX}service-account.name"], "uid": uid}
-        await self._reject_if_object_gone_or_token_revoked(
-            SERVICE_ACCOUNTS, namespace, account, issued_s
-        )
+        await self._validate_token_object_reference(SERVICE_ACCOUNTS, namespace, account, issued_s)
         groups = service_account_groups(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 
-    async def _reject_if_object_gone_or_token_revoked(
+    async def _validate_token_object_reference(
         self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any], issued_s: float
     ) -> None:
-        row = await self._listers.get_storage_entry(kind, namespace, reference["name"])
+        row = await self._listers.get_stored_object(kind, namespace, reference["name"])
         if row is None or _DECODER.decode(row.value).metadata.uid != reference["uid"]:
             raise token_error(f"its {kind.singular} {reference['name']} does not exist any more")
         if issued_s < await self._revocations.revocation_cutoff_time_s(row):

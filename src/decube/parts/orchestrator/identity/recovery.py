@@ -70,7 +70,7 @@ class _PartialTokenBoundObject(msgspec.Struct):
     encrypted: str = ""
 
 
-class _FieldsComparedAfterRestore(msgspec.Struct, array_like=True):
+class _CredentialFingerprint(msgspec.Struct, array_like=True):
     """The fields of a stored object that decide whether its tokens survive a backup restore."""
 
     identity: str
@@ -80,12 +80,10 @@ class _FieldsComparedAfterRestore(msgspec.Struct, array_like=True):
 
 
 _OBJECTS: Final = msgspec.json.Decoder(_PartialTokenBoundObject)
-_SUMMARIES: Final = msgspec.json.Decoder(_FieldsComparedAfterRestore)
+_SUMMARIES: Final = msgspec.json.Decoder(_CredentialFingerprint)
 
 
-def encode_fields_compared_after_restore(
-    key: bytes, value: bytes, encryption: Encryption | None
-) -> bytes:
+def encode_credential_fingerprint(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
     """Encode an object's UID, node and token hash, to compare it before and after a restore."""
     try:
         stored = _OBJECTS.decode(value)
@@ -99,11 +97,11 @@ def encode_fields_compared_after_restore(
     node = stored.spec.node_name if stored.spec is not None else ""
     identity = identity or hashlib.sha256(value).hexdigest()
     return msgspec.json.encode(
-        _FieldsComparedAfterRestore(identity, node, is_token, bool(stored.metadata.uid))
+        _CredentialFingerprint(identity, node, is_token, bool(stored.metadata.uid))
     )
 
 
-def plan_credential_cleanup_after_restore(rollback: Rollback, plan: RecoveryPlan) -> None:
+def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Plan the revocation of stale credentials and removal of orphaned RBAC after a restore."""
     restored, later = rollback.restored, rollback.later or {}
     # In another cluster, or an emptied store, an absent object was never revoked.
@@ -221,7 +219,7 @@ def _plan_orphaned_rbac_removal(
         kept = [
             subject
             for subject in subjects
-            if _namespace_of_service_account_subject(subject) not in removed
+            if _service_account_subject_namespace(subject) not in removed
         ]
         if kept != subjects:
             plan.writes[key] = msgspec.json.encode({**binding, "subjects": kept})
@@ -229,7 +227,7 @@ def _plan_orphaned_rbac_removal(
             plan.report(kind, name, "revoked", message)
 
 
-def _namespace_of_service_account_subject(subject: object) -> str:
+def _service_account_subject_namespace(subject: object) -> str:
     """Return the namespace of the service accounts that an RBAC subject names, or ""."""
     match subject:
         case {"kind": "ServiceAccount", "namespace": str(namespace)}:

@@ -126,7 +126,7 @@ class ManifestDirectoryApplier:
         for file, manifest in sorted(work, key=lambda entry: entry[1].apply_order):
             await self._apply_manifest_object(file, due[file], manifest)
         for file, pending in due.items():
-            self._report_apply_result_and_schedule_retry(file, pending)
+            self._handle_apply_result(file, pending)
 
     async def _load_pending_manifests(self, file: Path, pending: _PendingManifestFile) -> None:
         name = self._directory.name_of(file)
@@ -153,9 +153,7 @@ class ManifestDirectoryApplier:
             _log.warning(message, hint="copy the newer file here, or touch this one to apply it")
             self._record_event(file, "ManifestOutdated", message, "Warning")
 
-    def _report_apply_result_and_schedule_retry(
-        self, file: Path, pending: _PendingManifestFile
-    ) -> None:
+    def _handle_apply_result(self, file: Path, pending: _PendingManifestFile) -> None:
         if not pending.errors:
             del self._pending[file]
             if not pending.is_outdated:

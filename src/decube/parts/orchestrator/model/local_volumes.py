@@ -87,7 +87,7 @@ def volume_directory_state(volume: PersistentVolume) -> str:
     return annotations_of(volume).get(STATE, "")
 
 
-def volume_generation_from_annotation(volume: PersistentVolume) -> int:
+def local_volume_generation(volume: PersistentVolume) -> int:
     """Return the generation in a local PersistentVolume's annotations, or 0 if there is none."""
     generation = annotations_of(volume).get(GENERATION, "")
     return int(generation) if generation.isdecimal() else 0
@@ -98,7 +98,7 @@ def ownership_record_of_volume(volume: PersistentVolume) -> VolumeOwnershipRecor
     spec = volume["spec"]
     reference = spec.get("claimRef") or {}
     return VolumeOwnershipRecord(
-        generation=volume_generation_from_annotation(volume),
+        generation=local_volume_generation(volume),
         policy=spec["persistentVolumeReclaimPolicy"],
         claim=f"{reference.get('namespace')}/{reference.get('name')}" if reference else "",
         claim_uid=reference.get("uid", ""),

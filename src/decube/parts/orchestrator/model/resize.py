@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     MEMORY,
     ResourceList,
-    max_per_resource,
+    max_resource_list,
     parse_resources,
     pod_limits,
     pod_requests,
@@ -73,8 +73,8 @@ def max_of_spec_and_status_resources(pod: Pod) -> tuple[ResourceList, ResourceLi
     status = pod.get("status", {})
     actuated = status.get("resources", {})
     for reported in (status.get("allocatedResources"), actuated.get("requests")):
-        requests = max_per_resource(requests, parse_resources(reported))
-    return requests, max_per_resource(limits, parse_resources(actuated.get("limits")))
+        requests = max_resource_list(requests, parse_resources(reported))
+    return requests, max_resource_list(limits, parse_resources(actuated.get("limits")))
 
 
 def resized_resource_names(container_name: str, old: PodResources, new: PodResources) -> list[str]:

@@ -70,7 +70,7 @@ def subtract_resources_keep_positive(left: ResourceList, right: ResourceList) ->
     return differences
 
 
-def max_per_resource(left: ResourceList, right: ResourceList) -> ResourceList:
+def max_resource_list(left: ResourceList, right: ResourceList) -> ResourceList:
     """Return the larger quantity of each resource in two lists."""
     maxima = dict(left)
     for name, quantity in right.items():
@@ -89,7 +89,7 @@ def pod_requests(
     """
     defaults = non_missing or {}
     requests = _aggregate_container_resources(
-        spec, lambda container: defaults | _container_requests_defaulted_from_limits(container)
+        spec, lambda container: defaults | _defaulted_container_requests(container)
     )
     requests |= pod_level_requests(spec)
     if exclude_overhead:
@@ -113,7 +113,7 @@ def pod_level_requests(spec: PodSpec) -> ResourceList:
 
 def aggregate_container_requests(spec: PodSpec) -> ResourceList:
     """Return the containers' effective total requests, like `AggregateContainerRequests`."""
-    return _aggregate_container_resources(spec, _container_requests_defaulted_from_limits)
+    return _aggregate_container_resources(spec, _defaulted_container_requests)
 
 
 def aggregate_container_limits(spec: PodSpec) -> ResourceList:
@@ -160,13 +160,13 @@ def _aggregate_container_resources(
         with_container = add_resources(running, resources_of(container))
         if is_sidecar(container):
             running = with_container
-        init_peak = max_per_resource(init_peak, with_container)
+        init_peak = max_resource_list(init_peak, with_container)
     for container in spec.get("containers") or ():
         running = add_resources(running, resources_of(container))
-    return max_per_resource(running, init_peak)
+    return max_resource_list(running, init_peak)
 
 
-def _container_requests_defaulted_from_limits(container: Container) -> ResourceList:
+def _defaulted_container_requests(container: Container) -> ResourceList:
     return _parse_limits(container) | _parse_requests(container)
 
 

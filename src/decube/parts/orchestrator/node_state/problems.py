@@ -93,7 +93,7 @@ class NodeProblemTracker:
         if self.messages.pop(problem, None) is not None:
             self.changed.set()
 
-    def report_problem_if_errors_else_clear(
+    def report_or_clear_problem(
         self, problem: NodeProblem, details: Mapping[str, str], remedy: str = ""
     ) -> None:
         """Report a node problem with a message per affected object, or clear it without any."""

@@ -55,7 +55,7 @@ async def server_side_apply(  # noqa: PLR0913 - the parts of a request
     `precondition` is called with the live object (empty if none exists), and raises to reject the
     write. Raises `StatusError`.
     """
-    _require_matching_kind_and_no_managed_fields(kind, config)
+    _validate_apply_configuration(kind, config)
     options = msgspec.structs.replace(options, is_applied=True)
 
     def merge_into_live_object(live: Object) -> Object:
@@ -90,7 +90,7 @@ async def server_side_apply(  # noqa: PLR0913 - the parts of a request
     raise conflict(kind, key[1])
 
 
-def _require_matching_kind_and_no_managed_fields(kind: ResourceKind, config: Object) -> None:
+def _validate_apply_configuration(kind: ResourceKind, config: Object) -> None:
     given = str(config.get("apiVersion", "")), str(config.get("kind", ""))
     if given != (kind.api_version, kind.kind):
         group = given[0] if "/" in given[0] else f"/{given[0]}"

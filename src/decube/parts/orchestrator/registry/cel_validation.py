@@ -40,7 +40,7 @@ _RULES_SKIPPED: Final = (
 _compilers: WeakKeyDictionary[CustomResourceVersion, RuleCompiler] = WeakKeyDictionary()
 
 
-async def run_cel_and_raise_if_invalid(
+async def finish_validation_with_cel(
     attributes: AdmissionAttributes, errors: FieldErrorList
 ) -> None:
     """Run CEL validation, and raise `StatusError` if it or the earlier validation found errors."""

@@ -24,6 +24,6 @@ async def estimate_validation_cpu_cost(kind: ResourceKind, item: AnyObject | byt
         # Even a small definition can have patterns that are slow to compile.
         return weight + LARGE if kind is CUSTOM_RESOURCE_DEFINITIONS else weight
     schema = get_compiled_schema(custom)
-    if not schema.has_cached_properties:
-        await offload(LARGE + len(custom.schema_json) // 100, schema.compute_cached_properties)
+    if not schema.is_precomputed:
+        await offload(LARGE + len(custom.schema_json) // 100, schema.precompute_derived_schemas)
     return weight * schema.validation_cpu_cost

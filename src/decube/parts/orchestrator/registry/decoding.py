@@ -8,7 +8,7 @@ from decube.parts.orchestrator.model.errors import StatusError, invalid
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.validation.decoding import (
-    decode_object_and_list_unknown_fields,
+    decode_with_unknown_fields,
     strict_decoding_error,
 )
 
@@ -25,7 +25,7 @@ def decode_request_object(
     custom = kind.custom
     decode_custom = None if custom is None else get_compiled_schema(custom).prune_and_default
     try:
-        decoded, problems = decode_object_and_list_unknown_fields(kind, sent, stored, decode_custom)
+        decoded, problems = decode_with_unknown_fields(kind, sent, stored, decode_custom)
         apply_field_validation(kind, [*problems, *options.strict_errors], options)
     except StatusError as error:
         if not options.is_patch or error.reason != "BadRequest":

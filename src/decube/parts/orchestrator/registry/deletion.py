@@ -98,7 +98,7 @@ class ObjectDeleter:
                 item = decode_stored_object(kind, row.value, row.mod_revision)
                 check_preconditions(kind, item, options)
                 await admit(item)
-                write = self._build_delete_or_terminate_operation(kind, row, item, options)
+                write = self._build_deletion_operation(kind, row, item, options)
                 is_removal = isinstance(write, Delete)
                 extra = (
                     operations_to_release_ips_and_ports(kind, item)
@@ -156,7 +156,7 @@ class ObjectDeleter:
             return None
         return msgspec.structs.replace(row, value=write.value, mod_revision=Revision(outcome))
 
-    def _build_delete_or_terminate_operation(
+    def _build_deletion_operation(
         self, kind: ResourceKind, row: KeyValue, item: Object, options: DeleteOptions
     ) -> Operation | None:
         """Return the write that removes the object or marks it as terminating; None for a no-op."""

@@ -82,7 +82,7 @@ async def load_or_initialize_cluster_networks(
                 recorded = await store_cluster_networks_if_absent(store, chosen)
         if recorded == chosen != DEFAULT_NETWORKS._replace(**configured):
             _log.info("the cluster avoids this machine's networks", **chosen._asdict())
-    require_settings_match_stored_networks(configured, recorded)
+    require_matching_network_settings(configured, recorded)
     return recorded
 
 
@@ -182,7 +182,7 @@ def _operation_to_store_cluster_networks(networks: ClusterNetworks) -> Put:
     return Put(NETWORKS_KEY, json.dumps(networks.to_fields()).encode())
 
 
-def require_settings_match_stored_networks(
+def require_matching_network_settings(
     configured: Mapping[str, str], recorded: ClusterNetworks
 ) -> None:
     """Raise `Invalid` if the server's network settings differ from the cluster's stored ones."""

@@ -36,7 +36,7 @@ from decube.parts.orchestrator.registry.admission.plugins.node_restriction impor
 )
 from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.binding import bind_pod_to_node
-from decube.parts.orchestrator.registry.cel_validation import run_cel_and_raise_if_invalid
+from decube.parts.orchestrator.registry.cel_validation import finish_validation_with_cel
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.creation import ObjectCreator
 from decube.parts.orchestrator.registry.decoding import decode_request_object
@@ -209,13 +209,15 @@ class Registry:
         After a concurrent write, `change` is called again with the latest object. The object that
         `change` returns must have the current `resourceVersion`, or none. Raises `StatusError`.
         """
-        if (cached := self._cached_row_to_replace(kind, key, options)) is not None:
-            return cast("ObjectT", await self._replace_cached_row(kind, cached, change, options))
+        if (cached := self._cached_object_for_put(kind, key, options)) is not None:
+            return cast(
+                "ObjectT", await self._update_from_cached_object(kind, cached, change, options)
+            )
         store = store_with_version_conversion(self._store, kind, self._converter)
         row = await read_stored_object(store, kind, *key)
         return cast("ObjectT", await self._update_with_retries(store, kind, row, change, options))
 
-    def _cached_row_to_replace(
+    def _cached_object_for_put(
         self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
     ) -> KeyValue | None:
         """Return the cached object at a PUT's `resourceVersion`, if any, to save a store read."""
@@ -224,9 +226,9 @@ class Registry:
             return None
         if self._listers is None:
             return None
-        return self._listers.cached_row_of_version(kind, key, options.replaced_version)
+        return self._listers.get_cached_at_resource_version(kind, key, options.replaced_version)
 
-    async def _replace_cached_row(
+    async def _update_from_cached_object(
         self,
         kind: ResourceKind,
         row: KeyValue,
@@ -241,13 +243,13 @@ class Registry:
         try:
             updated = await self._update_with_retries(self._store, kind, row, change, options)
         except StatusError:
-            await self._require_current(kind, row, change)
+            await self._raise_if_cached_object_stale(kind, row, change)
             raise
         if updated["metadata"]["resourceVersion"] == options.replaced_version:
-            await self._require_current(kind, row, change)
+            await self._raise_if_cached_object_stale(kind, row, change)
         return updated
 
-    async def _require_current(
+    async def _raise_if_cached_object_stale(
         self, kind: ResourceKind, row: KeyValue, check: Callable[[Any], Any]
     ) -> None:
         """Raise Conflict or NotFound if the stored object was changed or deleted since `row`."""
@@ -461,7 +463,7 @@ class Registry:
             self.networks,
             is_mutated=new is not unmutated,
         )
-        await run_cel_and_raise_if_invalid(attributes, errors)
+        await finish_validation_with_cel(attributes, errors)
         return new
 
 

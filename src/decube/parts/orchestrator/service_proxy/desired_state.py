@@ -143,7 +143,7 @@ class DesiredProxyState:
         return changed.keys()
 
     def _recompute_service(self, key: ObjectKey, changed: dict[str, None]) -> None:
-        frontends, local_ips = self._build_frontends_or_record_error(key)
+        frontends, local_ips = self._try_build_frontends(key)
         if local_ips or key in self._local_ips_by_service:
             self._set_local_endpoint_ips(key, local_ips)
         for address in self._claimed_addresses.pop(key, ()):
@@ -171,9 +171,7 @@ class DesiredProxyState:
                 self.frontends[address] = frontend
                 changed[address] = None
 
-    def _build_frontends_or_record_error(
-        self, key: ObjectKey
-    ) -> tuple[dict[str, ServiceFrontend], set[str]]:
+    def _try_build_frontends(self, key: ObjectKey) -> tuple[dict[str, ServiceFrontend], set[str]]:
         """Return a Service's endpoints by address, and local endpoint IPs; record any error."""
         self.invalid.pop(key, None)
         service, slices = self._services.get(key), self._slices.slices_of_service(key)

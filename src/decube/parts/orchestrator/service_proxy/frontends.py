@@ -93,7 +93,7 @@ def build_frontends_and_local_ips(
         if is_exposed:
             external = local if spec.get("externalTrafficPolicy") == "Local" else None
             frontend = ServiceFrontend(cluster, external, timeout_s, bool(cluster), serving)
-            frontends.update(_node_port_and_external_ip_frontends(service, port, frontend, node))
+            frontends.update(_external_frontends(service, port, frontend, node))
     return frontends, local_ips
 
 
@@ -129,7 +129,7 @@ def _affinity_timeout_s(spec: ServiceSpec) -> int:
     return int(client_ip.get("timeoutSeconds") or _AFFINITY_TIMEOUT_S_DEFAULT)
 
 
-def _node_port_and_external_ip_frontends(
+def _external_frontends(
     service: Service, port: ServicePort, frontend: ServiceFrontend, node: LocalNodeInfo
 ) -> Iterator[tuple[str, ServiceFrontend]]:
     """Yield the endpoints behind a Service port's external IPs, node port and load balancer IPs."""

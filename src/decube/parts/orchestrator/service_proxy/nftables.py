@@ -83,7 +83,7 @@ class NftablesProxier:
         except Unavailable:
             while desired.is_dirty:
                 desired.recompute_dirty_service_batch()
-            await self._record_rules_rejected_by_nft(desired, desired.frontends)
+            await self._diagnose_rejected_rules(desired, desired.frontends)
             await self._sync_rules_once(desired)
         if self._stale_udp:
             await self._clean_conntrack(desired.family)
@@ -91,7 +91,7 @@ class NftablesProxier:
     async def retry_rejected_rules(self, desired: DesiredProxyState) -> None:
         """Dry-run the rejected rules; request a full sync on a new result. Raises `Unavailable`."""
         if (self._missing_features or self._rejected) and self.errors_by_service_address(desired):
-            await self._record_rules_rejected_by_nft(desired, self._rejected)
+            await self._diagnose_rejected_rules(desired, self._rejected)
 
     def errors_by_service_address(self, desired: DesiredProxyState) -> dict[str, str]:
         """Return an error message for each Service address whose nftables rules are incomplete."""
@@ -207,7 +207,7 @@ class NftablesProxier:
                 self._frontends[address] = new
         return delta
 
-    async def _record_rules_rejected_by_nft(
+    async def _diagnose_rejected_rules(
         self, desired: DesiredProxyState, addresses: Iterable[str]
     ) -> None:
         """Find out by dry runs which features, and which Service addresses, `nft` rejects."""

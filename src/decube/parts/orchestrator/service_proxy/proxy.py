@@ -126,7 +126,7 @@ class ServiceProxy:
 
     async def _listen_on_proxy_health_ports(self) -> None:
         await self._health.listen()
-        self._problems.report_problem_if_errors_else_clear(
+        self._problems.report_or_clear_problem(
             _HEALTH_PORT_BUSY,
             self._health.errors_by_port,
             "Services work, but load balancers cannot check this proxy until the port is free",
@@ -193,7 +193,7 @@ class ServiceProxy:
             for proxy in self._proxies
             for (namespace, name), message in proxy.errors_by_service.items()
         }
-        self._problems.report_problem_if_errors_else_clear(_NOT_SERVED, errors)
+        self._problems.report_or_clear_problem(_NOT_SERVED, errors)
 
 
 class _SingleStackProxy:

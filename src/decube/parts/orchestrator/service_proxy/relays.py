@@ -120,7 +120,7 @@ class UdpRelay(asyncio.DatagramProtocol):
         with suppress(OSError):  # UDP may lose datagrams.
             upstream.send(data)
 
-    def close_sessions_to_removed_endpoints(self, endpoints: Collection[str]) -> None:
+    def close_stale_sessions(self, endpoints: Collection[str]) -> None:
         """Close the UDP sessions to removed endpoints, so that their clients are rebalanced."""
         for client, session in list(self._sessions.items()):
             if session.endpoint not in endpoints:
@@ -128,7 +128,7 @@ class UdpRelay(asyncio.DatagramProtocol):
 
     def close(self) -> None:
         """Close the listener and all sessions."""
-        self.close_sessions_to_removed_endpoints(())
+        self.close_stale_sessions(())
         self._transport.close()
 
     def _forward_reply(self, client: tuple[str, int], upstream: socket.socket) -> None:

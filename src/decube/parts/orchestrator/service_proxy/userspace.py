@@ -55,7 +55,7 @@ class UserspaceProxier:
         for address, listener in self._listeners.items():
             if isinstance(listener, UdpRelay):
                 serving = desired.frontends[address].serving_endpoints
-                listener.close_sessions_to_removed_endpoints(serving)
+                listener.close_stale_sessions(serving)
         self._errors.clear()
         for address in served - self._listeners.keys():
             ip, protocol, port = address.split(" . ")

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.validation.probes import (
     validate_probes_and_hooks,
 )
 from decube.parts.orchestrator.validation.resources import (
-    round_up_requests_and_limits_in_place,
+    set_resource_requirements_defaults,
     validate_resource_requirements,
 )
 from decube.parts.orchestrator.validation.security_contexts import (
@@ -26,7 +26,7 @@ from decube.parts.orchestrator.validation.values import (
     validate_enum,
     validate_port,
     validate_port_name,
-    validate_required_and_format,
+    validate_required_string_format,
 )
 from decube.parts.orchestrator.validation.volume_mounts import validate_volume_mounts
 
@@ -67,7 +67,7 @@ def set_container_defaults(container: Container | EphemeralContainer) -> None:
         port.setdefault("protocol", "TCP")
     set_env_defaults(container)
     set_probe_and_hook_defaults(container)
-    round_up_requests_and_limits_in_place(container.get("resources", {}))
+    set_resource_requirements_defaults(container.get("resources", {}))
 
 
 def validate_containers(pod: ContainerValidationContext, path: str, errors: FieldErrorList) -> None:
@@ -79,7 +79,7 @@ def validate_containers(pod: ContainerValidationContext, path: str, errors: Fiel
     for index, container in enumerate(spec.get("containers") or ()):
         container_path = f"{path}.containers[{index}]"
         _validate_container(container, pod, container_path, errors)
-        _validate_unique_name_and_record_it(container["name"], names, container_path, errors)
+        _validate_unique_container_name(container["name"], names, container_path, errors)
         validate_probes_and_hooks(
             container, spec["terminationGracePeriodSeconds"], container_path, errors
         )
@@ -89,7 +89,7 @@ def validate_containers(pod: ContainerValidationContext, path: str, errors: Fiel
         container_path = f"{path}.initContainers[{index}]"
         _validate_container(container, pod, container_path, errors)
         _validate_restart_policy(container, container_path, errors)
-        _validate_unique_name_and_record_it(container["name"], names, container_path, errors)
+        _validate_unique_container_name(container["name"], names, container_path, errors)
         _validate_no_host_port_conflicts([container], f"{path}.initContainers", errors)
         if is_sidecar(container):
             validate_probes_and_hooks(
@@ -103,7 +103,7 @@ def validate_containers(pod: ContainerValidationContext, path: str, errors: Fiel
     _validate_ephemeral_containers(pod, names, f"{path}.ephemeralContainers", errors)
 
 
-def _validate_unique_name_and_record_it(
+def _validate_unique_container_name(
     name: str, names: set[str], path: str, errors: FieldErrorList
 ) -> None:
     if name in names:
@@ -119,7 +119,9 @@ def _validate_container(
     errors: FieldErrorList,
 ) -> None:
     """Validate the fields that all types of containers share, like `validateContainerCommon`."""
-    validate_required_and_format(container["name"], formats.dns_label_error, f"{path}.name", errors)
+    validate_required_string_format(
+        container["name"], formats.dns_label_error, f"{path}.name", errors
+    )
     if not container.get("image"):
         errors.required(f"{path}.image")
     policy = container["terminationMessagePolicy"]
@@ -149,7 +151,7 @@ def _validate_ports(ports: list[ContainerPort], path: str, errors: FieldErrorLis
         port_path = f"{path}[{index}]"
         if name := port.get("name"):
             validate_port_name(name, f"{port_path}.name", errors)
-            _validate_unique_name_and_record_it(name, names, port_path, errors)
+            _validate_unique_container_name(name, names, port_path, errors)
         if port["containerPort"]:
             validate_port(port["containerPort"], f"{port_path}.containerPort", errors)
         else:
@@ -228,7 +230,7 @@ def _validate_ephemeral_containers(
     for index, container in enumerate(pod.spec.get("ephemeralContainers", ())):
         container_path = f"{path}[{index}]"
         _validate_container(container, pod, container_path, errors)
-        _validate_unique_name_and_record_it(container["name"], names, container_path, errors)
+        _validate_unique_container_name(container["name"], names, container_path, errors)
         target = container.get("targetContainerName")
         if target and target not in targets:
             errors.not_found(f"{container_path}.targetContainerName", target)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 _encode = msgspec.json.Encoder(order="deterministic").encode
 
 
-def decode_object_and_list_unknown_fields(
+def decode_with_unknown_fields(
     kind: ResourceKind,
     sent: Object,
     stored: Object | None = None,

@@ -9,7 +9,7 @@ from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
     validate_format,
     validate_path_has_no_backsteps,
-    validate_required_and_format,
+    validate_required_string_format,
 )
 
 if TYPE_CHECKING:
@@ -89,7 +89,7 @@ def validate_env(
     """Validate a container's `env` and `envFrom`, like `ValidateEnv` and `ValidateEnvFrom`."""
     for index, variable in enumerate(container.get("env", ())):
         variable_path = f"{path}.env[{index}]"
-        validate_required_and_format(
+        validate_required_string_format(
             variable["name"], _env_var_name_error, f"{variable_path}.name", errors
         )
         if "valueFrom" in variable:
@@ -103,7 +103,7 @@ def validate_env(
             if field in source:
                 references += 1
                 name_path = f"{source_path}.{field}.name"
-                validate_required_and_format(
+                validate_required_string_format(
                     source[field].get("name"), formats.subdomain, name_path, errors
                 )
         if not references:
@@ -184,19 +184,19 @@ def validate_resource_field_ref(
         errors.invalid(f"{path}.divisor", name, detail)
 
 
-def _validate_config_map_or_secret_key_ref(
+def _validate_key_selector(
     reference: ConfigMapKeySelector | SecretKeySelector, path: str, errors: FieldErrorList
 ) -> None:
     """Validate a `configMapKeyRef` or `secretKeyRef`."""
     validate_format(reference.get("name", ""), formats.subdomain, f"{path}.name", errors)
-    validate_required_and_format(
+    validate_required_string_format(
         reference["key"], formats.config_map_key_error, f"{path}.key", errors
     )
 
 
 def _validate_file_key_ref(reference: FileKeySelector, path: str, errors: FieldErrorList) -> None:
-    validate_required_and_format(reference["key"], _env_var_name_error, f"{path}.key", errors)
-    validate_required_and_format(
+    validate_required_string_format(reference["key"], _env_var_name_error, f"{path}.key", errors)
+    validate_required_string_format(
         reference["volumeName"], formats.dns_label_error, f"{path}.volumeName", errors
     )
     if reference["path"]:
@@ -208,7 +208,7 @@ def _validate_file_key_ref(reference: FileKeySelector, path: str, errors: FieldE
 _SOURCE_VALIDATORS: Final[dict[str, Callable[[Any, str, FieldErrorList], None]]] = {
     "fieldRef": validate_field_ref,
     "resourceFieldRef": validate_resource_field_ref,
-    "configMapKeyRef": _validate_config_map_or_secret_key_ref,
-    "secretKeyRef": _validate_config_map_or_secret_key_ref,
+    "configMapKeyRef": _validate_key_selector,
+    "secretKeyRef": _validate_key_selector,
     "fileKeyRef": _validate_file_key_ref,
 }

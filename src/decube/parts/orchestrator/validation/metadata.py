@@ -14,7 +14,7 @@ from decube.parts.orchestrator.validation.values import (
     enumerate_with_duplicate_flag,
     validate_enum,
     validate_format,
-    validate_required_and_format,
+    validate_required_string_format,
 )
 
 if TYPE_CHECKING:
@@ -202,7 +202,7 @@ def validate_conditions(conditions: Sequence[Condition], path: str, errors: Fiel
         validate_enum(condition["status"], CONDITION_STATUSES, f"{field_path}.status", errors)
         if not condition["lastTransitionTime"]:
             errors.required(f"{field_path}.lastTransitionTime")
-        validate_required_and_format(
+        validate_required_string_format(
             condition["reason"], formats.condition_reason, f"{field_path}.reason", errors
         )
 

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     aggregate_container_limits,
     aggregate_container_requests,
     format_resources,
-    max_per_resource,
+    max_resource_list,
     parse_resources,
     pod_level_requests,
 )
@@ -47,7 +47,7 @@ def set_default_pod_level_resources(spec: PodSpec) -> None:
         if is_supported and all(
             name in item.get("resources", {}).get("limits", {}) for item in containers
         ):
-            limits[name] = max_per_resource(totals, requests)[name]
+            limits[name] = max_resource_list(totals, requests)[name]
     spec["resources"] = given | {"requests": format_resources(requests)}
     if limits:
         spec["resources"]["limits"] = format_resources(limits)

@@ -15,8 +15,8 @@ from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.pod_annotations import validate_pod_annotations
 from decube.parts.orchestrator.validation.pod_level_resources import validate_pod_level_resources
 from decube.parts.orchestrator.validation.resources import (
-    round_up_quantities_in_place,
-    round_up_requests_and_limits_in_place,
+    set_resource_list_defaults,
+    set_resource_requirements_defaults,
     validate_pod_resource_name,
     validate_resource_requirements,
 )
@@ -73,8 +73,8 @@ def set_pod_spec_defaults(spec: PodSpec) -> None:
         set_volume_defaults(volume)
     for container in all_containers(spec):
         set_container_defaults(container)
-    round_up_quantities_in_place(spec.get("overhead"))
-    round_up_requests_and_limits_in_place(spec.get("resources", {}))
+    set_resource_list_defaults(spec.get("overhead"))
+    set_resource_requirements_defaults(spec.get("resources", {}))
 
 
 def validate_pod_template(template: PodTemplateSpec, path: str, errors: FieldErrorList) -> None:

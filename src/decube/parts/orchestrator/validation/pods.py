@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.decoding import (
-    decode_object_and_list_unknown_fields,
+    decode_with_unknown_fields,
     strict_decoding_error,
 )
 from decube.parts.orchestrator.validation.metadata import validate_object_meta
@@ -59,7 +59,7 @@ _MUTABLE_FIELDS: Final = ("activeDeadlineSeconds", "tolerations", "schedulingGat
 
 def decode_static_pod(manifest: Object) -> Pod:
     """Decode the manifest of a static pod, rejecting unknown fields. Raises `StatusError`."""
-    pod, field_problems = decode_object_and_list_unknown_fields(PODS, manifest)
+    pod, field_problems = decode_with_unknown_fields(PODS, manifest)
     if field_problems:
         raise strict_decoding_error(PODS, field_problems)
     return cast("Pod", pod)

@@ -31,7 +31,7 @@ def validate_pod_resize(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
     qos = old_pod.get("status", {}).get("qosClass") or qos_class(old)
     if qos != qos_class(new):
         errors.invalid("spec", qos, "Pod QOS Class may not change as a result of resizing")
-    if not _does_node_support_resize(old_pod):
+    if not _is_resize_supported_by_node(old_pod):
         errors.forbidden("spec", "Pod running on node without support for resize")
     resources, old_resources = new.get("resources", {}), old.get("resources", {})
     _validate_no_resources_removed(resources, old_resources, "spec.resources", "pod-level ", errors)
@@ -43,7 +43,7 @@ def validate_pod_resize(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
                 _validate_container_resize(*pair, field, f"spec.{field}[{index}]", errors)
 
 
-def _does_node_support_resize(pod: Pod) -> bool:
+def _is_resize_supported_by_node(pod: Pod) -> bool:
     """Infer the node's support for in-place resize: running containers report `resources`."""
     statuses = pod.get("status", {}).get("containerStatuses", ())
     running = (status for status in statuses if "running" in status.get("state", {}))

@@ -39,7 +39,7 @@ QUOTA_RESOURCES: Final = (
 _STANDARD_RESOURCES: Final = QUOTA_RESOURCES | {"storage"}
 
 
-def round_up_quantities_in_place(quantities: dict[str, str] | None) -> None:
+def set_resource_list_defaults(quantities: dict[str, str] | None) -> None:
     """Round quantities up to thousandths, like `SetDefaults_ResourceList`."""
     for name, value in (quantities or {}).items():
         quantity = parse_quantity(value)
@@ -49,12 +49,12 @@ def round_up_quantities_in_place(quantities: dict[str, str] | None) -> None:
             )
 
 
-def round_up_requests_and_limits_in_place(
+def set_resource_requirements_defaults(
     resources: ResourceRequirements | VolumeResourceRequirements,
 ) -> None:
     """Round all requests and limits up to thousandths."""
-    round_up_quantities_in_place(resources.get("limits"))
-    round_up_quantities_in_place(resources.get("requests"))
+    set_resource_list_defaults(resources.get("limits"))
+    set_resource_list_defaults(resources.get("requests"))
 
 
 def is_native_resource(name: str) -> bool:

@@ -42,7 +42,7 @@ def validate_pod_security_context(spec: PodSpec, path: str, errors: FieldErrorLi
     for name, allowed in _POD_POLICIES.items():
         if name in context and context.get(name) not in allowed:
             errors.unsupported(f"{context_path}.{name}", context.get(name), allowed)
-    _validate_seccomp_and_apparmor_profiles(context, context_path, errors)
+    _validate_security_profiles(context, context_path, errors)
     if spec.get("shareProcessNamespace") and spec.get("hostPID"):
         detail = "ShareProcessNamespace and HostPID cannot both be enabled"
         errors.invalid(f"{path}.shareProcessNamespace", value=True, detail=detail)
@@ -92,10 +92,10 @@ def validate_container_security_context(
             errors.invalid(path, context, f"{detail}`privileged` to true")
         if "CAP_SYS_ADMIN" in context.get("capabilities", {}).get("add", ()):
             errors.invalid(path, context, f"{detail}`capabilities.Add` CAP_SYS_ADMIN")
-    _validate_seccomp_and_apparmor_profiles(context, path, errors)
+    _validate_security_profiles(context, path, errors)
 
 
-def _validate_seccomp_and_apparmor_profiles(
+def _validate_security_profiles(
     context: Mapping[str, Any], path: str, errors: FieldErrorList
 ) -> None:
     """Validate `seccompProfile` and `appArmorProfile`."""

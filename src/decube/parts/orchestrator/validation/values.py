@@ -41,7 +41,7 @@ def validate_format(
         errors.invalid(path, value, problem)
 
 
-def validate_required_and_format(
+def validate_required_string_format(
     value: str | None, format_check: Callable[[str], str], path: str, errors: FieldErrorList
 ) -> None:
     """Add a field error if a string is empty or does not have the given format."""
@@ -136,7 +136,7 @@ def ip_address_error(address: str) -> str:
         socket.inet_pton(socket.AF_INET, address)
         return ""
     try:
-        parsed = ipaddress.ip_address(_empty_if_ipv6_zone_suffix(address))
+        parsed = ipaddress.ip_address(_blank_out_zoned_ipv6(address))
     except ValueError:
         if re.fullmatch(r"\d{1,9}(\.\d{1,9}){3}", address, re.ASCII) and all(
             int(octet) <= 255  # noqa: PLR2004 - a byte
@@ -155,7 +155,7 @@ def validate_cidr(cidr: str, path: str, errors: FieldErrorList) -> None:
     try:
         # `int` alone would also accept a sign, spaces and underscores.
         bits = int(length) if length.isascii() and length.isdigit() else -1
-        network = ipaddress.ip_network((_empty_if_ipv6_zone_suffix(address), bits), strict=False)
+        network = ipaddress.ip_network((_blank_out_zoned_ipv6(address), bits), strict=False)
     except ValueError:
         example = "(e.g. 10.9.8.0/24 or 2001:db8::/64)"
         errors.invalid(path, cidr, f"must be a valid CIDR value, {example}")
@@ -172,7 +172,7 @@ def validate_one_per_ip_family(
         errors.invalid(path, addresses, f"may specify no more than one {noun} for each IP family")
 
 
-def _empty_if_ipv6_zone_suffix(address: str) -> str:
+def _blank_out_zoned_ipv6(address: str) -> str:
     """Return "" for an IP with a zone (`fe80::1%eth0`), which Python parses but the API rejects."""
     return "" if "%" in address else address
 

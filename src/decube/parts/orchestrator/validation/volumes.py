@@ -21,7 +21,7 @@ from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.values import (
     validate_enum,
     validate_file_mode,
-    validate_required_and_format,
+    validate_required_string_format,
     validate_volume_file_path,
 )
 from decube.parts.orchestrator.validation.volume_sources import (
@@ -97,7 +97,7 @@ def validate_volumes(volumes: list[Volume], path: str, errors: FieldErrorList) -
     for index, volume in enumerate(volumes):
         field_path, name, error_count = f"{path}[{index}]", volume["name"], len(errors)
         validate_volume_source(volume, _SOURCES, field_path, errors, _VALIDATORS)
-        validate_required_and_format(name, formats.dns_label_error, f"{field_path}.name", errors)
+        validate_required_string_format(name, formats.dns_label_error, f"{field_path}.name", errors)
         if name in valid:
             errors.duplicate(f"{field_path}.name", name)
         if len(errors) == error_count:

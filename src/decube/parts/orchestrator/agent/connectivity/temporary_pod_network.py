@@ -119,7 +119,7 @@ async def probe_temporary_pod_network(
             ):
                 attempts = (
                     probes.probe_pod_to_pod_connection(client, server),
-                    _start_proxier_and_probe_cluster_ip(client, server, networks),
+                    _probe_through_test_proxier(client, server, networks),
                     _start_and_probe_test_dns_server(client, networks),
                     _probe_stub_api_server(client, networks),
                 )
@@ -183,7 +183,7 @@ async def _dump_host_firewall_rules(*, has_firewalld: bool) -> list[tuple[str, s
     return rulesets
 
 
-async def _start_proxier_and_probe_cluster_ip(
+async def _probe_through_test_proxier(
     client: ConnectivityTestPod, server: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
     for pod_cidr in _first_node_pod_cidrs(networks):

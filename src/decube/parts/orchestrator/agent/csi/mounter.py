@@ -32,7 +32,7 @@ from decube.parts.orchestrator.agent.csi.volume_spec import (
     supports_fs_group,
     token_audiences_and_expirations,
     volume_capability,
-    wants_service_account_tokens_in_secrets,
+    wants_tokens_in_secrets,
 )
 from decube.parts.orchestrator.agent.fs_group import apply_fs_group
 from decube.parts.orchestrator.agent.mounts import make_mount_shared
@@ -136,7 +136,7 @@ class CsiMounter:
                 return  # The pod has terminated.
             driver = self._drivers.get_client_or_raise(record.driver_name)
             self._paths.write_volume_data_file(uid, record)
-            context = await self._verify_attached_and_get_publish_context(record)
+            context = await self._get_publish_context(record)
             capabilities = await driver.node_get_capabilities()
             security = pod["spec"].get("securityContext", {})
             fs_group = security.get("fsGroup")
@@ -183,11 +183,9 @@ class CsiMounter:
         if not tokens:
             return {}, {}
         entry = {_TOKENS_KEY: msgspec.json.encode(tokens).decode()}
-        return ({}, entry) if wants_service_account_tokens_in_secrets(driver) else (entry, {})
+        return ({}, entry) if wants_tokens_in_secrets(driver) else (entry, {})
 
-    async def _verify_attached_and_get_publish_context(
-        self, record: CsiVolumeData
-    ) -> dict[str, str]:
+    async def _get_publish_context(self, record: CsiVolumeData) -> dict[str, str]:
         """Return a VolumeAttachment's `attachmentMetadata`. Raises `Unavailable` if unattached."""
         if not record.attachment_id:
             return {}
@@ -272,12 +270,12 @@ class CsiMounter:
 
     def uids_of_pods_with_volumes(self) -> set[str]:
         """Return the uids of the pods that have CSI volumes."""
-        return {uid for uid, _ in self._paths.read_decube_volume_data_files()}
+        return {uid for uid, _ in self._paths.read_own_volume_data_files()}
 
     async def _report_volumes_in_use(self) -> None:
         names = {
             csi_volume_name_in_node_status(record.volume_handle, record.driver_name)
-            for _, record in self._paths.read_decube_volume_data_files()
+            for _, record in self._paths.read_own_volume_data_files()
             if record.attachment_id
         }
         await self._node_writer.write_volumes_in_use(sorted(names))

@@ -156,7 +156,7 @@ def token_audiences_and_expirations(driver: CSIDriver | None) -> list[tuple[str,
     ]
 
 
-def wants_service_account_tokens_in_secrets(driver: CSIDriver | None) -> bool:
+def wants_tokens_in_secrets(driver: CSIDriver | None) -> bool:
     """Return whether a CSIDriver wants service account tokens in the `secrets` of CSI calls."""
     return bool(_csi_driver_spec(driver).get("serviceAccountTokenInSecrets"))
 

@@ -156,11 +156,11 @@ class NetworkManager:
             for crash, run in components.items():
                 task_name = "agent-" + crash.reason.removesuffix("Crashed").lower()
                 component = _NetworkBackgroundTask(
-                    task_name, partial(self._run_component_and_report_crashes, crash, run)
+                    task_name, partial(self._run_with_crash_reporting, crash, run)
                 )
                 tasks.create_task(run_supervised(component, clock), name=task_name)
 
-    async def _run_component_and_report_crashes(self, crash: NodeProblem, run: Runnable) -> None:
+    async def _run_with_crash_reporting(self, crash: NodeProblem, run: Runnable) -> None:
         """Run a network component. A crash sets a Node condition until it runs stably again."""
         recovery = asyncio.get_running_loop().call_later(_RECOVERY_S, self._problems.clear, crash)
         try:

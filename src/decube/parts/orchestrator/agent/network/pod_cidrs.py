@@ -73,7 +73,7 @@ class PodCidrTracker:
             await self._changed.wait()
         return self.cidrs
 
-    def detect_ips_from_former_pod_cidr(self, pod_ips: Sequence[str]) -> bool:
+    def detect_outdated_pod_ips(self, pod_ips: Sequence[str]) -> bool:
         """Return whether a sandbox has an IP from a pod CIDR that the node no longer has.
 
         That is a node problem until the IP is released. The IPs of another CNI plugin never count,

@@ -264,7 +264,7 @@ class NetworkPolicyController:
             else:
                 backoff.reset()
                 self._problems.clear(_RULES_FAILED)
-                self._problems.report_problem_if_errors_else_clear(
+                self._problems.report_or_clear_problem(
                     _RULE_SKIPPED, self._errors_by_network_policy()
                 )
 

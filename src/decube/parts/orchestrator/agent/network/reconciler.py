@@ -119,14 +119,12 @@ class HostNetworkReconciler:
             self._has_failed = False
             for contribution, outcome in zip(contributions, outcomes, strict=True):
                 if outcome.desired is not None or outcome.errors:
-                    await self._run_post_sync_hook_and_report(contribution, outcome.errors)
+                    await self._finish_provider_sync(contribution, outcome.errors)
             self._update_watched_files_and_links(
                 [outcome for outcome in outcomes if outcome.desired]
             )
 
-    async def _run_post_sync_hook_and_report(
-        self, part: DesiredNetworkProvider, errors: list[str]
-    ) -> None:
+    async def _finish_provider_sync(self, part: DesiredNetworkProvider, errors: list[str]) -> None:
         if part.configure is not None:
             try:
                 await part.configure(self.observed)

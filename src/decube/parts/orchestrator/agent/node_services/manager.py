@@ -71,7 +71,7 @@ class NodeServiceManager:
         self._control: socket.socket | None = None
         self._is_standby_outdated = asyncio.Event()
         for inherited in handover.sockets if handover else ():
-            self._reuse_or_close_inherited_socket(inherited)
+            self._adopt_inherited_socket(inherited)
 
     async def serve_dns(self, informers: SharedServiceInformerSet) -> None:
         """Serve DNS until cancelled."""
@@ -86,7 +86,7 @@ class NodeServiceManager:
             problems=self._problems,
             domain=self._networks.cluster_domain,
             zone_file=self._directory / ZONE_FILE,
-            bind=self._open_socket,
+            bind=self._dup_shared_socket,
         ).run()
 
     async def relay_to_api_servers(self) -> None:
@@ -94,7 +94,7 @@ class NodeServiceManager:
         cluster_ip = self._networks.api_address
         while True:
             try:
-                listener = self._open_socket(socket.SOCK_STREAM, cluster_ip, API_PORT)
+                listener = self._dup_shared_socket(socket.SOCK_STREAM, cluster_ip, API_PORT)
             except OSError as error:
                 address = Address(cluster_ip, API_PORT)
                 message = f"pods cannot reach the API at {address}: {system_reason(error)}"
@@ -136,7 +136,7 @@ class NodeServiceManager:
                 self._problems.clear(_NO_STANDBY)
                 self._stop_previous_standby_process()
                 loop.add_reader(exited.fileno(), self._is_standby_outdated.set)
-                loop.add_reader(control.fileno(), _accept_and_close_connection, control)
+                loop.add_reader(control.fileno(), _reject_handover_request, control)
                 try:
                     await wait_for_any(
                         self._is_standby_outdated.wait(), self._servers.wait_for_change(servers)
@@ -181,7 +181,7 @@ class NodeServiceManager:
             self._handover.dismiss()
             self._handover = None
 
-    def _open_socket(self, kind: socket.SocketKind, address: str, port: int) -> socket.socket:
+    def _dup_shared_socket(self, kind: socket.SocketKind, address: str, port: int) -> socket.socket:
         """Return a `dup` of a socket shared with the standby process. Raises `OSError`.
 
         The first call for an address binds the socket, unless it was inherited.
@@ -200,7 +200,7 @@ class NodeServiceManager:
                 self._control = control.dup()
         return self._control
 
-    def _reuse_or_close_inherited_socket(self, inherited: socket.socket) -> None:
+    def _adopt_inherited_socket(self, inherited: socket.socket) -> None:
         """Reuse a socket of the previous standby process, or close one of another cluster."""
         wanted = ((self._networks.dns_address, DNS_PORT), (self._networks.api_address, API_PORT))
         if inherited.family == socket.AF_UNIX:
@@ -211,6 +211,6 @@ class NodeServiceManager:
             inherited.close()
 
 
-def _accept_and_close_connection(control: socket.socket) -> None:
+def _reject_handover_request(control: socket.socket) -> None:
     with suppress(OSError):
         control.accept()[0].close()

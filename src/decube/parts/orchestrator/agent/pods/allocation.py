@@ -102,7 +102,7 @@ class PodResourceAllocation(msgspec.Struct):
                 resize.restarting.add(instance.id)
         self.resources, self.resize = new, resize
 
-    def drop_exited_containers_from_resize(self, state: PodRuntimeState) -> None:
+    def prune_exited_containers(self, state: PodRuntimeState) -> None:
         """Stop tracking the containers that need no resize, as they have exited or restarted."""
         if self.resize is None:
             return

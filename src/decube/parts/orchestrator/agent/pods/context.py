@@ -191,7 +191,7 @@ class PodWorkerDependencies:
         }
         return {**pod, "status": status}
 
-    def register_pod_ips_for_network_policies(self, pod: Pod, ips: tuple[str, ...]) -> None:
+    def track_pod_for_network_policies(self, pod: Pod, ips: tuple[str, ...]) -> None:
         """Tell the network policy controller the IPs of a running pod."""
         if self._policies is not None:
             self._policies.track_pod(pod, ips)

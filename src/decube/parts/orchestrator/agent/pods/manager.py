@@ -28,7 +28,7 @@ from decube.parts.orchestrator.node_state.admission import (
     PodRejection,
     admit_pod,
     find_resource_shortages,
-    pod_requests_including_pod_slot,
+    pod_requests_with_pod_count,
 )
 from decube.parts.orchestrator.node_state.resize import (
     PodResourceAllocation,
@@ -86,9 +86,7 @@ class PodManager:
             self._tasks.create_task(self._sync_mirror_pods_periodically(), name="agent-mirrors")
             self._tasks.create_task(self._poll_container_runtime(), name="agent-runtime")
             self._tasks.create_task(self._watch_container_exits(), name="agent-exits")
-            self._tasks.create_task(
-                self._resync_pods_on_node_network_change(), name="agent-host-ips"
-            )
+            self._tasks.create_task(self._resync_on_network_change(), name="agent-host-ips")
             async for changes in self._informer.changes():
                 for _, pod in changes:
                     if pod is not None and not has_no_containers(pod):
@@ -145,7 +143,7 @@ class PodManager:
     def _reason_to_defer_resize(self, pod: Pod) -> str:
         """Return why a pod's desired resources do not fit next to the other pods, or ""."""
         allocations = [
-            PodResourceAllocation(worker.pod, pod_requests_including_pod_slot(worker.allocated_pod))
+            PodResourceAllocation(worker.pod, pod_requests_with_pod_count(worker.allocated_pod))
             for worker in self._workers.values()
             if worker.is_active
         ]
@@ -199,7 +197,7 @@ class PodManager:
                 taken.add(key_of(pod))
                 self._start_pod_worker(pod)
 
-    async def _resync_pods_on_node_network_change(self) -> None:
+    async def _resync_on_network_change(self) -> None:
         """Wake all workers when the node's addresses or pod CIDRs change: pods depend on them."""
         host, pods = self._node.addresses, self._node.pod_cidrs
         while True:

@@ -142,7 +142,7 @@ class PodSyncer:
             )
         except PodConfigError as error:
             name = pod["spec"]["containers"][0]["name"]
-            raise self._record_event_and_build_start_error(
+            raise self._report_start_error(
                 pod, name, "CreateContainerConfigError", error
             ) from error
 
@@ -171,7 +171,7 @@ class PodSyncer:
             parent = await self._build_sandbox_config(pod, sandbox.attempt)
             inputs = await self._resolve_env_and_mounts(pod, action, state)
         except (PodConfigError, Internal) as error:
-            raise self._record_event_and_build_start_error(
+            raise self._report_start_error(
                 pod, name, "CreateContainerConfigError", error
             ) from error
         config = container_config(pod, container, action.previous, inputs, node.config.memory_bytes)
@@ -195,7 +195,7 @@ class PodSyncer:
                 await node.runtime.start_container(container_id)
         except DecubeError as error:
             reason = "RunContainerError" if container_id else "CreateContainerError"
-            raise self._record_event_and_build_start_error(pod, name, reason, error) from error
+            raise self._report_start_error(pod, name, reason, error) from error
         node.events.record_pod_event(pod, "Started", f"Container started: {name}", container=name)
         self._waiting_reasons.pop(name, None)
         if not await node.hooks.run_post_start_hook(pod, container, container_id):
@@ -203,7 +203,7 @@ class PodSyncer:
         if action.previous is not None:
             await self._remove_old_container_instances(pod, name, container_id)
 
-    def _record_event_and_build_start_error(
+    def _report_start_error(
         self, pod: Pod, name: str, reason: str, error: DecubeError
     ) -> ContainerStartError:
         """Record a `Failed` event for a container, and return the error to raise."""

@@ -242,7 +242,7 @@ class PodWorker:
     async def _sync_host_ports(self, state: PodRuntimeState) -> None:
         """Keep the pod's host ports open for exactly as long as it has a ready sandbox."""
         has_ports = state.ready_sandbox is not None and host_ports_of(self.pod["spec"])
-        ips = await self._get_cached_or_fetch_pod_ips(state) if has_ports else []
+        ips = await self._determine_pod_ips(state) if has_ports else []
         self._node.host_ports.track_pod(self.pod, ips)
 
     async def _sync_pod(self) -> float | None:
@@ -273,7 +273,7 @@ class PodWorker:
             state,
             node.prober.startup_and_liveness_result,
             node.now_ns(),
-            has_outdated_ip=node.pod_cidrs.detect_ips_from_former_pod_cidr(self._cached_pod_ips()),
+            has_outdated_ip=node.pod_cidrs.detect_outdated_pod_ips(self._cached_pod_ips()),
         )
         for instance in plan.backing_off:
             self._record_crash_loop_backoff(instance)
@@ -340,7 +340,7 @@ class PodWorker:
         if self._final_status is None:
             await self._stop_containers(state)
             try:
-                await self._release_volumes_and_report_final_status()
+                await self._sync_terminated_pod()
             finally:
                 self.has_stopped.set()
         elif not self.is_gone and not is_terminal(self.pod):
@@ -383,7 +383,7 @@ class PodWorker:
                 retry_after_s = self._backoff.next_delay_s()
             await wait_at_most(self._needs_sync.wait(), retry_after_s)
 
-    async def _release_volumes_and_report_final_status(self) -> None:
+    async def _sync_terminated_pod(self) -> None:
         """Tear down a stopped pod's volumes, and then report its terminal phase."""
         node, request = self._node, self._kill_request
         state = await self._read_runtime_state()
@@ -404,8 +404,8 @@ class PodWorker:
         """Register the IP and volumes of a running pod, which a previous agent may have started."""
         if state.ready_sandbox is None:
             return
-        if ips := await self._get_cached_or_fetch_pod_ips(state):
-            self._node.register_pod_ips_for_network_policies(self.pod, tuple(ips))
+        if ips := await self._determine_pod_ips(state):
+            self._node.track_pod_for_network_policies(self.pod, tuple(ips))
         await self._node.volumes.adopt_running_pod(self.allocated_pod)
 
     async def _execute_sync_plan(
@@ -413,7 +413,7 @@ class PodWorker:
     ) -> float | None:
         """Start and stop the planned containers. If some cannot start, return the retry delay."""
         retry_after_s: float | None = None
-        ips = await self._get_cached_or_fetch_pod_ips(state)
+        ips = await self._determine_pod_ips(state)
         for action in actions:
             try:
                 await self._syncer.execute_action(self.allocated_pod, action, state, ips)
@@ -422,7 +422,7 @@ class PodWorker:
                 retry_after_s = min(error.retry_after_s, retry_after_s or error.retry_after_s)
         return retry_after_s
 
-    async def _get_cached_or_fetch_pod_ips(self, state: PodRuntimeState) -> list[str]:
+    async def _determine_pod_ips(self, state: PodRuntimeState) -> list[str]:
         """Return the IPs of the ready sandbox, or else of the last sandbox that was ready."""
         sandbox = state.ready_sandbox
         if sandbox is not None and sandbox.id not in self._ips_by_sandbox:
@@ -445,7 +445,7 @@ class PodWorker:
 
     async def _report_status(self, state: PodRuntimeState, *, is_forced: bool = False) -> None:
         """Update the pod's probes, and write its status if that has changed."""
-        await self._get_cached_or_fetch_pod_ips(state)
+        await self._determine_pod_ips(state)
         await self._write_status(self._generate_status(self.pod, state), is_forced=is_forced)
 
     def _generate_status(

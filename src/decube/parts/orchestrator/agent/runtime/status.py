@@ -297,8 +297,8 @@ def _kubelet_owned_pod_conditions(
     if incomplete_init_containers:
         message = f"containers with incomplete status: [{' '.join(incomplete_init_containers)}]"
         uninitialized = {"reason": "ContainersNotInitialized", "message": message}
-    containers_unready = _containers_unready_reason_and_message(pod, status)
-    unready = containers_unready or _unmet_readiness_gate_reason_and_message(pod)
+    containers_unready = _containers_not_ready_reason(pod, status)
+    unready = containers_unready or _unmet_readiness_gates_reason(pod)
     return [
         ("PodReadyToStartContainers", has_sandbox, {}),
         ("Initialized", not uninitialized, uninitialized),
@@ -338,7 +338,7 @@ def _apply_condition_updates(
     return conditions
 
 
-def _containers_unready_reason_and_message(pod: Pod, status: PodStatus) -> PodCondition:
+def _containers_not_ready_reason(pod: Pod, status: PodStatus) -> PodCondition:
     """Return `reason` and `message` of a false `ContainersReady` condition, {} if it is true."""
     if status["phase"] in TERMINAL_PHASES:
         return {"reason": "PodCompleted" if status["phase"] == "Succeeded" else "PodFailed"}
@@ -353,7 +353,7 @@ def _containers_unready_reason_and_message(pod: Pod, status: PodStatus) -> PodCo
     return {}
 
 
-def _unmet_readiness_gate_reason_and_message(pod: Pod) -> PodCondition:
+def _unmet_readiness_gates_reason(pod: Pod) -> PodCondition:
     """Return `reason` and `message` for the unmet readiness gates, {} if all are met."""
     messages = []
     for gate in pod["spec"].get("readinessGates", ()):

@@ -191,7 +191,7 @@ async def open_reset_tolerant_connection(
     return reader, asyncio.StreamWriter(transport, protocol, reader, loop)
 
 
-async def relay_between_socket_and_api_server(
+async def relay_socket_to_api_server(
     reader: asyncio.StreamReader,
     writer: asyncio.StreamWriter,
     connection: ApiServerStreamConnection,

@@ -28,7 +28,7 @@ from decube.parts.orchestrator.agent.streams.connection import (
     ApiServerStreamConnection,
     PodStreamRequest,
     open_reset_tolerant_connection,
-    relay_between_socket_and_api_server,
+    relay_socket_to_api_server,
 )
 
 if TYPE_CHECKING:
@@ -55,7 +55,7 @@ async def proxy_http_to_port(
         dropped = _PER_HOP_HEADERS if request.method == "HEAD" else _DROPPED_HEADERS
         if status == HTTPStatus.SWITCHING_PROTOCOLS:
             await connection.send_response_headers(status, _without_headers(headers, dropped))
-            await relay_between_socket_and_api_server(reader, writer, connection)
+            await relay_socket_to_api_server(reader, writer, connection)
             return
         dropped += ("connection", "keep-alive", "trailer", "upgrade")
         has_body = request.method != "HEAD" and status not in _STATUSES_WITHOUT_BODY
@@ -127,7 +127,7 @@ async def tunnel_tcp_to_pod(
     reader, writer = await _connect_to_port(request, node)
     try:
         await connection.send_response_headers(HTTPStatus.SWITCHING_PROTOCOLS, ())
-        await relay_between_socket_and_api_server(reader, writer, connection)
+        await relay_socket_to_api_server(reader, writer, connection)
     finally:
         with suppress(OSError):
             writer.close()
@@ -182,7 +182,7 @@ async def proxy_to_cri_streaming_server(
         writer.write(encode_request_head(request.method, target, headers))
         status, fields = await read_response_head(reader)
         await connection.send_response_headers(status, _without_headers(fields, _DROPPED_HEADERS))
-        await relay_between_socket_and_api_server(reader, writer, connection)
+        await relay_socket_to_api_server(reader, writer, connection)
     finally:
         with suppress(OSError):
             writer.close()

@@ -33,11 +33,11 @@ from decube.parts.orchestrator.model.local_volumes import (
     VolumeOwnershipRecord,
     is_local_volume,
     is_volume_data_deletion_requested,
+    local_volume_generation,
     node_name_of_volume,
     orphaned_volume_directories,
     ownership_record_of_volume,
     volume_directory_state,
-    volume_generation_from_annotation,
 )
 from decube.parts.orchestrator.node_state.problems import (
     ORPHANED_VOLUMES,
@@ -155,9 +155,9 @@ class LocalPersistentVolumeManager:
             name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
             for name, record in self._orphans.items()
         }
-        self._problems.report_problem_if_errors_else_clear(_ORPHANED, claims, _ORPHAN_REMEDY)
-        self._problems.report_problem_if_errors_else_clear(_MISSING, self._missing, _MISSING_REMEDY)
-        self._problems.report_problem_if_errors_else_clear(_FAILED, self._failures)
+        self._problems.report_or_clear_problem(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.report_or_clear_problem(_MISSING, self._missing, _MISSING_REMEDY)
+        self._problems.report_or_clear_problem(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""
@@ -232,7 +232,7 @@ def compute_desired_directory_state(
     pod_uid: str = "",
 ) -> DesiredVolumeDirectoryState:
     """Decide whether a local volume's directory should exist, and which metadata to save."""
-    generation = volume_generation_from_annotation(volume)
+    generation = local_volume_generation(volume)
     current = ownership_record_of_volume(volume)
     last = record or replace(current, policy="Delete")
     is_restored = generation < last.generation

@@ -270,7 +270,7 @@ class VolumeManager:
         paths = {mount.path for mount in mounts}
         mounts += [
             default
-            for default in self._create_termination_log_and_hosts_mounts(pod, container)
+            for default in self._make_kubelet_managed_mounts(pod, container)
             if default.path not in paths
         ]
         for mount, outer in zip(container.get("volumeMounts", ()), mounts, strict=False):
@@ -320,9 +320,7 @@ class VolumeManager:
             await self._directories.modify(uid_of(pod), bind)
         return replace(mount, source=str(target))
 
-    def _create_termination_log_and_hosts_mounts(
-        self, pod: Pod, container: Container
-    ) -> list[Mount]:
+    def _make_kubelet_managed_mounts(self, pod: Pod, container: Container) -> list[Mount]:
         """Return the mounts of the termination message file and of `/etc/hosts`."""
         pod_directory = self._directories.pod_path(uid_of(pod))
         message = pod_directory / _MESSAGES_DIRECTORY / container["name"]

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.agent.runtime.environment import (
     resolve_pod_field_ref,
     resolve_resource_field_ref,
 )
-from decube.parts.orchestrator.agent.runtime.security_context import run_as_user_of_all_containers
+from decube.parts.orchestrator.agent.runtime.security_context import common_run_as_user
 from decube.parts.orchestrator.model.kinds import CLUSTER_TRUST_BUNDLES, CONFIG_MAPS, SECRETS
 from decube.parts.orchestrator.model.metadata import namespace_of
 
@@ -153,12 +153,10 @@ async def _files_of_projection_source(
         config_map = await references.get_config_map(namespace, source["configMap"])
         data = {key: value.encode() for key, value in (config_map.get("data") or {}).items()}
         data |= _decode_base64_values(config_map.get("binaryData"))
-        return _files_for_config_map_or_secret_keys(
-            source["configMap"], data, mode, f"configMap {namespace}"
-        )
+        return _make_key_to_path_payload(source["configMap"], data, mode, f"configMap {namespace}")
     if "secret" in source:
         secret = await references.get_secret(namespace, source["secret"])
-        return _files_for_config_map_or_secret_keys(
+        return _make_key_to_path_payload(
             source["secret"], _decode_base64_values(secret.get("data")), mode, f"secret {namespace}"
         )
     if bundle := source.get("clusterTrustBundle"):
@@ -177,7 +175,7 @@ async def _files_of_projection_source(
 
 def _file_restricted_to_pod_user(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
     """Return a projected file, made private if the pod has a common `runAsUser` or an `fsGroup`."""
-    user = run_as_user_of_all_containers(pod)
+    user = common_run_as_user(pod)
     is_private = user >= 0 or pod_fs_group(pod) >= 0
     return ProjectedFile(data, _PRIVATE_MODE if is_private else mode, user)
 
@@ -216,7 +214,7 @@ def normalize_pem_certificates(text: str) -> Iterator[bytes]:
         yield f"-----BEGIN CERTIFICATE-----\n{lines}\n-----END CERTIFICATE-----\n".encode()
 
 
-def _files_for_config_map_or_secret_keys(
+def _make_key_to_path_payload(
     source: ConfigMapProjection | SecretProjection,
     data: Mapping[str, bytes],
     mode: int,

@@ -13,7 +13,7 @@ from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.apiserver.auth.impersonation import (
     IMPERSONATION_HEADERS,
-    authorize_and_build_impersonated_user,
+    authorize_impersonation_headers,
 )
 from decube.parts.orchestrator.apiserver.auth.signers import SignerAuthorizer
 from decube.parts.orchestrator.apiserver.http.request_info import parse_unknown_resource_request
@@ -70,11 +70,11 @@ class AccessControl:
             raise StatusError("Unauthorized", error.message) from error
         request.user = user
         if request.has_any_header(IMPERSONATION_HEADERS):
-            request.user = authorize_and_build_impersonated_user(self._guard, user, request)
+            request.user = authorize_impersonation_headers(self._guard, user, request)
             request.impersonator = user
         return request.user
 
-    def reauthorization_callbacks_for_stream(self, request: ApiRequest) -> Permit:
+    def stream_reauthorization_callbacks(self, request: ApiRequest) -> Permit:
         """Return callbacks that repeat authentication and authorization while a stream is open."""
         scope, credential = cast("Scope", request.scope), _request_credential(request)
         user = request.user or ANONYMOUS
@@ -83,7 +83,7 @@ class AccessControl:
         async def reauthenticate() -> object:
             await check_session(scope)
             await self._authenticate_credential(credential)
-            return self._guard.policy_version, self._node_authorizer.hash_of_node_and_its_pods(user)
+            return self._guard.policy_version, self._node_authorizer.node_and_pods_fingerprint(user)
 
         def reauthorize() -> None:
             if (
@@ -93,9 +93,7 @@ class AccessControl:
                 raise Denied(f'node "{node_name_of_user(user)}" was deleted')
             try:
                 if request.impersonator is not None:
-                    authorize_and_build_impersonated_user(
-                        self._guard, request.impersonator, request
-                    )
+                    authorize_impersonation_headers(self._guard, request.impersonator, request)
                 if request.target is not None:
                     self.authorize_request(user, request.target, request.query)
             except StatusError as error:

@@ -23,7 +23,7 @@ _EXTRA: Final = b"impersonate-extra-"
 _GROUP: Final = "authentication.k8s.io"
 
 
-def authorize_and_build_impersonated_user(guard: Guard, user: User, request: ApiRequest) -> User:
+def authorize_impersonation_headers(guard: Guard, user: User, request: ApiRequest) -> User:
     """Authorize the `Impersonate-*` headers, and return their user. Raises `StatusError`."""
     name, uid = request.header(b"impersonate-user"), request.header(b"impersonate-uid")
     if not name:

@@ -113,8 +113,8 @@ class NodeAuthorizer:
             return _allows_persistent_volume_request(node, target, query)
         return (
             _is_allowed_for_all_nodes(target)
-            or _allows_own_node_or_lease_or_csi_node(node, target)
-            or self._is_object_referenced_by_node_pods(node, target, query)
+            or _allows_own_node_object(node, target)
+            or self._is_referenced_by_node_pods(node, target, query)
         )
 
     def node_creation_resource_version(self, user: User) -> int:
@@ -123,7 +123,7 @@ class NodeAuthorizer:
         entry = self._watch_caches.for_kind(NODES).cache.get(NODES.key("", node)) if node else None
         return 0 if entry is None else entry.row.create_revision
 
-    def hash_of_node_and_its_pods(self, user: User) -> int:
+    def node_and_pods_fingerprint(self, user: User) -> int:
         """Hash a node agent's Node and pods, to detect when to authorize its watches again."""
         if not (node := node_name_of_user(user)):
             return 0
@@ -152,7 +152,7 @@ class NodeAuthorizer:
             return target.verb in ("get", "delete", "patch")
         return entry.view.spec.node_name == node
 
-    def _is_object_referenced_by_node_pods(
+    def _is_referenced_by_node_pods(
         self, node: str, target: ResourceRequest, query: Mapping[str, str]
     ) -> bool:
         """Return whether a request is for an object that the node's pods or their network use."""
@@ -242,7 +242,7 @@ def _allows_persistent_volume_request(
     return target.verb in ("get", "patch") and not target.subresource
 
 
-def _allows_own_node_or_lease_or_csi_node(node: str, target: ResourceRequest) -> bool:
+def _allows_own_node_object(node: str, target: ResourceRequest) -> bool:
     """Return whether a request is for the agent's own Node, CSINode or Lease."""
     if (
         target.kind.group_resource == "leases.coordination.k8s.io"

@@ -88,7 +88,7 @@ class AggregatedApiHandler:
         if not server.is_available:
             hint = f"`kubectl describe apiservice {server.name}` shows the reason"
             raise StatusError("ServiceUnavailable", f"service unavailable: {hint}")
-        request.cleanup_callbacks.enter_context(self._limiter.hold_slot_or_reject(user.name))
+        request.cleanup_callbacks.enter_context(self._limiter.hold_in_flight_slot(user.name))
         is_watch = target is not None and target.verb == "watch"
         outgoing = ExtensionServerRequest(
             user,

@@ -55,7 +55,7 @@ class DiagnosisHandler:
             raise bad_request(f"{WHY_PATH} must be followed by the path of one object")
         request.audited_target = target
         self._access.authorize(user, target)
-        may_read = partial(self._may_read, user)
+        may_read = partial(self._is_authorized_to_read, user)
         return json_response(await self._evaluator.diagnose(target.kind, *target.key, may_read))
 
     async def problems(self, user: User, resource: str) -> list[Problem]:
@@ -68,11 +68,13 @@ class DiagnosisHandler:
         if resource and kind is None:
             return []
         try:
-            return await self._evaluator.problems(partial(self._may_read, user), kind)
+            return await self._evaluator.problems(partial(self._is_authorized_to_read, user), kind)
         except StatusError as error:
             raise Unavailable(error.message) from error
 
-    def _may_read(self, user: User, kind: ResourceKind, namespace: str, name: str) -> bool:
+    def _is_authorized_to_read(
+        self, user: User, kind: ResourceKind, namespace: str, name: str
+    ) -> bool:
         target = ResourceRequest(kind, "get" if name else "list", namespace, name)
         try:
             self._access.authorize(user, target)

@@ -22,10 +22,10 @@ from decube.parts.orchestrator.apiserver.http.request_info import (
     resolve_resource_request,
 )
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
-from decube.parts.orchestrator.history.entries import Filter
-from decube.parts.orchestrator.history.revert import Revert
-from decube.parts.orchestrator.history.revision_times import RevisionTimes
-from decube.parts.orchestrator.history.timeline import Source, TimelineQuery, read_timeline
+from decube.parts.orchestrator.history.entries import TimelineFilter
+from decube.parts.orchestrator.history.revert import ObjectReverter
+from decube.parts.orchestrator.history.revision_times import RevisionTimeEstimator
+from decube.parts.orchestrator.history.timeline import TimelineQuery, TimelineSource, read_timeline
 from decube.parts.orchestrator.history.types import RevertRequest
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import EVENTS, LEASES, NAMESPACES
@@ -69,7 +69,7 @@ class HistoryHandler:
         write_options: Callable[[ResourceRequest, ApiRequest, User], WriteOptions],
         clock: Clock,
     ) -> None:
-        self.revision_times = RevisionTimes(registry.current_store_revision, clock)
+        self.revision_times = RevisionTimeEstimator(registry.current_store_revision, clock)
         self._store = store
         self._registry = registry
         self._watch_caches = watch_caches
@@ -83,13 +83,13 @@ class HistoryHandler:
         """Return an object's change history (GET), or revert it (POST). Raises `StatusError`."""
         if request.method not in ("GET", "POST"):
             raise StatusError("MethodNotAllowed", "GET reads a timeline, and POST reverts")
-        target = await self._resolve_object(request)
+        target = await self._resolve_object_from_path(request)
         if request.method == "GET":
             request.audited_target = target
-            return json_response(await self._read(user, target, request.query))
-        return await self._revert(user, target, request)
+            return json_response(await self._read_timeline(user, target, request.query))
+        return await self._revert_object(user, target, request)
 
-    async def _resolve_object(self, request: ApiRequest) -> ResourceRequest:
+    async def _resolve_object_from_path(self, request: ApiRequest) -> ResourceRequest:
         caches = self._watch_caches
         # The cache may not have a CustomResourceDefinition that was just created.
         await caches.definitions.wait_for_revision(await self._registry.current_store_revision())
@@ -104,15 +104,19 @@ class HistoryHandler:
             raise bad_request('a name may not contain "/"')
         return target
 
-    async def _read(self, user: User, target: ResourceRequest, query: QueryParameters) -> Timeline:
+    async def _read_timeline(
+        self, user: User, target: ResourceRequest, query: QueryParameters
+    ) -> Timeline:
         is_namespace = target.kind is NAMESPACES
-        sources = [Source(target.kind, *target.key)]
-        sources += self._sources_in_namespace(target.name) if is_namespace else []
-        denials = {source: self._denial(user, source) for source in sources}
+        sources = [TimelineSource(target.kind, *target.key)]
+        sources += self._namespace_timeline_sources(target.name) if is_namespace else []
+        denials = {source: self._history_authorization_error(user, source) for source in sources}
         allowed = [source for source in sources if denials[source] is None]
         if not allowed and (denial := denials[sources[0]]):
             raise denial
-        shown = Filter(query.get_bool("status"), query.get_bool("dependents") or not is_namespace)
+        shown = TimelineFilter(
+            query.get_bool("status"), query.get_bool("dependents") or not is_namespace
+        )
         limit = min(query.get_int("limit") or _LIMIT_DEFAULT, _LIMIT_MAX)
         page = TimelineQuery(allowed, shown, limit, query.get("continue", ""))
         try:
@@ -124,11 +128,11 @@ class HistoryHandler:
         forbidden = [source.kind.group_resource for source in sources if denials[source]]
         return msgspec.structs.replace(timeline, forbidden_resources=sorted(forbidden))
 
-    def _sources_in_namespace(self, namespace: str) -> list[Source]:
+    def _namespace_timeline_sources(self, namespace: str) -> list[TimelineSource]:
         """Return the kinds in a namespace's history: one version each, without Events or Leases."""
         catalogue = self._watch_caches.catalogue
         return [
-            Source(kind, namespace)
+            TimelineSource(kind, namespace)
             for kind in catalogue
             if kind.is_namespaced
             and "watch" in kind.verbs
@@ -136,7 +140,9 @@ class HistoryHandler:
             and catalogue.find_by_storage_prefix(kind.key_prefix) is kind
         ]
 
-    def _denial(self, user: User, source: Source) -> StatusError | None:
+    def _history_authorization_error(
+        self, user: User, source: TimelineSource
+    ) -> StatusError | None:
         """Return the error if a user may not read the history of these objects, or else None."""
         try:
             self._access.authorize(
@@ -146,10 +152,12 @@ class HistoryHandler:
             return error
         return None
 
-    async def _revert(self, user: User, target: ResourceRequest, request: ApiRequest) -> Response:
+    async def _revert_object(
+        self, user: User, target: ResourceRequest, request: ApiRequest
+    ) -> Response:
         target = request.audited_target = target._replace(verb="update")
-        source = Source(target.kind, *target.key)
-        if denial := self._denial(user, source):
+        source = TimelineSource(target.kind, *target.key)
+        if denial := self._history_authorization_error(user, source):
             raise denial
         try:
             body = msgspec.json.decode(await request.read_body(), type=RevertRequest)
@@ -157,7 +165,7 @@ class HistoryHandler:
             raise bad_request(f"the body is not a request to revert: {error}") from error
         await self._watch_caches.wait_until_synced(target.kind)
         store = store_with_version_conversion(self._store, target.kind, self._converter)
-        revert = Revert(store, self._registry, source, body)
+        revert = ObjectReverter(store, self._registry, source, body)
         if not await revert.is_deleted():
             self._access.authorize(user, target)
             return json_response(await revert.update(self._write_options(target, request, user)))

@@ -32,7 +32,7 @@ from decube.parts.orchestrator.registry.storage.listing import ListIterator, Lis
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     read_stored_object,
-    stored_object_to_json_without_type_meta,
+    stored_object_to_list_item_json,
     stored_object_to_response_json,
 )
 from decube.parts.orchestrator.registry.storage.selection import (
@@ -129,7 +129,7 @@ class ReadHandler:
     ) -> Response | ChunkedResponse:
         """Return a list of objects. Raises `StatusError`."""
         validate_list_options(request.query, is_watch=False)
-        request.cleanup_callbacks.enter_context(self._lists.hold_slot_or_reject(request.user_name))
+        request.cleanup_callbacks.enter_context(self._lists.hold_in_flight_slot(request.user_name))
         if revision := request.query.get_int("resourceVersion"):
             await self._reject_too_large_resource_version(revision)
         query = parse_list_query(target, request.query)
@@ -157,7 +157,7 @@ class ReadHandler:
         """
         validate_list_options(request.query, is_watch=True)
         request.cleanup_callbacks.enter_context(
-            self._watches.hold_slot_or_reject(request.user_name)
+            self._watches.hold_in_flight_slot(request.user_name)
         )
         query = request.query
         deadline_s = self._clock.monotonic_s() + (
@@ -275,12 +275,12 @@ class _WatchEncoder:
         """
         if self.selection.matches_everything:
             event_type = event.event_type_for_selectors(self.selection)
-            row = await self._convert_row_to_requested_version(
+            row = await self._convert_to_requested_version(
                 event.stored_object_for_event_type(event_type)
             )
             return self._encode_object_event(event_type, row)
         before, after = [
-            None if entry is None else await self._convert_row_if_selectors_match(entry.row)
+            None if entry is None else await self._convert_and_filter_object(entry.row)
             for entry in (event.before, event.after)
         ]
         if after is not None:
@@ -290,11 +290,11 @@ class _WatchEncoder:
         row = msgspec.structs.replace(before, mod_revision=event.revision)
         return self._encode_object_event("DELETED", row)
 
-    async def _convert_row_if_selectors_match(self, row: KeyValue) -> KeyValue | None:
-        row = await self._convert_row_to_requested_version(row)
+    async def _convert_and_filter_object(self, row: KeyValue) -> KeyValue | None:
+        row = await self._convert_to_requested_version(row)
         return row if self.selection.matches(row, decode_indexed_fields(row)) else None
 
-    async def _convert_row_to_requested_version(self, row: KeyValue) -> KeyValue:
+    async def _convert_to_requested_version(self, row: KeyValue) -> KeyValue:
         converter = self._reads.listers.converter
         (converted,) = await convert_stored_objects(self._target.kind, [row], converter)
         return converted
@@ -366,9 +366,9 @@ async def list_response(
     """Return a list response in the format of `Accept`, chunked if large. Raises `StatusError`."""
     encoder = _ListEncoder(kind, request, now)
     rows = await listing.next_chunk()
-    head, items = encoder.fields_except_items_and_metadata(), await encoder.encode_items(rows)
+    head, items = encoder.list_envelope_fields(), await encoder.encode_items(rows)
     if request.responds_in_protobuf:
-        items = await _read_items_for_protobuf(listing, encoder, items)
+        items = await _buffer_protobuf_list_items(listing, encoder, items)
     warnings = _unreadable_object_warnings(kind, listing.unreadable_object_reasons())
     if not listing.is_complete:
         return ChunkedResponse(
@@ -379,7 +379,7 @@ async def list_response(
     return add_warning_headers(Response(200, body), warnings)
 
 
-async def _read_items_for_protobuf(
+async def _buffer_protobuf_list_items(
     listing: ListIterator, encoder: _ListEncoder, first: bytes
 ) -> bytes:
     """Buffer a list's items up to a size limit, because a protobuf list cannot be streamed."""
@@ -422,13 +422,11 @@ class _ListEncoder:
         # As in Kubernetes, only the items of custom resources repeat `kind` and `apiVersion`.
         has_type_meta = kind.custom is not None or request.header(b"user-agent") == _OWN_USER_AGENT
         self._encode_item = (
-            stored_object_to_response_json
-            if has_type_meta
-            else stored_object_to_json_without_type_meta
+            stored_object_to_response_json if has_type_meta else stored_object_to_list_item_json
         )
         self.items_field = b"rows" if self._representation == "Table" else b"items"
 
-    def fields_except_items_and_metadata(self) -> dict[str, Any]:
+    def list_envelope_fields(self) -> dict[str, Any]:
         """Return the top-level fields of the list, other than its items and `metadata`."""
         if self._representation == "Table":
             table = stored_objects_to_table(self._kind, (), self._include, self._now)

@@ -72,7 +72,7 @@ class TokenRequestHandler:
             raise not_found(target.kind, target.name)
         now = self._clock.now()
         metadata, spec = (
-            _validate_and_complete_request_metadata(request["metadata"], account),
+            _complete_token_request_metadata(request["metadata"], account),
             request["spec"],
         )
         spec["audiences"] = spec.get("audiences") or list(self._key.audiences)
@@ -172,9 +172,7 @@ def _name_and_uid_claim(obj: Object) -> dict[str, str]:
     return {name: obj["metadata"][name] for name in ("name", "uid")}
 
 
-def _validate_and_complete_request_metadata(
-    given: dict[str, Any], account: Object
-) -> dict[str, Any]:
+def _complete_token_request_metadata(given: dict[str, Any], account: Object) -> dict[str, Any]:
     """Return a TokenRequest's metadata, completed with the ServiceAccount's name and UID.
 
     Raises `StatusError` if the request names a different ServiceAccount.

@@ -111,7 +111,7 @@ class WriteHandler:
         if is_apply:
             return await self._server_side_apply(target, body.as_json_object(), options)
         if target.verb == "create":
-            return await self._create_or_bind(target, body.as_json_object(), options)
+            return await self._create_object_or_bind_pod(target, body.as_json_object(), options)
         if target.verb == "update":
             return await self._update_object(target, body.as_json_object(), options)
         options.is_patch = True
@@ -127,7 +127,7 @@ class WriteHandler:
             await self._registry.update(target.kind, target.key, patch_object, options)
         )
 
-    async def _create_or_bind(
+    async def _create_object_or_bind_pod(
         self, target: ResourceRequest, obj: Object, options: WriteOptions
     ) -> Response:
         kind = target.kind
@@ -184,7 +184,7 @@ class WriteHandler:
                 raise
         options.authorize_create()
         metadata.pop("resourceVersion", None)
-        return await self._create_or_bind(target, obj, options)
+        return await self._create_object_or_bind_pod(target, obj, options)
 
     async def _server_side_apply(
         self, target: ResourceRequest, config: Object, options: WriteOptions

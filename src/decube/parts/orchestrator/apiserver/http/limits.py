@@ -37,7 +37,7 @@ class InFlightLimiter:
         self._running: Counter[str] = Counter()
 
     @contextmanager
-    def hold_slot_or_reject(self, user: str) -> Iterator[None]:
+    def hold_in_flight_slot(self, user: str) -> Iterator[None]:
         """Count a user's request as in flight during a `with` block. Raises 429 at the limit."""
         if self._running.total() >= self._running_max:
             raise self._limit_reached_error(f"the server runs {self._running_max} {self._label}")

@@ -112,7 +112,7 @@ def resolve_resource_request(
     if kind is None or len(rest) > 3 or (namespace and not kind.is_namespaced):  # noqa: PLR2004
         return None
     name, subresource = [*rest[1:], "", ""][:2]
-    verb = _resolve_verb_or_reject(kind, method, name, subresource, query)
+    verb = _resolve_supported_verb(kind, method, name, subresource, query)
     if verb == "deletecollection" and kind.is_namespaced and not namespace:
         raise _method_not_allowed_error()
     return ResourceRequest(kind, verb, namespace, name, subresource)
@@ -172,7 +172,7 @@ def _is_namespaced_resource(
     return kind is not None and kind.is_namespaced
 
 
-def _resolve_verb_or_reject(
+def _resolve_supported_verb(
     kind: ResourceKind, method: str, name: str, subresource: str, query: QueryParameters
 ) -> str:
     if method == "GET" or (subresource == "proxy" and method in ("HEAD", "OPTIONS")):

@@ -63,7 +63,7 @@ def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - 
     return Response(status, msgspec.json.encode(value))
 
 
-async def in_protobuf(response: Response) -> Response:
+async def convert_response_to_protobuf(response: Response) -> Response:
     """Re-encode a JSON response as protobuf. Return it unchanged if its kind lacks protobuf."""
     (_, content_type), _, *headers = response.headers
     if content_type != _JSON:

@@ -62,12 +62,12 @@ def crd_openapi_hashes(catalogue: KindCatalogue) -> dict[str, str]:
     hashes: dict[str, str] = {}
     for group in catalogue.groups().values():
         if group not in _hashes_by_group:
-            _hashes_by_group[group] = _hashes_of_group(group)
+            _hashes_by_group[group] = _group_openapi_hashes(group)
         hashes |= _hashes_by_group[group]
     return hashes
 
 
-def _hashes_of_group(group: ApiGroup) -> dict[str, str]:
+def _group_openapi_hashes(group: ApiGroup) -> dict[str, str]:
     digests: dict[str, Any] = {}
     for kind in group.custom_kinds:
         if kind.custom is not None:

@@ -54,7 +54,7 @@ class _DocumentWireFormat(NamedTuple):
     """An OpenAPI v2 encoding (JSON or protobuf), whose parts are encoded separately and joined."""
 
     content_type: bytes
-    encode_members: Callable[[str, Mapping[str, Any]], bytes]
+    encode_section_entries: Callable[[str, Mapping[str, Any]], bytes]
     encode_document: Callable[[Mapping[str, Any], Mapping[str, Sequence[bytes]]], bytes]
 
 
@@ -77,7 +77,7 @@ _JSON: Final = _DocumentWireFormat(
 )
 _PROTOBUF: Final = _DocumentWireFormat(
     b"application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
-    v2_protobuf.encode_members,
+    v2_protobuf.encode_section_entries,
     v2_protobuf.encode_document,
 )
 _custom_fragments: Final[
@@ -153,7 +153,7 @@ def _encode_and_compress_sections(
     wire_format: _DocumentWireFormat, document: Mapping[str, Mapping[str, Any]]
 ) -> _Fragment:
     return tuple(
-        zlib.compress(wire_format.encode_members(name, document.get(name, {})))
+        zlib.compress(wire_format.encode_section_entries(name, document.get(name, {})))
         for name in _SECTIONS
     )
 

@@ -184,7 +184,7 @@ class NetworkPolicyPeerIpPublisher:
         policies = self._policies.setdefault(namespace, {})
         old = policies.pop(name, None)
         if entry is not None:
-            policies[name] = _decode_policy_pod_and_peer_selectors(entry)
+            policies[name] = _decode_network_policy_selectors(entry)
         elif not policies:
             del self._policies[namespace]
         if policies.get(name) != old:
@@ -227,7 +227,7 @@ def _decode_policy_peer_pod(entry: Entry[IndexedFields]) -> NetworkPolicyPeerPod
     )
 
 
-def _decode_policy_pod_and_peer_selectors(
+def _decode_network_policy_selectors(
     entry: Entry[IndexedFields],
 ) -> tuple[Selector, frozenset[PeerPodSelector]]:
     """Return the `podSelector` of a stored NetworkPolicy, and the pod selectors of its peers."""

@@ -119,7 +119,7 @@ class ProxyHandler:
             return await self._resolve_node_proxy_target(address)
         if target.kind is PODS:
             pod = await self._registry.get(PODS, target.namespace, address.name)
-            port = _parse_port(address.port or _first_container_port_or_80(pod))
+            port = _parse_port(address.port or _default_pod_proxy_port(pod))
         else:
             pod, port = await self._pick_service_pod_and_port(target.namespace, address)
         if not (node := pod["spec"].get("nodeName", "")):
@@ -236,7 +236,7 @@ def _endpoint_targets_pod_in_namespace(reference: ObjectReference, namespace: st
     return is_pod and reference.get("namespace", namespace) == namespace
 
 
-def _first_container_port_or_80(pod: Pod) -> str:
+def _default_pod_proxy_port(pod: Pod) -> str:
     containers = pod["spec"].get("containers") or ()
     ports = (
         port["containerPort"] for container in containers for port in container.get("ports") or ()

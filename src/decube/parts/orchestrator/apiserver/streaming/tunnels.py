@@ -51,7 +51,7 @@ class PodTunnelDialer:
             yield None
             return
         with closing(link):
-            await _wait_until_agent_connected_to_pod(link)
+            await _wait_for_tunnel_established(link)
             local, remote = socket.socketpair()
             with local:
                 reader, writer = await asyncio.open_unix_connection(sock=remote)
@@ -81,7 +81,7 @@ class PodTunnelDialer:
             return None
 
 
-async def _wait_until_agent_connected_to_pod(link: AgentConnection) -> None:
+async def _wait_for_tunnel_established(link: AgentConnection) -> None:
     """Wait until the node agent has connected to the pod's port. Raises `Unavailable`."""
     try:
         if (await link.read_response_headers()).status == _SWITCHING:

@@ -112,7 +112,7 @@ def selector_column(path: str, *, name: str = "Selector", is_wide: bool = True) 
     )
 
 
-def join_first_three_values(values: Iterable[str]) -> str:
+def format_truncated_list(values: Iterable[str]) -> str:
     """Join the first three values with commas, followed by `+ N more...` for the rest."""
     entries = list(values)
     joined = ",".join(entries[:_SHOWN_MAX]) or NONE

@@ -87,7 +87,7 @@ def _to_table_row(
     is_converted = kind.group == EVENTS_GROUP or is_v1_autoscaler(kind)
     printed = _FULL_DECODER.decode(row.value) if is_converted else obj
     table_row: dict[str, Any] = {
-        "cells": [_render_cell_or_invalid_placeholder(column, printed, now) for column in columns]
+        "cells": [_render_cell(column, printed, now) for column in columns]
     }
     if include == "Object":
         table_row["object"] = obj
@@ -97,7 +97,7 @@ def _to_table_row(
     return table_row
 
 
-def _render_cell_or_invalid_placeholder(column: Column, obj: Object, now: datetime) -> object:
+def _render_cell(column: Column, obj: Object, now: datetime) -> object:
     try:
         return column.cell(obj, now)
     except Exception:  # noqa: BLE001 - one malformed field must not fail the table

@@ -10,8 +10,8 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     NONE,
     Column,
     field_cell_renderer,
+    format_truncated_list,
     item_count_cell_renderer,
-    join_first_three_values,
     selector_column,
 )
 from decube.parts.orchestrator.model.metadata import Object, is_terminating
@@ -66,7 +66,7 @@ def _format_service_selector(service: Service, _: datetime) -> str:
 
 
 def _format_endpoint_addresses(endpoints: Endpoints, _: datetime) -> str:
-    return join_first_three_values(
+    return format_truncated_list(
         f"{address['ip']}:{port['port']}" if port else address["ip"]
         for subset in endpoints.get("subsets") or ()
         for port in subset.get("ports") or (None,)
@@ -76,7 +76,7 @@ def _format_endpoint_addresses(endpoints: Endpoints, _: datetime) -> str:
 
 def _format_endpoint_slice_ports(endpoint_slice: EndpointSlice, _: datetime) -> str:
     ports = endpoint_slice.get("ports") or ()
-    joined = join_first_three_values(
+    joined = format_truncated_list(
         str(port.get("port") or port.get("name") or "*") for port in ports
     )
     return joined.replace(NONE, "<unset>")
@@ -88,12 +88,12 @@ def _format_endpoint_slice_addresses(endpoint_slice: EndpointSlice, _: datetime)
         for endpoint in endpoint_slice["endpoints"] or ()
         for address in endpoint["addresses"]
     )
-    return join_first_three_values(addresses).replace(NONE, "<unset>")
+    return format_truncated_list(addresses).replace(NONE, "<unset>")
 
 
 def _format_ingress_hosts(ingress: Ingress, _: datetime) -> str:
     hosts = [rule["host"] for rule in ingress["spec"].get("rules") or () if rule.get("host")]
-    return join_first_three_values(hosts) if hosts else "*"
+    return format_truncated_list(hosts) if hosts else "*"
 
 
 def _format_pvc_capacity(claim: Object, _: datetime) -> str:

@@ -150,7 +150,7 @@ def _mask_cidr_host_bits(cidr: CidrValue) -> CidrValue:
     return CidrValue(type(cidr.address)(cidr.mask_host_bits(cidr.address)), cidr.prefix_length)
 
 
-def _cidr_contains_overloads(
+def _declare_cidr_contains_overloads(
     function: str, test: Callable[..., bool], operand: Type
 ) -> Iterator[FunctionOverload]:
     def prefix_comparison_cost(prefix_bytes: int) -> int:
@@ -177,7 +177,7 @@ def _cidr_contains_overloads(
         )
 
 
-def _ip_predicate_overload(
+def _declare_ip_predicate(
     function: str, test: Callable[[IPv4Address | IPv6Address], bool]
 ) -> FunctionOverload:
     return MemberOverload(function, [IP], BOOL, lambda ip: test(ip.address))
@@ -208,10 +208,10 @@ OVERLOADS: Final = (
         "string", [CIDR], STRING, lambda cidr: f"{_format_ip(cidr)}/{cidr.prefix_length}"
     ),
     MemberOverload("family", [IP], INT, lambda ip: ip.address.version),
-    *(_ip_predicate_overload(function, test) for function, test in _ADDRESS_TESTS.items()),
+    *(_declare_ip_predicate(function, test) for function, test in _ADDRESS_TESTS.items()),
     MemberOverload("ip", [CIDR], IP, lambda cidr: IpValue(cidr.address)),
     MemberOverload("prefixLength", [CIDR], INT, lambda cidr: cidr.prefix_length),
     MemberOverload("masked", [CIDR], CIDR, _mask_cidr_host_bits),
-    *_cidr_contains_overloads("containsIP", _cidr_contains_ip, IP),
-    *_cidr_contains_overloads("containsCIDR", _cidr_contains_cidr, CIDR),
+    *_declare_cidr_contains_overloads("containsIP", _cidr_contains_ip, IP),
+    *_declare_cidr_contains_overloads("containsCIDR", _cidr_contains_cidr, CIDR),
 )

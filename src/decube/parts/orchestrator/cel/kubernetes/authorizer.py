@@ -77,7 +77,7 @@ class _AuthorizationDecision(OpaqueValue):
     is_allowed: bool
 
 
-def _declare_check_attribute_setter(
+def _declare_check_builder_method(
     attribute: str, receiver: Type, result: type[_AuthorizationCheck]
 ) -> FunctionOverload:
     def set_check_attribute(check: _AuthorizationCheck, value: str) -> _AuthorizationCheck:
@@ -115,11 +115,11 @@ OVERLOADS: Final = (
     MemberOverload(
         "serviceAccount", [AUTHORIZER, STRING, STRING], AUTHORIZER, _authorizer_for_service_account
     ),
-    _declare_check_attribute_setter("path", AUTHORIZER, _NonResourcePathCheck),
-    _declare_check_attribute_setter("group", AUTHORIZER, _ApiGroupCheck),
-    _declare_check_attribute_setter("resource", _GROUP_CHECK, ResourceCheck),
+    _declare_check_builder_method("path", AUTHORIZER, _NonResourcePathCheck),
+    _declare_check_builder_method("group", AUTHORIZER, _ApiGroupCheck),
+    _declare_check_builder_method("resource", _GROUP_CHECK, ResourceCheck),
     *(
-        _declare_check_attribute_setter(name, RESOURCE_CHECK, ResourceCheck)
+        _declare_check_builder_method(name, RESOURCE_CHECK, ResourceCheck)
         for name in ("subresource", "namespace", "name")
     ),
     # RBAC does not look at selectors.

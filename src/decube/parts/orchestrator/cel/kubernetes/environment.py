@@ -59,7 +59,7 @@ _EQUALITY_COSTS: Final = {
 }
 
 
-def message_expression_result_or_empty(value: object) -> str:
+def sanitize_message_expression_result(value: object) -> str:
     """Return the result of a `messageExpression` if it is one short line, and else ""."""
     message = value.strip() if isinstance(value, str) else ""
     return "" if "\n" in message or len(message.encode()) > _MESSAGE_BYTES_MAX else message

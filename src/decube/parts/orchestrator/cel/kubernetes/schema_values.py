@@ -113,7 +113,7 @@ def _parse_string_by_schema_format(text: str, format_name: str) -> Value:
         raise EvaluationError(f"Invalid {problem}") from None
 
 
-def _parse_duration_with_unit_names(text: str) -> Duration:
+def _parse_strfmt_duration(text: str) -> Duration:
     """Parse a Go duration, or one such as `1d` or `3 weeks`, like `strfmt.ParseDuration`."""
     try:
         return parse_duration(text)
@@ -141,7 +141,7 @@ _FORMAT_PARSERS: Final[Mapping[str, Callable[[str], Value]]] = {
     "byte": _decode_base64_bytes,
     "date": lambda text: parse_timestamp(f"{text}T00:00:00Z"),
     "date-time": lambda text: parse_timestamp(text.upper()),
-    "duration": _parse_duration_with_unit_names,
+    "duration": _parse_strfmt_duration,
 }
 
 

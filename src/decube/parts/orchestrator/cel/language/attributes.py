@@ -47,7 +47,7 @@ def compile_cel_bind_variable_lookup(
     def run(frame: EvaluationState) -> Value:
         if frame.locals[slot] is MISSING:
             charge_evaluation_steps(steps)
-            frame.add_cost_and_check_limit(value.cost)
+            frame.charge_cost(value.cost)
             frame.locals[slot] = value.run(frame)
         return frame.locals[slot]
 

@@ -129,7 +129,7 @@ def _variadic_call_evaluator(
         if overload.cost is None:
             frame.cost += 1
         elif is_charged:
-            frame.add_cost_and_check_limit(cost := overload.cost(*values))
+            frame.charge_cost(cost := overload.cost(*values))
             charge_evaluation_steps(cost)
         else:
             frame.cost += 1

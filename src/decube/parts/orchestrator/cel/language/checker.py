@@ -180,7 +180,7 @@ class _TypeChecker:
         for entry in node.entries:
             if entry.key is not None:
                 keys = self._common_type_or_dyn(keys, self._type_check_node(entry.key))
-            values = self._common_type_or_dyn(values, self._type_check_entry_value(entry))
+            values = self._common_type_or_dyn(values, self._type_check_collection_entry(entry))
         if node.kind == "list":
             return types.list_type_of(values or self._unifier.new_type_variable())
         keys = keys or self._unifier.new_type_variable()
@@ -195,7 +195,7 @@ class _TypeChecker:
             else DYN
         )
 
-    def _type_check_entry_value(self, entry: CollectionLiteralEntry) -> Type:
+    def _type_check_collection_entry(self, entry: CollectionLiteralEntry) -> Type:
         value = self._type_check_node(entry.value)
         if entry.is_optional and value.is_optional:
             return value.parameters[0]
@@ -210,7 +210,7 @@ class _TypeChecker:
         if struct is None:
             return self._report_undeclared_reference(node, node.struct_name)
         for entry in node.entries:
-            key, value = entry.key or node, self._type_check_entry_value(entry)
+            key, value = entry.key or node, self._type_check_collection_entry(entry)
             name = key.value if isinstance(key, Constant) else ""
             declared = self._find_struct_field_type(key, struct, name)
             if not self._unifier.unify_types([declared], [value]):

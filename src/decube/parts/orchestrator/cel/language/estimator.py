@@ -82,7 +82,7 @@ class _KeyAndValueSizes(NamedTuple):
     value: SizeRange
 
 
-class _LocalVariableSizes(NamedTuple):
+class _LocalVariableSizeInfo(NamedTuple):
     path: _FieldPath
     size: SizeRange | None
     entries: _KeyAndValueSizes | None = None
@@ -92,7 +92,7 @@ class _CostEstimator:
     def __init__(self, environment: Environment, size_of_path: SizeOfPath) -> None:
         self._environment = environment
         self._size_of_path = size_of_path
-        self._locals: dict[str, _LocalVariableSizes] = {}
+        self._locals: dict[str, _LocalVariableSizeInfo] = {}
         self._paths: dict[Node, _FieldPath] = {}
         self._sizes: dict[Node, SizeRange | None] = {}
         self._entries: dict[Node, _KeyAndValueSizes | None] = {}
@@ -210,7 +210,7 @@ class _CostEstimator:
             self._sizes[loop], self._entries[loop] = count, self._key_and_value_sizes(loop.step)
         return cost + count.max * iteration_cost
 
-    def _loop_variable_sizes(self, loop: Comprehension) -> list[_LocalVariableSizes]:
+    def _loop_variable_sizes(self, loop: Comprehension) -> list[_LocalVariableSizeInfo]:
         entries, path = self._key_and_value_sizes(loop.range), self._field_path_of_node(loop.range)
         is_list = (loop.range.type.kind if entries is None else entries.kind) == "list"
         key, value = (None, None) if entries is None else (entries.key, entries.value)
@@ -219,10 +219,10 @@ class _CostEstimator:
             steps = [("@keys", key), ("@values", value)]
         if len(loop.variables) == 1:
             steps = [steps[is_list]]
-        return [_LocalVariableSizes(path.child(step), size) for step, size in steps]
+        return [_LocalVariableSizeInfo(path.child(step), size) for step, size in steps]
 
-    def _variable_sizes_from_initializer(self, value: Node) -> _LocalVariableSizes:
-        return _LocalVariableSizes(
+    def _variable_sizes_from_initializer(self, value: Node) -> _LocalVariableSizeInfo:
+        return _LocalVariableSizeInfo(
             self._field_path_of_node(value),
             self._estimate_value_size(value),
             self._key_and_value_sizes(value),

@@ -31,7 +31,7 @@ _STEPS_PER_BATCH: Final = 256
 _TRUE: Final = compile_constant(value=True)
 
 
-class CompiledLoopParts(NamedTuple):
+class CompiledComprehension(NamedTuple):
     """A comprehension's compiled subexpressions. `slots` index its variables among the locals."""
 
     kind: LoopKind
@@ -42,7 +42,7 @@ class CompiledLoopParts(NamedTuple):
     steps_per_iteration: int
 
 
-def compile_comprehension_loop(loop: CompiledLoopParts) -> CompiledExpression:
+def compile_comprehension_loop(loop: CompiledComprehension) -> CompiledExpression:
     """Compile a CEL comprehension, such as `all` or `map`, to a Python loop."""
     if loop.kind in ("all", "exists"):
         return CompiledExpression(_all_or_exists_evaluator(loop), loop.range.cost + 1)
@@ -67,7 +67,7 @@ def compile_comprehension_loop(loop: CompiledLoopParts) -> CompiledExpression:
     )
 
 
-def _all_or_exists_evaluator(loop: CompiledLoopParts) -> Callable[[EvaluationState], bool]:
+def _all_or_exists_evaluator(loop: CompiledComprehension) -> Callable[[EvaluationState], bool]:
     """Return the evaluator of `all` or `exists`. Short-circuiting discards earlier errors."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
     decisive = loop.kind == "exists"
@@ -100,7 +100,7 @@ def _all_or_exists_evaluator(loop: CompiledLoopParts) -> Callable[[EvaluationSta
 
 
 def _filter_and_map_evaluator(
-    loop: CompiledLoopParts, transform: CompiledExpression, step_cost: int
+    loop: CompiledComprehension, transform: CompiledExpression, step_cost: int
 ) -> Callable[[EvaluationState], list[Value]]:
     """Return an evaluator that filters items by the loop's predicate and transforms them."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
@@ -131,7 +131,7 @@ def _filter_and_map_evaluator(
     return run
 
 
-def _iterate_loop_range(loop: CompiledLoopParts, frame: EvaluationState) -> Iterable[Value]:
+def _iterate_loop_range(loop: CompiledComprehension, frame: EvaluationState) -> Iterable[Value]:
     """Iterate over a loop's list or map; with two loop variables, also bind each index or key."""
     container = loop.range.run(frame)
     if not isinstance(container, (list, dict)):

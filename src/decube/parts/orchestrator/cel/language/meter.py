@@ -24,12 +24,12 @@ class CostLimitExceeded(Exception):
         return "operation cancelled: actual cost limit exceeded"
 
 
-class _RemainingStepCounter(threading.local):
+class _ThreadStepBudget(threading.local):
     steps_left = sys.maxsize
     error: type[Exception] = CostLimitExceeded
 
 
-METER: Final = _RemainingStepCounter()
+METER: Final = _ThreadStepBudget()
 
 
 def charge_evaluation_steps(steps: int) -> None:

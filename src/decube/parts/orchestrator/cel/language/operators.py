@@ -89,7 +89,7 @@ def compile_equality_operator(
             if first_class in _FIXED_SIZE_CLASSES:
                 frame.cost += 1
                 return (first == second) is not is_negated
-        frame.add_cost_and_check_limit(
+        frame.charge_cost(
             string_traversal_cost(min(value_size_for_cost(first), value_size_for_cost(second)))
         )
         return equals(first, second) is not is_negated

@@ -8,7 +8,7 @@ from decube.parts.orchestrator.cel.language import attributes, operators, syntax
 from decube.parts.orchestrator.cel.language.calls import compile_function_call
 from decube.parts.orchestrator.cel.language.costs import LITERAL_COSTS, UNBOUNDED
 from decube.parts.orchestrator.cel.language.loops import (
-    CompiledLoopParts,
+    CompiledComprehension,
     compile_comprehension_loop,
 )
 from decube.parts.orchestrator.cel.language.plans import (
@@ -162,7 +162,7 @@ class ExpressionCompiler:
         transform = None if node.transform is None else self.plan(node.transform)
         self._locals, steps = outer, 1 + self.node_count - nodes_before
         return compile_comprehension_loop(
-            CompiledLoopParts(node.kind, items, slots, predicate, transform, steps)
+            CompiledComprehension(node.kind, items, slots, predicate, transform, steps)
         )
 
     def _compile_variable_binding(self, node: VariableBinding) -> CompiledExpression:

@@ -28,7 +28,7 @@ class EvaluationState:
         self.cost = 0
         self.cost_limit = cost_limit
 
-    def add_cost_and_check_limit(self, cost: int) -> None:
+    def charge_cost(self, cost: int) -> None:
         """Add to the evaluation's accumulated cost. Raises `CostLimitExceeded` over the limit."""
         self.cost += cost
         if self.cost > self.cost_limit:

@@ -110,7 +110,7 @@ class Program:
             charge_evaluation_steps(self._steps)
             frame.cost = self._plan.cost
             value = self._plan.run(frame)
-            frame.add_cost_and_check_limit(0)
+            frame.charge_cost(0)
         except CostLimitExceeded:
             return EvaluationResult(None, CostLimitExceeded(), max(frame.cost, cost_limit + 1))
         except (EvaluationError, RecursionError) as error:

@@ -148,7 +148,7 @@ def _extract_timestamp_component(
         raise EvaluationError(f"unknown time zone {format_value_for_error(zone)}") from None
 
 
-def _duration_in_whole_units(unit: str, duration: Duration) -> int:
+def _truncate_duration_to_unit(unit: str, duration: Duration) -> int:
     count = abs(duration.nanoseconds) // UNITS[unit]
     return -count if duration.nanoseconds < 0 else count
 
@@ -189,7 +189,7 @@ def _declare_time_component_getters() -> Iterator[FunctionOverload]:
             function, [TIMESTAMP, STRING], INT, partial(_extract_timestamp_component, extract)
         )
     for function, unit in _DURATION_PARTS.items():
-        yield MemberOverload(function, [DURATION], INT, partial(_duration_in_whole_units, unit))
+        yield MemberOverload(function, [DURATION], INT, partial(_truncate_duration_to_unit, unit))
 
 
 def _timestamp_from_seconds(seconds: int) -> Timestamp:

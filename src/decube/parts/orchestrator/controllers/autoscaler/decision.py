@@ -116,16 +116,14 @@ class ScalingDecision:
         elif (error := target.selector_error) is not None:
             self.set_condition("ScalingActive", "False", *error)
             self.events.append(warning_event("FailedComputeMetricsReplicas", error.message))
-        elif (proposal := self._evaluate_metrics_and_propose_replicas(target)) is not None:
+        elif (proposal := self._compute_replicas_for_metrics(target)) is not None:
             self._apply_scaling_behavior(target.replicas, *proposal, history)
 
     def _set_desired_replicas(self, replicas: int, reason: str) -> None:
         self.new_replicas = self.status["desiredReplicas"] = replicas
         self.rescale_reason = reason
 
-    def _evaluate_metrics_and_propose_replicas(
-        self, target: ScaleTargetState
-    ) -> tuple[int, str] | None:
+    def _compute_replicas_for_metrics(self, target: ScaleTargetState) -> tuple[int, str] | None:
         """Return the highest replica count that a metric asks for, and the name of that metric.
 
         Returns None if a metric is unavailable and the others would scale down. Like

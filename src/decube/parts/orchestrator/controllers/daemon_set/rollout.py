@@ -42,7 +42,7 @@ class DaemonSetRolloutPlanner:
         self.nodes = nodes
         self.desired_count = sum(node.should_run for node in nodes.values())
         self.pods_by_node: dict[str, list[Pod]] = {}
-        for pod in sorted(pods, key=_sort_key_scheduled_and_oldest_pods_first):
+        for pod in sorted(pods, key=_daemon_pod_sort_key):
             if not (is_terminating(pod) and is_terminal(pod)):
                 self.pods_by_node.setdefault(target_node_name(pod), []).append(pod)
         self.nodes_needing_pods: list[str] = []
@@ -149,5 +149,5 @@ class DaemonSetRolloutPlanner:
         self.nodes_needing_pods += candidates[: max(0, self._max_surge - surge_count)]
 
 
-def _sort_key_scheduled_and_oldest_pods_first(pod: Pod) -> tuple[bool, str, str]:
+def _daemon_pod_sort_key(pod: Pod) -> tuple[bool, str, str]:
     return not pod["spec"].get("nodeName"), pod["metadata"]["creationTimestamp"], name_of(pod)

@@ -49,9 +49,7 @@ def scale_replica_sets(
         _scale_proportionally(deployment, active)
 
 
-def scale_down_old_if_recreate_strategy(
-    deployment: Deployment, old: list[PlannedReplicaSet]
-) -> bool:
+def scale_down_for_recreate(deployment: Deployment, old: list[PlannedReplicaSet]) -> bool:
     """Scale old ReplicaSets to 0 if the strategy is Recreate. Return whether new pods may start."""
     if _is_rolling_update(deployment):
         return True

@@ -108,7 +108,7 @@ class JobController(Controller[Job]):
         steps += actions.steps
         steps += [
             plan_finalizer_removal(pod, TRACKING_FINALIZER)
-            for pod in tracker.pods_to_remove_finalizer_from(is_job_finishing=outcome is not None)
+            for pod in tracker.pods_with_removable_finalizer(is_job_finishing=outcome is not None)
         ]
         status = _new_job_status(tracker, actions, outcome, snapshot)
         if status != job.get("status"):
@@ -217,9 +217,7 @@ def _new_job_condition(
     }
 
 
-def _pod_key_if_job_owned_or_orphaned(
-    pod: CachedObject[Pod], _: CacheSnapshot
-) -> Iterator[ObjectKey]:
+def _map_job_or_orphan_pod_to_key(pod: CachedObject[Pod], _: CacheSnapshot) -> Iterator[ObjectKey]:
     if pod.controller_reference is None or pod.controller_reference.kind == JOBS.kind:
         yield pod.key
 
@@ -241,7 +239,7 @@ class JobPodFinalizerController(Controller[Pod]):
     name = "job-pod-finalizer-controller"
     kind = PODS
     watches = (
-        Watch(PODS, _pod_key_if_job_owned_or_orphaned),
+        Watch(PODS, _map_job_or_orphan_pod_to_key),
         Watch(JOBS, _map_finished_job_to_pods),
     )
     runs_on_full_store = True
@@ -252,7 +250,7 @@ class JobPodFinalizerController(Controller[Pod]):
             return ReconcilePlan()
         owner = controller_of(pod)
         if owner is None:
-            return ReconcilePlan([plan_update(pod, _without_tracking_finalizer_unless_adopted)])
+            return ReconcilePlan([plan_update(pod, _remove_orphan_tracking_finalizer)])
         job_key = (namespace_of(pod), owner["name"])
 
         def is_owner_job_unfinished(job: Job | None) -> bool:
@@ -275,5 +273,5 @@ class JobPodFinalizerController(Controller[Pod]):
         )
 
 
-def _without_tracking_finalizer_unless_adopted(pod: Pod) -> Pod:
+def _remove_orphan_tracking_finalizer(pod: Pod) -> Pod:
     return pod if controller_of(pod) else without_finalizer(pod, TRACKING_FINALIZER)

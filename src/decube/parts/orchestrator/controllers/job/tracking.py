@@ -158,7 +158,7 @@ class JobPodTracker:
             and _completion_index_or_zero(pod) not in not_retried
         }
 
-    def pods_to_remove_finalizer_from(self, *, is_job_finishing: bool) -> list[Pod]:
+    def pods_with_removable_finalizer(self, *, is_job_finishing: bool) -> list[Pod]:
         """Return the pods whose tracking finalizer can be removed."""
         if is_terminating(self.job):
             return list(self.tracked.values())

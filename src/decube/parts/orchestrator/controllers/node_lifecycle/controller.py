@@ -107,7 +107,7 @@ class NodeLifecycleController(Controller[Node]):
         if is_unreachable:
             plan.steps += _plan_marking_pods_not_ready(pods, state, now)
         if taints:
-            _plan_evictions_for_expired_tolerations(plan, pods, taints, state, snapshot)
+            _plan_taint_evictions(plan, pods, taints, state, snapshot)
         else:
             state.tolerating_since = {}
         return plan
@@ -125,7 +125,7 @@ def _plan_marking_pods_not_ready(
             )
 
 
-def _plan_evictions_for_expired_tolerations(
+def _plan_taint_evictions(
     plan: ReconcilePlan,
     pods: list[Pod],
     taints: list[Taint],

@@ -60,7 +60,7 @@ class NodeMonitorController(CustomQueueController[str]):
         for kind in (NODES, LEASES, PODS):
             await context.watch_cache_of_kind(kind).wait_until_loaded()
         try:
-            has_updated_nodes = await self._check_heartbeats_and_delete_orphaned_pods(context)
+            has_updated_nodes = await self._monitor_nodes_once(context)
         except (StatusError, DecubeError) as error:
             _log.warning("cannot monitor nodes", error=str(error))
             return _MONITOR_PERIOD_S
@@ -69,7 +69,7 @@ class NodeMonitorController(CustomQueueController[str]):
         expiry_s = self._health.next_expiry_s - context.clock.monotonic_s()
         return min(_MONITOR_PERIOD_S, max(expiry_s, _MONITOR_PERIOD_S_MIN))
 
-    async def _check_heartbeats_and_delete_orphaned_pods(self, context: ControllerContext) -> bool:
+    async def _monitor_nodes_once(self, context: ControllerContext) -> bool:
         """Check the heartbeats of all nodes once, and return whether a node update was tried."""
         registry, snapshot, now_s = (
             context.registry,

@@ -8,7 +8,7 @@ compares the desired state with the actual one without doing any I/O.
         kind = REPLICA_SETS
         owns = (PODS,)
 
-        def plan(self, replica_set: ReplicaSet, snapshot: Snapshot) -> Plan: ...
+        def plan(self, replica_set: ReplicaSet, snapshot: CacheSnapshot) -> ReconcilePlan: ...
 
 `ObjectController` is for the few that need I/O to decide, and `CustomQueueController` for those
 whose queue keys are not objects of one kind.

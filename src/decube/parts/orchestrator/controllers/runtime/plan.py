@@ -292,9 +292,7 @@ async def send_api_writes(
 
     async def run(step: Step) -> None:
         async with slots:
-            if isinstance(step, CreateStep) and _should_skip_creates_after_failure(
-                result, step.kind
-            ):
+            if isinstance(step, CreateStep) and _should_skip_remaining_creates(result, step.kind):
                 return
             try:
                 revision, names = await _send_api_write(registry, step, field_manager)
@@ -335,7 +333,7 @@ async def _split_bulk_create_if_needed(
     ]
 
 
-def _should_skip_creates_after_failure(result: ApiWriteReport, kind: ResourceKind) -> bool:
+def _should_skip_remaining_creates(result: ApiWriteReport, kind: ResourceKind) -> bool:
     rejected_kinds = (step.kind for step, _ in result.rejected if isinstance(step, CreateStep))
     return result.error is not None or kind in rejected_kinds
 

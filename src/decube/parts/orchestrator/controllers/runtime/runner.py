@@ -164,13 +164,13 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
     async def reconcile(self, key: ObjectKey, context: ControllerContext) -> float | None:
         state = self._states.setdefault(key, _ObjectReconcileState())
         try:
-            await self._wait_until_caches_have_own_writes(state, context)
+            await self._wait_for_writes_in_caches(state, context)
             return await self._plan_and_apply_writes(key, state, context)
         finally:
             if state == _INITIAL_STATE:
                 self._states.pop(key, None)
 
-    async def _wait_until_caches_have_own_writes(
+    async def _wait_for_writes_in_caches(
         self, state: _ObjectReconcileState, context: ControllerContext
     ) -> None:
         """Wait until the watch caches have this controller's writes and any former leader's."""

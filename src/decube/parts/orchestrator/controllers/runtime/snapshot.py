@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.registry.storage.selection import (
         IndexedFields,
-        OwnerReferenceView,
+        PartialOwnerReference,
     )
 
 _ObjectT_co = TypeVar("_ObjectT_co", covariant=True, default=Any)
@@ -99,7 +99,7 @@ class CachedObject(Generic[_ObjectT_co]):
         return self.entry.view.labels
 
     @property
-    def controller_reference(self) -> OwnerReferenceView | None:
+    def controller_reference(self) -> PartialOwnerReference | None:
         """The owner reference with `controller: true`."""
         return self.entry.view.controller_reference
 

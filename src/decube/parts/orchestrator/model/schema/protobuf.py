@@ -10,7 +10,7 @@ from functools import cache
 from typing import Final
 
 from decube._native import KubernetesCodec
-from decube.parts.orchestrator.model.schema.types import read_type_table
+from decube.parts.orchestrator.model.schema.types import read_types_json
 
 MEDIA_TYPE: Final = "application/vnd.kubernetes.protobuf"
 
@@ -35,4 +35,4 @@ def watch_events_from_json(lines: bytes) -> bytes:
 
 @cache
 def _codec() -> KubernetesCodec:
-    return KubernetesCodec(read_type_table())
+    return KubernetesCodec(read_types_json())

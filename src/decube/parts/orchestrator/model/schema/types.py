@@ -50,14 +50,14 @@ class _ApiTypeCatalog(msgspec.Struct, frozen=True):
     types: dict[str, msgspec.Raw]
 
 
-def read_type_table() -> bytes:
+def read_types_json() -> bytes:
     """Return `types.json`, the generated description of the Kubernetes API's Go structs."""
     return files(__package__).joinpath(_FILE).read_bytes()
 
 
 @cache
 def _load_api_type_catalog() -> _ApiTypeCatalog:
-    table = msgspec.json.decode(read_type_table(), type=_ApiTypeCatalog)
+    table = msgspec.json.decode(read_types_json(), type=_ApiTypeCatalog)
     # Copies, so that the whole file does not stay in memory.
     types = {name: raw.copy() for name, raw in table.types.items()}
     return _ApiTypeCatalog(table.kinds, table.atomic, types)

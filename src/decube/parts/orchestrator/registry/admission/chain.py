@@ -163,10 +163,8 @@ class _PolicyAndWebhookChain:
     def __init__(self, listers: ObjectLister, guard: Guard, disabled: DisabledPlugins) -> None:
         self._listers = listers
         self._disabled = disabled
-        self._webhooks = WebhookDispatcher(listers, guard, _decode_and_default_mutated_object)
-        self._mutating_policies = MutatingPolicyDispatcher(
-            listers, guard, _decode_and_default_mutated_object
-        )
+        self._webhooks = WebhookDispatcher(listers, guard, _decode_mutated_object)
+        self._mutating_policies = MutatingPolicyDispatcher(listers, guard, _decode_mutated_object)
         self._validating_policies = ValidatingPolicyDispatcher(listers, guard)
 
     async def may_match_write(self, kind: ResourceKind, user: User | None) -> bool:
@@ -272,7 +270,7 @@ def _get_resized_pod(attributes: AdmissionAttributes) -> Pod | None:
     return cast("Pod", new) if new["spec"] != old["spec"] else None
 
 
-def _decode_and_default_mutated_object(attributes: AdmissionAttributes, patched: Object) -> Object:
+def _decode_mutated_object(attributes: AdmissionAttributes, patched: Object) -> Object:
     """Decode and default an object that a webhook or policy patched. Raises `StatusError`."""
     if patched.get("kind", attributes.kind.kind) != attributes.kind.kind:
         return _decode_patched_subresource(patched)

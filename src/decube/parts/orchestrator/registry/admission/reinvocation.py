@@ -28,7 +28,7 @@ class ReinvocationContext:
         self.to_reinvoke.update(self.invoked)
         self.invoked.clear()
 
-    def remember_object_after_mutation(self, item: Object | None) -> None:
+    def set_last_invocation_output(self, item: Object | None) -> None:
         """Remember the object after a round of mutating admission, to detect later changes."""
         self._last_output = copy.deepcopy(item) if self.invoked else None
 

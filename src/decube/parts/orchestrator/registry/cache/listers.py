@@ -80,7 +80,7 @@ class ObjectLister:
         )
         return next(matches, None)
 
-    async def get_storage_entry(
+    async def get_stored_object(
         self, kind: ResourceKind, namespace: str, name: str
     ) -> KeyValue | None:
         """Return an object's key-value pair from the watch cache, or else from the store.
@@ -94,21 +94,21 @@ class ObjectLister:
         result = await self._store.range(RangeRequest(range=KeyRange(key)))
         return require_readable_object(kind, result.kvs[0]) if result.kvs else None
 
-    def cached_row_of_version(
+    def get_cached_at_resource_version(
         self, kind: ResourceKind, key: ObjectKey, version: str
     ) -> KeyValue | None:
         """Return a built-in object's cached key-value pair if it has this `resourceVersion`."""
         entry = self._watch_caches.for_kind(kind).cache.get(kind.key(*key))
         return entry.row if entry is not None and str(entry.row.mod_revision) == version else None
 
-    async def get_storage_entry_after_own_writes(
+    async def get_stored_object_after_own_writes(
         self, kind: ResourceKind, namespace: str, name: str
     ) -> KeyValue | None:
         """Return an object's key-value pair, once the watch cache has this server's own writes."""
         cache = self._watch_caches.for_kind(kind).cache
         if not self._cache_has_own_writes(kind, cache):
             await self._wait_for_own_writes(kind, cache)
-        return await self.get_storage_entry(kind, namespace, name)
+        return await self.get_stored_object(kind, namespace, name)
 
     async def list_in_namespace_with_limit(
         self, kind: ResourceKind[ObjectT], namespace: str, count_max: int
@@ -124,11 +124,11 @@ class ObjectLister:
         self, kind: ResourceKind[ObjectT], namespace: str, name: str, *, wait_s: float = 0.0
     ) -> ObjectT | None:
         """Return an object by name, waiting up to `wait_s` for it to exist; None if missing."""
-        row = await self.get_storage_entry(kind, namespace, name)
+        row = await self.get_stored_object(kind, namespace, name)
         while row is None and wait_s > 0:
             await self._clock.sleep(_POLL_INTERVAL_S)
             wait_s -= _POLL_INTERVAL_S
-            row = await self.get_storage_entry(kind, namespace, name)
+            row = await self.get_stored_object(kind, namespace, name)
         if row is None:
             return None
         (row,) = await convert_stored_objects(kind, [row], self.converter)

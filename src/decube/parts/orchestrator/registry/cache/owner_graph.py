@@ -67,16 +67,16 @@ class _PartialObject(msgspec.Struct):
     metadata: _PartialObjectMeta = msgspec.field(default_factory=_PartialObjectMeta)
 
 
-class _ContainerWithFieldsSkipped(msgspec.Struct, frozen=True):
+class _PartialContainer(msgspec.Struct, frozen=True):
     pass
 
 
-class _PodSpecWithOnlyContainers(msgspec.Struct, frozen=True):
-    containers: tuple[_ContainerWithFieldsSkipped, ...] | None = ()
+class _PartialPodSpec(msgspec.Struct, frozen=True):
+    containers: tuple[_PartialContainer, ...] | None = ()
 
 
 class _PartialPod(_PartialObject):
-    spec: _PodSpecWithOnlyContainers = _PodSpecWithOnlyContainers()
+    spec: _PartialPodSpec = _PartialPodSpec()
 
 
 _DECODER: Final = msgspec.json.Decoder(_PartialObject)

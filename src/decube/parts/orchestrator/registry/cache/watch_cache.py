@@ -212,7 +212,7 @@ class WatchCache:
             try:
                 async for events in self.cache.watch(self.revision):
                     for event in events:
-                        self._dispatch_to_watches(WatchEvent(self.kind, event))
+                        self._dispatch_event_to_watchers(WatchEvent(self.kind, event))
                     self.revision = self.cache.revision
             except Compacted:
                 self._synced.clear()
@@ -220,7 +220,7 @@ class WatchCache:
                     for subscription in group:
                         subscription.terminate_with_410_gone()
 
-    def _dispatch_to_watches(self, event: WatchEvent) -> None:
+    def _dispatch_event_to_watchers(self, event: WatchEvent) -> None:
         for scope in self._watcher_index_keys_of_event(event):
             for subscription in self._subscriptions.get(scope, ()):
                 subscription.add(event)

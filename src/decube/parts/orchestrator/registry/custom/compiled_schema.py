@@ -72,11 +72,11 @@ class CompiledSchema:
         )
 
     @property
-    def has_cached_properties(self) -> bool:
+    def is_precomputed(self) -> bool:
         """Whether the schema's cached properties, which are slow to derive, have been computed."""
         return "validation_cpu_cost" in vars(self)
 
-    def compute_cached_properties(self) -> None:
+    def precompute_derived_schemas(self) -> None:
         """Compute every property that walks the whole schema, and compile the `pattern`s."""
         _ = (
             self.structural_schema.has_cel_rules,

@@ -138,7 +138,7 @@ class CustomKindProvider:
     def _parse_changed_crds(self) -> None:
         outdated: set[ResourceKind] = set()
         added: dict[str, list[ResourceKind]] = {}
-        for key in self._keys_that_may_have_changed():
+        for key in self._possibly_changed_crd_keys():
             entry, (row, kinds) = self.cache.get(key), self._parsed.get(key, (None, ()))
             if entry is not None and entry.row == row:
                 continue
@@ -155,7 +155,7 @@ class CustomKindProvider:
                 by_group[group] = served
         self._kinds_by_group = by_group
 
-    def _keys_that_may_have_changed(self) -> set[bytes]:
+    def _possibly_changed_crd_keys(self) -> set[bytes]:
         if self._loads == self.cache.loads:
             with suppress(Compacted):
                 events = self.cache.changes_between(self._revision, self.cache.revision)

@@ -123,7 +123,7 @@ def _merge_lists_by_merge_key(
             for deleted in positions.pop(identity, ()):
                 del merged[deleted]
         elif same := positions[identity]:
-            repeats.count_merge_and_enforce_limit(identity, merged[same[0]])
+            repeats.charge_merge(identity, merged[same[0]])
             merged[same[0]] = apply_strategic_merge_patch(merged[same[0]], item, struct)
         else:
             same.append(position)
@@ -138,7 +138,7 @@ class _RepeatedMergeKeyLimit:
         self._counts: Counter[Hashable] = Counter()
         self._bytes = 0
 
-    def count_merge_and_enforce_limit(self, identity: Hashable, item: object) -> None:
+    def charge_merge(self, identity: Hashable, item: object) -> None:
         """Count one merge into a list item. Raises `StatusError` if its key repeats too often."""
         self._counts[identity] += 1
         if self._counts[identity] > _FREE_REPEATS:

@@ -99,11 +99,9 @@ class QuotaEnforcer:
             weight = (
                 await estimate_validation_cpu_cost(kind, item) if kind in (PODS, SERVICES) else 0
             )
-            yield await offload(
-                weight, self._check_quotas_and_build_status_writes, kind, item, old, quotas
-            )
+            yield await offload(weight, self._build_quota_usage_updates, kind, item, old, quotas)
 
-    def _check_quotas_and_build_status_writes(
+    def _build_quota_usage_updates(
         self, kind: ResourceKind, item: Object, old: Object | None, quotas: list[ResourceQuota]
     ) -> ExtraTxnOperations:
         now = self._clock.now()

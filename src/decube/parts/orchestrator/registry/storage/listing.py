@@ -97,7 +97,7 @@ class ListIterator:
             self.revision = self._continue_from.resource_version
             last = self._continue_from.last_key.encode(errors="surrogateescape")
             self._keys = KeyRange(last + b"\0", self._keys.end)
-        elif key := _key_of_selected_name(kind, query):
+        elif key := _single_object_storage_key(kind, query):
             self._keys = KeyRange(key, key + b"\0")
 
     async def next_chunk(self) -> list[KeyValue]:
@@ -116,8 +116,8 @@ class ListIterator:
         selection, limit = self._query.selection, self._query.limit
         rows = []
         for index, row in enumerate(result.kvs):
-            view = self._cached_view(row)
-            if view is None and not self._check_readable_and_record_error(row):
+            view = self._cached_indexed_fields(row)
+            if view is None and not self._check_object_readable(row):
                 continue
             if selection.matches_everything or self._matches(row, view):
                 rows.append(row)
@@ -143,7 +143,7 @@ class ListIterator:
         following = {key: reason for key, reason in cached.items() if start <= key < end}
         return self.unreadable | following
 
-    def _cached_view(self, row: KeyValue) -> IndexedFields | None:
+    def _cached_indexed_fields(self, row: KeyValue) -> IndexedFields | None:
         entry = None if self._cache is None else self._cache.get(row.key)
         return entry.view if entry and entry.row.mod_revision == row.mod_revision else None
 
@@ -153,7 +153,7 @@ class ListIterator:
             view = decode_indexed_fields(row)
         return self._query.selection.matches(row, view)
 
-    def _check_readable_and_record_error(self, row: KeyValue) -> bool:
+    def _check_object_readable(self, row: KeyValue) -> bool:
         reason = unreadable_reason(row)
         name = self._query.selection.exact_match_value_of_field("metadata.name")
         if reason and name in ("", self._kind.parse_key(row.key)[1]):
@@ -198,7 +198,7 @@ async def read_list_page(store: Store, kind: ResourceKind, query: ListParameters
     return ListResult(rows, listing.revision, listing.unreadable)
 
 
-def _key_of_selected_name(kind: ResourceKind, query: ListParameters) -> bytes:
+def _single_object_storage_key(kind: ResourceKind, query: ListParameters) -> bytes:
     """Return the storage key of the one object that a LIST selects by `metadata.name`, or b""."""
     name = query.selection.exact_match_value_of_field("metadata.name")
     is_one_object = name and (query.namespace or not kind.is_namespaced)

@@ -82,7 +82,7 @@ class NodeLeaseStore(DelegatingStore):
             row.key, row.mod_revision, new["spec"]["renewTime"]
         )
 
-    async def renew_in_memory_if_revision_matches(
+    async def renew_in_memory_at_revision(
         self, key: bytes, revision: int, renew_time: str
     ) -> KeyValue | None:
         """Record a node's heartbeat without a write to the store, and return the renewed Lease.
@@ -99,7 +99,7 @@ class NodeLeaseStore(DelegatingStore):
             else None
         )
 
-    def lease_revision_if_renew_time_matches(self, key: bytes, renew_time: str) -> int:
+    def revision_of_in_memory_renewal(self, key: bytes, renew_time: str) -> int:
         """Return a Lease's revision if it was last renewed in memory at `renew_time`, else 0."""
         heartbeat = self._heartbeats.get(key)
         return (
@@ -192,14 +192,12 @@ class LeaseRenewalCache:
         revision, digest = self._previous.get(key, (0, b""))
         if digest != request.digest:
             return None
-        row = await self._leases.renew_in_memory_if_revision_matches(
-            key, revision, request.renew_time
-        )
+        row = await self._leases.renew_in_memory_at_revision(key, revision, request.renew_time)
         return None if row is None else decode_stored_object(LEASES, row.value, row.mod_revision)
 
     def remember_request_hash(self, key: bytes, request: LeaseRenewalFingerprint) -> None:
         """Remember the hash of a request that only renewed a Lease, to recognize repetitions."""
-        if revision := self._leases.lease_revision_if_renew_time_matches(key, request.renew_time):
+        if revision := self._leases.revision_of_in_memory_renewal(key, request.renew_time):
             if len(self._previous) >= _NODES_MAX:
                 self._previous.clear()
             self._previous[key] = (revision, request.digest)

@@ -100,9 +100,7 @@ def stored_object_to_response_json(kind: ResourceKind, value: bytes, revision: i
     return _ENCODER.encode(decode_stored_object(kind, value, revision))
 
 
-def stored_object_to_json_without_type_meta(
-    kind: ResourceKind, value: bytes, revision: int
-) -> bytes:
+def stored_object_to_list_item_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
     """Return a stored object as an item of a typed list, without `kind` and `apiVersion`."""
     prefix = _json_prefix_of_stored_objects(kind)
     if value.startswith(prefix):

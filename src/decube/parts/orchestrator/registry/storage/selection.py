@@ -80,7 +80,7 @@ _REQUIREMENT: Final = re.compile(
 )
 
 
-class OwnerReferenceView(msgspec.Struct, frozen=True, gc=False):
+class PartialOwnerReference(msgspec.Struct, frozen=True, gc=False):
     """The fields of an `ownerReference` that the watch cache keeps."""
 
     kind: str = ""
@@ -92,7 +92,7 @@ class OwnerReferenceView(msgspec.Struct, frozen=True, gc=False):
 class _IndexedMetadataFields(msgspec.Struct, frozen=True, gc=False, rename="camel"):
     namespace: str = ""
     labels: dict[str, str] = {}
-    owner_references: tuple[OwnerReferenceView, ...] = ()
+    owner_references: tuple[PartialOwnerReference, ...] = ()
 
 
 class _IndexedPodSpecFields(msgspec.Struct, frozen=True, gc=False, rename="camel"):
@@ -111,7 +111,7 @@ class IndexedFields(msgspec.Struct, frozen=True, gc=False):
         return self.metadata.labels
 
     @property
-    def controller_reference(self) -> OwnerReferenceView | None:
+    def controller_reference(self) -> PartialOwnerReference | None:
         """The owner reference with `controller: true`, if any."""
         for owner in self.metadata.owner_references:
             if owner.controller:

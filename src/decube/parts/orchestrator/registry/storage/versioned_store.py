@@ -50,14 +50,14 @@ async def written_object_in_request_version(store: Store, item: Object) -> Objec
     """Return a written object as a read would return it, after conversion. Raises `StatusError`."""
     if not isinstance(store, VersionConvertingStore):
         return item
-    return await store.convert_last_write_to_request_version(item["metadata"]["resourceVersion"])
+    return await store.last_write_in_request_version(item["metadata"]["resourceVersion"])
 
 
 async def dry_run_object_in_request_version(store: Store, item: Object) -> Object:
     """Convert a dry run's object to the storage version and back. Raises `StatusError`."""
     if not isinstance(store, VersionConvertingStore):
         return item
-    return await store.convert_to_storage_version_and_back(item)
+    return await store.round_trip_storage_version(item)
 
 
 async def convert_stored_objects(
@@ -130,14 +130,14 @@ class VersionConvertingStore(DelegatingStore):
         self._written = item
         return msgspec.structs.replace(operation, value=encode_for_storage(kind, item))
 
-    async def convert_last_write_to_request_version(self, revision: str) -> Object:
+    async def last_write_in_request_version(self, revision: str) -> Object:
         """Convert the last written object back to the requested version. Raises `StatusError`."""
         version = self._kind.api_version
         (item,) = await self._converter.convert(self._kind, [self._written or {}], version)
         item["metadata"]["resourceVersion"] = revision
         return item
 
-    async def convert_to_storage_version_and_back(self, item: Object) -> Object:
+    async def round_trip_storage_version(self, item: Object) -> Object:
         """Convert an object as a write and a read do, like `DryRunnableStorage.copyInto`."""
         for kind in (_kind_in_storage_version(self._kind), self._kind):
             (item,) = await self._converter.convert(self._kind, [item], kind.api_version)

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
     WorkloadStrategy,
     update_strategy_with_go_field_names,
-    validate_restart_always_and_no_deadline,
+    validate_long_running_pod_template,
     validate_selector_and_template,
 )
 from decube.parts.orchestrator.validation import formats
@@ -68,7 +68,7 @@ class ReplicaSetStrategy(WorkloadStrategy[ReplicaSet]):
         spec = replica_set["spec"]
         validate_non_negative(spec, ("replicas", "minReadySeconds"), "spec", errors)
         validate_selector_and_template(spec, "deployment", errors)
-        validate_restart_always_and_no_deadline(spec["template"], "ReplicaSet", errors)
+        validate_long_running_pod_template(spec["template"], "ReplicaSet", errors)
 
 
 class DeploymentStrategy(WorkloadStrategy[Deployment]):
@@ -106,7 +106,7 @@ class DeploymentStrategy(WorkloadStrategy[Deployment]):
         spec = deployment["spec"]
         validate_non_negative(spec, ("replicas",), "spec", errors)
         validate_selector_and_template(spec, "deployment", errors)
-        validate_restart_always_and_no_deadline(spec["template"], "ReplicaSet", errors)
+        validate_long_running_pod_template(spec["template"], "ReplicaSet", errors)
         _validate_deployment_strategy(spec["strategy"], "spec.strategy", errors)
         fields = ("minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds")
         validate_non_negative(spec, fields, "spec", errors)
@@ -171,7 +171,7 @@ class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
         """Validate the spec, like `ValidateDaemonSetSpec`."""
         spec = daemon_set["spec"]
         validate_selector_and_template(spec, "daemonset", errors)
-        validate_restart_always_and_no_deadline(spec["template"], "DaemonSet", errors)
+        validate_long_running_pod_template(spec["template"], "DaemonSet", errors)
         validate_non_negative(spec, ("minReadySeconds",), "spec", errors)
         _validate_daemon_set_update_strategy(spec["updateStrategy"], "spec.updateStrategy", errors)
         validate_non_negative(spec, ("revisionHistoryLimit",), "spec", errors)
@@ -269,7 +269,7 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
         validate_selector_and_template(
             {**spec, "template": _pod_template_with_claim_volumes(spec)}, "statefulset", errors
         )
-        validate_restart_always_and_no_deadline(spec["template"], "StatefulSet", errors)
+        validate_long_running_pod_template(spec["template"], "StatefulSet", errors)
 
     def validate_create(self, stateful_set: StatefulSet, errors: FieldErrorList) -> None:
         """Validate a new StatefulSet, including its `volumeClaimTemplates`, which are immutable."""

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.validation.resources import validate_container_re
 from decube.parts.orchestrator.validation.values import (
     validate_format,
     validate_non_negative,
-    validate_required_and_format,
+    validate_required_string_format,
 )
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
         target = spec.get("scaleTargetRef", {})
         for field, value in (("kind", target.get("kind")), ("name", target.get("name"))):
             path = f"spec.scaleTargetRef.{field}"
-            validate_required_and_format(value, formats.path_segment_error, path, errors)
+            validate_required_string_format(value, formats.path_segment_error, path, errors)
         if "/" not in target.get("apiVersion", "") and target["kind"] != "ReplicationController":
             detail, path = "apiVersion must specify API group", "spec.scaleTargetRef.apiVersion"
             errors.invalid(path, target.get("apiVersion", ""), detail)
@@ -190,7 +190,7 @@ def _validate_custom_or_external_metric(source: Object, path: str, errors: Field
         errors.required(f"{path}.metric.name", "must specify a metric name")
     for field in ("kind", "name") if "describedObject" in source else ():
         value, field_path = source["describedObject"][field], f"{path}.describedObject.{field}"
-        validate_required_and_format(value, formats.path_segment_error, field_path, errors)
+        validate_required_string_format(value, formats.path_segment_error, field_path, errors)
     source_type = path.rpartition(".")[2]
     values = source["target"].keys() & {"averageValue", *["value"] * (source_type != "pods")}
     if not values:

@@ -26,7 +26,7 @@ from decube.parts.orchestrator.validation.values import (
     validate_format,
     validate_port,
     validate_port_name,
-    validate_required_and_format,
+    validate_required_string_format,
 )
 from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
 
@@ -126,7 +126,7 @@ class IngressClassStrategy(Strategy[IngressClass]):
     def validate(self, ingress_class: IngressClass, errors: FieldErrorList) -> None:
         """Validate `spec.controller` and the reference to the parameters."""
         spec, path = ingress_class["spec"], "spec.parameters"
-        validate_required_and_format(
+        validate_required_string_format(
             spec.get("controller"), formats.domain_prefixed_path_error, "spec.controller", errors
         )
         if (parameters := spec.get("parameters")) is None:
@@ -158,7 +158,7 @@ def _validate_typed_object_reference(
     if reference.get("apiGroup") is not None:
         validate_format(reference["apiGroup"], formats.subdomain, f"{path}.apiGroup", errors)
     for name in ("kind", "name"):
-        validate_required_and_format(
+        validate_required_string_format(
             reference[name], formats.path_segment_error, f"{path}.{name}", errors
         )
 

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.resources import validate_resource_requirements
 from decube.parts.orchestrator.validation.scheduling import validate_tolerations
 from decube.parts.orchestrator.validation.values import (
-    validate_required_and_format,
+    validate_required_string_format,
 )
 from decube.parts.orchestrator.validation.warnings.fields import DEPRECATED_NODE_LABELS
 
@@ -29,7 +29,7 @@ class RuntimeClassStrategy(StatuslessStrategy[RuntimeClass]):
     def validate(self, runtime_class: RuntimeClass, errors: FieldErrorList) -> None:
         """Validate the handler, the overhead and the constraints on scheduling."""
         handler, scheduling = runtime_class["handler"], runtime_class.get("scheduling", {})
-        validate_required_and_format(handler, formats.dns_label_error, "handler", errors)
+        validate_required_string_format(handler, formats.dns_label_error, "handler", errors)
         overhead = runtime_class.get("overhead", {}).get("podFixed", {})
         validate_resource_requirements({"limits": overhead}, "overhead", errors)
         validate_labels(scheduling.get("nodeSelector"), "scheduling.nodeSelector", errors)

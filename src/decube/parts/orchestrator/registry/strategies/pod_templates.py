@@ -11,7 +11,7 @@ from decube.parts.orchestrator.registry.strategies.base import ObjectT, Strategy
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.pod_specs import validate_pod_template
 from decube.parts.orchestrator.validation.values import validate_non_negative
-from decube.parts.orchestrator.validation.warnings.fields import name_warnings
+from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
 from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
 if TYPE_CHECKING:
@@ -51,7 +51,7 @@ class WorkloadStrategy(Strategy[ObjectT]):
     def warnings_on_create(self, workload: ObjectT) -> Iterator[str]:
         """Return a new workload's warnings, such as for a pod name prefix that is no DNS label."""
         if self.warns_about_name:
-            yield from name_warnings(cast("Object", workload))
+            yield from non_dns_label_name_warnings(cast("Object", workload))
         yield from self.warnings(workload)
 
     def validate_status_update(
@@ -131,7 +131,7 @@ def update_strategy_with_go_field_names(strategy: Mapping[str, object]) -> Objec
     return {"Type": strategy["type"], "RollingUpdate": strategy.get("rollingUpdate")}
 
 
-def validate_restart_always_and_no_deadline(
+def validate_long_running_pod_template(
     template: PodTemplateSpec, kind: str, errors: FieldErrorList
 ) -> None:
     """Validate that a template has `restartPolicy: Always` and no `activeDeadlineSeconds`."""

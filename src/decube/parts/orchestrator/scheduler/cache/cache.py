@@ -123,7 +123,7 @@ class SchedulerCache:
             nodes.requested[row, column] += delta * amount
         for column, amount in enumerate(info.non_zero_requests):
             nodes.non_zero_requested[row, column] += delta * amount
-        self.pod_counts.count_added_or_removed_pod(info, row, delta)
+        self.pod_counts.update_pod_counts(info, row, delta)
         for claim in info.claims:
             users = self.claim_users.setdefault((info.namespace, claim), Counter())
             users[row] += delta

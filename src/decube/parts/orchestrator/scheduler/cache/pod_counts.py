@@ -51,7 +51,7 @@ class MatchingPodCounter:
             self.namespace_labels[name] = labels
         self._clear_pod_counts_by_selector()
 
-    def count_added_or_removed_pod(self, pod: PodInfo, row: int, delta: int) -> None:
+    def update_pod_counts(self, pod: PodInfo, row: int, delta: int) -> None:
         """Count a pod that was added to a node (`delta` 1) or removed from it (-1)."""
         self._grow_per_node_count_arrays()
         rows = self._rows_by_pod.setdefault(pod, Counter())

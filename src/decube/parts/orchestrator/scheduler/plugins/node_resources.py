@@ -110,9 +110,9 @@ def _least_allocated_score(
     for column in (CPU_COLUMN, MEMORY_COLUMN):
         capacity = allocatable[column]
         free = capacity - non_zero_requested[column] - pod.non_zero_requests[column]
-        total += _clamp(free, capacity) * MAX_NODE_SCORE // _as_divisor(capacity)
+        total += _clamp(free, capacity) * MAX_NODE_SCORE // _nonzero_divisor(capacity)
         resource_count += 1 * (capacity > 0)
-    return total // _as_divisor(resource_count)
+    return total // _nonzero_divisor(resource_count)
 
 
 def _balanced_allocation_score(
@@ -138,7 +138,7 @@ def _cpu_memory_balance_score(
 
 
 def _used_fraction(requested: _Amount, capacity: _Amount) -> _Amount:
-    return _clamp(requested, capacity) / _as_divisor(capacity)
+    return _clamp(requested, capacity) / _nonzero_divisor(capacity)
 
 
 def _clamp(amount: _Amount, capacity: _Amount) -> _Amount:
@@ -146,5 +146,5 @@ def _clamp(amount: _Amount, capacity: _Amount) -> _Amount:
     return amount * ((amount > 0) & (amount <= capacity)) + capacity * (amount > capacity)
 
 
-def _as_divisor(amount: _Amount) -> _Amount:
+def _nonzero_divisor(amount: _Amount) -> _Amount:
     return amount + (amount == 0)

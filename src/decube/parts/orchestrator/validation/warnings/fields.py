@@ -47,7 +47,9 @@ _REMOVED_VOLUME_SOURCES: Final = {
 _BYTE_RESOURCES: Final = ("memory", "ephemeral-storage", "storage")
 
 
-def name_warnings(obj: AnyObject, usage: str = "Pod names and hostnames") -> Iterator[str]:
+def non_dns_label_name_warnings(
+    obj: AnyObject, usage: str = "Pod names and hostnames"
+) -> Iterator[str]:
     """Warn about a name that becomes part of a hostname, but is not a DNS label."""
     if problem := formats.dns_label_error(name_of(obj)):
         yield (
@@ -56,7 +58,7 @@ def name_warnings(obj: AnyObject, usage: str = "Pod names and hostnames") -> Ite
         )
 
 
-def annotation_warnings(obj: AnyObject, deprecated: Mapping[str, str]) -> Iterator[str]:
+def deprecated_annotation_warnings(obj: AnyObject, deprecated: Mapping[str, str]) -> Iterator[str]:
     """Yield the message of each of the `deprecated` annotations that an object has."""
     annotations = annotations_of(obj)
     for key, message in deprecated.items():

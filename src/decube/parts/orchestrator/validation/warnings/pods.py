@@ -51,7 +51,7 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
     yield from _node_selector_warnings(spec, spec_path)
     yield from _spread_and_pod_affinity_warnings(spec, spec_path)
     annotations = pod["metadata"].get("annotations", {})
-    for key, message in _annotation_warnings(spec):
+    for key, message in _deprecated_pod_annotations(spec):
         if key in annotations:
             yield f"{prefix}metadata.annotations[{key}]: {message}"
     for index, volume in enumerate(spec.get("volumes", ())):
@@ -108,7 +108,7 @@ def _spread_and_pod_affinity_warnings(spec: PodSpec, path: str) -> Iterator[str]
                 yield f"{pods_path}.{PREFERRED}[{index}].podAffinityTerm.{_NULL_SELECTOR}"
 
 
-def _annotation_warnings(spec: PodSpec) -> Iterator[tuple[str, str]]:
+def _deprecated_pod_annotations(spec: PodSpec) -> Iterator[tuple[str, str]]:
     """Yield the annotation keys that are deprecated for this pod spec, each with its warning."""
     yield from _DEPRECATED_ANNOTATIONS.items()
     pod_context = spec.get("securityContext", {})

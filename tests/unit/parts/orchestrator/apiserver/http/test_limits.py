@@ -18,23 +18,23 @@ PODS = "/api/v1/pods"
 def test_requests_above_a_limit_are_rejected_until_others_end() -> None:
     """The number of lists and watches had no limit."""
     limit = InFlightLimiter("lists", running_max=3, per_user_max=2)
-    with limit.hold_slot_or_reject("a"):
-        with limit.hold_slot_or_reject("a"):
+    with limit.hold_in_flight_slot("a"):
+        with limit.hold_in_flight_slot("a"):
             with (
                 pytest.raises(StatusError, match='"a" runs 2 lists') as rejected,
-                limit.hold_slot_or_reject("a"),
+                limit.hold_in_flight_slot("a"),
             ):
                 pass
             response = error_response(rejected.value)
             assert response.status == 429
             assert (b"retry-after", b"1") in response.headers
             with (
-                limit.hold_slot_or_reject("b"),
+                limit.hold_in_flight_slot("b"),
                 pytest.raises(StatusError, match="runs 3 lists"),
-                limit.hold_slot_or_reject("c"),
+                limit.hold_in_flight_slot("c"),
             ):
                 pass
-        with limit.hold_slot_or_reject("a"):
+        with limit.hold_in_flight_slot("a"):
             pass
 
 

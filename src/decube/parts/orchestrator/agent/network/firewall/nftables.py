@@ -67,11 +67,11 @@ def find_chain_blocking_pods(
         matches += (f"{family} {direction}addr {cidr}" for direction in directions)
     place = f"{chain.family} {chain.table} {chain.name}"
     script = "; ".join(f"insert rule {place} {match} accept" for match in matches)
-    command = f"{nft_program_name_or_path()} '{script}'"
+    command = f"{nft_command_for_messages()} '{script}'"
     return DefaultDropChain(f"the nftables chain {place}", chain.hook, command, is_managed=False)
 
 
-def nft_program_name_or_path() -> str:
+def nft_command_for_messages() -> str:
     """Return `nft` for use in messages, or the bundled binary's path if `PATH` has no `nft`."""
     release = running_release()
     if release is None or shutil.which("nft", path=user_environment().get("PATH")):

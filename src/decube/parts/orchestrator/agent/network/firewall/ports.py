@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
-from decube.parts.orchestrator.agent.network.firewall.nftables import nft_program_name_or_path
+from decube.parts.orchestrator.agent.network.firewall.nftables import nft_command_for_messages
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -183,5 +183,5 @@ def _nftables_fix_for_closed_ports(chain: FilterChain, ports: list[Port]) -> Clo
         f"insert rule {place} {protocol} dport {number} accept" for number, protocol in ports
     )
     return ClosedPorts(
-        f"the nftables chain {place}", ports, f"{nft_program_name_or_path()} '{script}'"
+        f"the nftables chain {place}", ports, f"{nft_command_for_messages()} '{script}'"
     )

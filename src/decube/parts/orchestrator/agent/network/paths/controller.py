@@ -84,7 +84,7 @@ class InterNodeRouteController:
                 _ROUTES_FAILED,
                 impact,
                 self._plan_inter_node_routes,
-                self._configure_probes_mtu_and_wireguard,
+                self._finish_route_sync,
             )
         )
 
@@ -144,13 +144,13 @@ class InterNodeRouteController:
         )
         return self._plan.network
 
-    async def _configure_probes_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
+    async def _finish_route_sync(self, observed: ObservedNetwork) -> None:
         """Configure probes, pod MTU and WireGuard after the routes. Raises `Unavailable`."""
         if (plan := self._plan) is None:
             return
         self._prober.set_targets(plan.probe_targets)
         errors = {f"node {name}": error for name, error in plan.errors.items()}
-        self._problems.report_problem_if_errors_else_clear(_NO_PATH, errors)
+        self._problems.report_or_clear_problem(_NO_PATH, errors)
         await self._update_pod_interface_mtu(observed)
         if not any(link.name == WIREGUARD_LINK for link in plan.network.links):
             return
@@ -175,7 +175,7 @@ class InterNodeRouteController:
             await asyncio.to_thread(mtu.set_pod_interface_mtu, ports, size)
 
     def _handle_probe_round_results(self) -> None:
-        verdicts = self._prober.verdicts()
+        verdicts = self._prober.direct_reachability_by_peer()
         if verdicts != self._verdicts:
             for name, is_working in verdicts.items():
                 if is_working != self._verdicts.get(name, True):
@@ -190,4 +190,4 @@ class InterNodeRouteController:
             if name in peers and peers[name].is_ready
         }
         remedy = f"allow UDP port {tunnel_port(self._tunnel_mode or 'auto')} between the nodes"
-        self._problems.report_problem_if_errors_else_clear(_UNREACHABLE, silent, remedy)
+        self._problems.report_or_clear_problem(_UNREACHABLE, silent, remedy)

@@ -96,7 +96,7 @@ class PeerReachabilityProber:
             for route in (target.control, *target.direct):
                 self._by_source[route.peer_source] = (peer, route)
 
-    def verdicts(self) -> dict[str, bool]:
+    def direct_reachability_by_peer(self) -> dict[str, bool]:
         """Return whether each peer node is reachable without a tunnel, where that is known."""
         return {
             name: peer.is_direct_working

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.cel.kubernetes.environment import (
 from decube.parts.orchestrator.cel.kubernetes.mutations import (
     JSON_PATCH,
     OBJECT,
-    add_mutation_types_to_environment,
+    with_mutation_types,
 )
 from decube.parts.orchestrator.cel.language.program import Program, parse_and_type_check
 from decube.parts.orchestrator.cel.language.syntax import CompileError
@@ -110,7 +110,7 @@ _NAMESPACE: Final = _kubernetes_cel_struct_type(
     ),
 )
 _AUTHORIZERS: Final = {"authorizer": AUTHORIZER, "authorizer.requestResource": RESOURCE_CHECK}
-_UNTYPED: Final = add_mutation_types_to_environment(UNTYPED_ENVIRONMENT).with_variables(
+_UNTYPED: Final = with_mutation_types(UNTYPED_ENVIRONMENT).with_variables(
     dict.fromkeys(("object", "oldObject", "params", "request", "namespaceObject", "variables"), DYN)
     | _AUTHORIZERS
 )
@@ -207,7 +207,7 @@ class ExpressionCompiler:
         if role != "matchCondition":
             declared = {**declared, "variables": struct("kubernetes.variables", variables.get)}
         environment = BASE_ENVIRONMENT.with_variables(declared)
-        return add_mutation_types_to_environment(environment) if role in _MUTATIONS else environment
+        return with_mutation_types(environment) if role in _MUTATIONS else environment
 
 
 def _compile_and_check_result_type(

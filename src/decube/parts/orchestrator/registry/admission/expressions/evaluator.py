@@ -10,7 +10,7 @@ from decube.parts.orchestrator.cel.kubernetes.environment import (
     CALL_COST_MAX,
     COST_BUDGET,
     OUT_OF_BUDGET,
-    message_expression_result_or_empty,
+    sanitize_message_expression_result,
 )
 from decube.parts.orchestrator.cel.kubernetes.mutations import mutation_result_to_json
 from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
@@ -139,7 +139,7 @@ class ExpressionEvaluator:
 
 def _cel_value_to_expression_result(value: Value, role: Role) -> ExpressionResult:
     if role == "message":
-        return ExpressionResult(message_expression_result_or_empty(value))
+        return ExpressionResult(sanitize_message_expression_result(value))
     if role == "matchCondition" and type(value) is not bool:
         return ExpressionResult(error=f"must evaluate to bool but got {type_of(value).name}")
     if role not in ("applyConfiguration", "jsonPatch"):

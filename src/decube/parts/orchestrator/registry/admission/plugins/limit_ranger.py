@@ -149,25 +149,25 @@ def _min_max_ratio_violations(
     """Yield the violations of a LimitRange's `min`, `max` and `maxLimitRequestRatio`."""
     limit_type = limit["type"]
     for name, minimum in parse_resources(limit.get("min")).items():
-        if violation := _min_violation_message_suffix(
+        if violation := _describe_min_violation(
             minimum, requests.get(name), (limits or {}).get(name)
         ):
             yield f"minimum {name} usage per {limit_type} is {minimum}{violation}"
     for name, maximum in parse_resources(limit.get("max")).items():
         request = requests.get(name)
         upper = request if limits is None else limits.get(name)
-        if violation := _max_violation_message_suffix(
+        if violation := _describe_max_violation(
             maximum, request, upper, "request" if limits is None else "limit"
         ):
             yield f"maximum {name} usage per {limit_type} is {maximum}{violation}"
     for name, ratio in parse_resources(limit.get("maxLimitRequestRatio")).items():
-        if violation := _ratio_violation_message_suffix(
+        if violation := _describe_ratio_violation(
             ratio, requests.get(name), (limits or {}).get(name)
         ):
             yield f"{name} max limit to request ratio per {limit_type} is {ratio}, but {violation}"
 
 
-def _min_violation_message_suffix(
+def _describe_min_violation(
     minimum: Quantity, request: Quantity | None, limit: Quantity | None
 ) -> str:
     if request is None:
@@ -177,7 +177,7 @@ def _min_violation_message_suffix(
     return f", but limit is {limit}" if limit is not None and limit.nano < minimum.nano else ""
 
 
-def _max_violation_message_suffix(
+def _describe_max_violation(
     maximum: Quantity, request: Quantity | None, upper: Quantity | None, upper_name: str
 ) -> str:
     """Describe how a container's limit or a claim's request exceeds a LimitRange's `max`."""
@@ -189,7 +189,7 @@ def _max_violation_message_suffix(
     return f", but request is {request}" if is_above else ""
 
 
-def _ratio_violation_message_suffix(
+def _describe_ratio_violation(
     ratio: Quantity, request: Quantity | None, limit: Quantity | None
 ) -> str:
     if request is None or not request.nano:

@@ -90,7 +90,7 @@ async def validate_pod_security(attributes: AdmissionAttributes, listers: Object
     if attributes.kind is NAMESPACES:
         await _validate_namespace_security_labels(attributes, item, listers)
         return
-    row = await listers.get_storage_entry_after_own_writes(NAMESPACES, "", attributes.namespace)
+    row = await listers.get_stored_object_after_own_writes(NAMESPACES, "", attributes.namespace)
     if row is None or _PREFIX.encode() not in row.value:
         return
     if is_pod and attributes.old is not None and _pod_images(item) == _pod_images(attributes.old):
@@ -114,8 +114,8 @@ def _evaluate_pod_security_modes(
         item = item.get(name) or {"metadata": {}, "spec": {}}
     pod = cast("Pod", item)
     enforced, warned = (
-        _security_level_from_namespace_labels(labels, "enforce"),
-        _security_level_from_namespace_labels(labels, "warn"),
+        _namespace_security_level(labels, "enforce"),
+        _namespace_security_level(labels, "warn"),
     )
     if is_pod and (violation := enforced.violation_message(pod)):
         raise forbidden(PODS, attributes.name, f"violates {violation}")
@@ -125,7 +125,7 @@ def _evaluate_pod_security_modes(
         )
     if _VERSION.fullmatch(warned.version) and (violation := warned.violation_message(pod)):
         attributes.options.warnings.append(f"would violate {violation}")
-    if violation := _security_level_from_namespace_labels(labels, "audit").violation_message(pod):
+    if violation := _namespace_security_level(labels, "audit").violation_message(pod):
         name = f"{attributes.kind.resource}/{attributes.namespace}/{attributes.name}"
         _log.warning("an object violates a Pod Security Standard", object=name, error=violation)
 
@@ -140,12 +140,12 @@ async def _validate_namespace_security_labels(
             _validate_pod_security_label(key, value, errors)
     if errors:
         raise invalid(NAMESPACES, attributes.name, errors)
-    standard = _security_level_from_namespace_labels(labels, "enforce")
-    old_standard = _security_level_from_namespace_labels(old_labels, "enforce")
+    standard = _namespace_security_level(labels, "enforce")
+    old_standard = _namespace_security_level(old_labels, "enforce")
     if attributes.old is None or standard in (old_standard, ("privileged", "latest")):
         return
     pods = await listers.list_in_namespace_with_limit(PODS, attributes.name, _EXISTING_PODS_MAX)
-    if warnings := sorted(_warnings_for_violating_existing_pods(standard, pods)):
+    if warnings := sorted(_existing_pod_violation_warnings(standard, pods)):
         heading = (
             f'existing pods in namespace "{attributes.name}" violate the new PodSecurity enforce '
             f"level {standard}"
@@ -164,7 +164,7 @@ def _validate_pod_security_label(key: str, value: str, errors: FieldErrorList) -
         errors.invalid(field, value, 'must be "latest" or "v1.x"')
 
 
-def _warnings_for_violating_existing_pods(
+def _existing_pod_violation_warnings(
     standard: _PodSecurityLevelVersion, pods: list[Pod]
 ) -> Iterator[str]:
     """Yield warnings about existing pods that violate a namespace's new Pod Security level."""
@@ -178,9 +178,7 @@ def _warnings_for_violating_existing_pods(
         yield f"{first}{more}: {reasons}"
 
 
-def _security_level_from_namespace_labels(
-    labels: Mapping[str, str], mode: str
-) -> _PodSecurityLevelVersion:
+def _namespace_security_level(labels: Mapping[str, str], mode: str) -> _PodSecurityLevelVersion:
     """Return a namespace's Pod Security level and version for a mode; `restricted` if invalid."""
     level = labels.get(f"{_PREFIX}{mode}", _LEVELS[0])
     version = labels.get(f"{_PREFIX}{mode}-version", "latest")

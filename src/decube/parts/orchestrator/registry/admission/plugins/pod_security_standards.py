@@ -71,7 +71,7 @@ class _PodSecurityInspector:
             if value is not None and is_forbidden(value)
         }
         names = ["pod"] * len(values) + (
-            [_format_noun_with_quoted_names("container", forbidden)] if forbidden else []
+            [_pluralize_and_quote_names("container", forbidden)] if forbidden else []
         )
         return names, [*values, *forbidden.values()]
 
@@ -88,7 +88,7 @@ class _PodSecurityInspector:
         self, is_forbidden: Callable[[Container | EphemeralContainer], object]
     ) -> str:
         """Name the containers that match a predicate, as in `containers "a", "b"`; "" for none."""
-        return _format_noun_with_quoted_names(
+        return _pluralize_and_quote_names(
             "container",
             [container["name"] for container in self.containers if is_forbidden(container)],
         )
@@ -115,12 +115,12 @@ def _join_quoted_names(names: Iterable[str]) -> str:
     return ", ".join(f'"{name}"' for name in names)
 
 
-def _format_noun_with_quoted_names(noun: str, names: Iterable[str]) -> str:
+def _pluralize_and_quote_names(noun: str, names: Iterable[str]) -> str:
     listed = list(names)
     return f"{noun}{'s' * (len(listed) > 1)} {_join_quoted_names(listed)}" if listed else ""
 
 
-def _append_use_or_uses(subject: str) -> str:
+def _with_conjugated_verb_use(subject: str) -> str:
     """Append the verb to a message's subject: `container "a" uses`, `containers "a", "b" use`."""
     return f"{subject} use" if subject.partition(" ")[0].endswith("s") else f"{subject} uses"
 
@@ -178,9 +178,7 @@ def _check_host_namespaces(pod: _PodSecurityInspector) -> Iterator[PodSecurityVi
 
 def _check_host_path_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     if names := [volume["name"] for volume in pod.spec.get("volumes", ()) if "hostPath" in volume]:
-        yield PodSecurityViolation(
-            "hostPath volumes", _format_noun_with_quoted_names("volume", names)
-        )
+        yield PodSecurityViolation("hostPath volumes", _pluralize_and_quote_names("volume", names))
 
 
 def _check_host_ports(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -193,7 +191,7 @@ def _check_host_ports(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
         noun = f"hostPort{'s' * (len(host_ports) > 1)}"
         yield PodSecurityViolation(
             "hostPort",
-            f"{_append_use_or_uses(pod.describe_matching_containers(ports))} "
+            f"{_with_conjugated_verb_use(pod.describe_matching_containers(ports))} "
             f"{noun} {', '.join(host_ports)}",
         )
 
@@ -213,8 +211,8 @@ def _check_probe_hosts(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolat
         reason = "probe or lifecycle host"
         yield PodSecurityViolation(
             reason,
-            f"{_append_use_or_uses(pod.describe_matching_containers(hosts))} "
-            f"{_format_noun_with_quoted_names(reason, names)}",
+            f"{_with_conjugated_verb_use(pod.describe_matching_containers(hosts))} "
+            f"{_pluralize_and_quote_names(reason, names)}",
         )
 
 
@@ -242,7 +240,7 @@ def _check_selinux(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]
         ),
     )
     if setters:
-        types = _format_noun_with_quoted_names(
+        types = _pluralize_and_quote_names(
             "type", sorted({option.get("type", "") for option in options} - allowed)
         )
         names = [name for name in ("user", "role") if any(option.get(name) for option in options)]
@@ -304,14 +302,14 @@ def _check_restricted_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurit
         volume["name"]: volume.keys() - _RESTRICTED_VOLUME_FIELDS
         for volume in pod.spec.get("volumes", ())
     }
-    if volumes := _format_noun_with_quoted_names(
+    if volumes := _pluralize_and_quote_names(
         "volume", [name for name, types in forbidden_types.items() if types]
     ):
-        used = _format_noun_with_quoted_names(
+        used = _pluralize_and_quote_names(
             "restricted volume type", sorted(set().union(*forbidden_types.values()))
         )
         yield PodSecurityViolation(
-            "restricted volume types", f"{_append_use_or_uses(volumes)} {used}"
+            "restricted volume types", f"{_with_conjugated_verb_use(volumes)} {used}"
         )
 
 

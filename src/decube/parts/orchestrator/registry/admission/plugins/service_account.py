@@ -42,7 +42,7 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = _DEFAULT_ACCOUNT
     account: ServiceAccount = (
-        {} if listers is None else await _wait_for_service_account_or_deny(pod, listers)
+        {} if listers is None else await _require_service_account(pod, listers)
     )
     wants_token = account.get("automountServiceAccountToken", True)
     if spec.get("automountServiceAccountToken", wants_token):
@@ -51,7 +51,7 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
         spec["imagePullSecrets"] = spec.get("imagePullSecrets") or [*secrets]
 
 
-async def _wait_for_service_account_or_deny(pod: Pod, listers: ObjectLister) -> ServiceAccount:
+async def _require_service_account(pod: Pod, listers: ObjectLister) -> ServiceAccount:
     metadata, name = pod["metadata"], pod["spec"]["serviceAccountName"]
     namespace = metadata["namespace"]
     wait_s = _DEFAULT_ACCOUNT_WAIT_S if name == _DEFAULT_ACCOUNT else 0.0

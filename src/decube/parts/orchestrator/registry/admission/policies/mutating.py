@@ -116,14 +116,14 @@ class MutatingPolicyDispatcher:
             if not is_first_pass and invocation.reinvocation_key not in reinvocation.to_reinvoke:
                 continue
             previous = attributes.new
-            if not await self._apply_policy_if_conditions_match(invocation, attributes, failures):
+            if not await self._apply_policy(invocation, attributes, failures):
                 continue
             if attributes.new != previous:
                 is_changed = True
                 reinvocation.mark_mutated()
             if invocation.policy.source["spec"].get("reinvocationPolicy") == "IfNeeded":
                 reinvocation.invoked.add(invocation.reinvocation_key)
-        reinvocation.remember_object_after_mutation(attributes.new)
+        reinvocation.set_last_invocation_output(attributes.new)
         if failures:
             first_message, reason = failures[0]
             details = forbidden(attributes.kind, attributes.name, first_message).details
@@ -156,7 +156,7 @@ class MutatingPolicyDispatcher:
                 invocations += [_PolicyInvocation(policy, name, param, kind) for param in params]
         return invocations
 
-    async def _apply_policy_if_conditions_match(
+    async def _apply_policy(
         self,
         invocation: _PolicyInvocation,
         attributes: AdmissionAttributes,

@@ -86,9 +86,7 @@ class WebhookDispatcher:
             kind, converted = await self._match_and_convert_request(webhook, attributes)
             if kind is None:
                 continue
-            response = await self._call_webhook_and_raise_if_denied(
-                webhook, converted, kind, is_mutating=True
-            )
+            response = await self._invoke_webhook(webhook, converted, kind, is_mutating=True)
             if response is not None and await self._apply_webhook_patch(
                 webhook, attributes, converted, response
             ):
@@ -96,7 +94,7 @@ class WebhookDispatcher:
                 reinvocation.mark_mutated()
             if cast("MutatingWebhook", webhook.source).get("reinvocationPolicy") == "IfNeeded":
                 reinvocation.invoked.add(webhook.key)
-        reinvocation.remember_object_after_mutation(attributes.new)
+        reinvocation.set_last_invocation_output(attributes.new)
         return is_changed
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
@@ -106,7 +104,7 @@ class WebhookDispatcher:
             for webhook in await self._validating.list_webhooks()
         ]
         calls = [
-            self._call_webhook_and_raise_if_denied(webhook, converted, kind, is_mutating=False)
+            self._invoke_webhook(webhook, converted, kind, is_mutating=False)
             for webhook, kind, converted in matches
             if kind
         ]
@@ -135,7 +133,7 @@ class WebhookDispatcher:
             raise forbidden(attributes.kind, attributes.name, error)
         return kind if is_match else None, converted
 
-    async def _call_webhook_and_raise_if_denied(
+    async def _invoke_webhook(
         self,
         webhook: _WebhookWithMatcher,
         attributes: AdmissionAttributes,

@@ -46,7 +46,7 @@ class _SubschemaWithPath(NamedTuple):
 
 def find_cel_rule_errors(root: StructuralSchema, path: str) -> FieldErrorList:
     """Return the errors of a CRD schema's CEL rules, and of the defaults that violate them."""
-    checker = _CelRuleCompileAndCostChecker(root)
+    checker = _CelRuleChecker(root)
     parts = list(_subschemas_with_cel_rules(_SubschemaWithPath(path, root, 1, "")))
     try:
         for part in parts:
@@ -86,7 +86,7 @@ def _subschemas_with_cel_rules(part: _SubschemaWithPath) -> Iterator[_SubschemaW
         )
 
 
-class _CelRuleCompileAndCostChecker:
+class _CelRuleChecker:
     """Compiles the CEL rules of a CRD's schema, and checks their estimated cost against limits."""
 
     def __init__(self, root: StructuralSchema) -> None:

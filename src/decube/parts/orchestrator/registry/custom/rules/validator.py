@@ -14,7 +14,7 @@ from decube.parts.orchestrator.cel.kubernetes.environment import (
     CALL_COST_MAX,
     COST_BUDGET,
     OUT_OF_BUDGET,
-    message_expression_result_or_empty,
+    sanitize_message_expression_result,
 )
 from decube.parts.orchestrator.cel.kubernetes.schema_values import to_cel_value
 from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, charge_evaluation_steps
@@ -219,7 +219,7 @@ class CelRuleValidator:
             problem = f"call cost exceeds limit for messageExpression: {source}"
             self._add_invalid_field_error(field, f"{_STOPPED} due to {problem}")
             raise _CelCostLimitReached
-        return message_expression_result_or_empty(value) or default
+        return sanitize_message_expression_result(value) or default
 
     def _deduct_from_cost_budget(
         self, field: _FieldUnderValidation, cost: int, detail: str

@@ -94,14 +94,14 @@ def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
         root = roots.get(step)
         if root is None:
             result[step] = node
-        elif not is_subtree_root_in_set(root) and (
+        elif not is_member_node(root) and (
             rest := recursive_difference(node or _EXPLICIT_MEMBER, root)
         ):
             result[step] = _normalize_fields_v1_leaf(rest)
     return result
 
 
-def is_subtree_root_in_set(node: FieldSet) -> bool:
+def is_member_node(node: FieldSet) -> bool:
     """Return whether a `FieldsV1` node's own path is in the set: the node is empty or has `.`."""
     return not node or SELF in node
 
@@ -156,7 +156,7 @@ def format_paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
     prefix = shorten_for_message(prefix)
     steps = sorted((step for step in fields if step != SELF), key=_path_element_sort_key)
     for step in steps:
-        if is_subtree_root_in_set(fields[step]):
+        if is_member_node(fields[step]):
             yield f"{prefix}{_format_path_element(step)}"
     for step in steps:
         yield from format_paths(fields[step], f"{prefix}{_format_path_element(step)}")

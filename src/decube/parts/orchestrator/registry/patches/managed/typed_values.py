@@ -12,7 +12,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     FieldSet,
     difference,
     format_paths,
-    is_subtree_root_in_set,
+    is_member_node,
     recursive_difference,
     union,
 )
@@ -337,7 +337,7 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
             if (node := nodes[name]) is None
             else remove_fields(item, node, children[name])
             for name, item in value.items()
-            if (node := nodes[name]) is None or not is_subtree_root_in_set(node)
+            if (node := nodes[name]) is None or not is_member_node(node)
         } or None
     if shape.keys is None:
         return None
@@ -345,5 +345,5 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
     return [
         item if node is None else remove_fields(item, node, shape.items or SCHEMALESS)
         for item, node in with_nodes
-        if node is None or not is_subtree_root_in_set(node)
+        if node is None or not is_member_node(node)
     ] or None

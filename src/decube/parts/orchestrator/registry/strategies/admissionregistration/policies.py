@@ -29,7 +29,7 @@ from decube.parts.orchestrator.validation.metadata import validate_label_selecto
 from decube.parts.orchestrator.validation.values import (
     enumerate_with_duplicate_flag,
     validate_enum,
-    validate_required_and_format,
+    validate_required_string_format,
 )
 
 if TYPE_CHECKING:
@@ -228,7 +228,7 @@ def _validate_common_policy_fields(spec: _PolicySpec, errors: FieldErrorList) ->
 
 def _validate_common_binding_fields(spec: _BindingSpec, errors: FieldErrorList) -> None:
     """Validate the fields that the bindings of validating and mutating policies share."""
-    validate_required_and_format(spec.get("policyName"), subdomain, "spec.policyName", errors)
+    validate_required_string_format(spec.get("policyName"), subdomain, "spec.policyName", errors)
     if (reference := spec.get("paramRef")) is not None:
         _validate_param_ref(reference, errors)
     if spec.get("matchResources") is not None:

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.registry.strategies.batch.jobs import (
 from decube.parts.orchestrator.registry.strategies.batch.schedules import parse_schedule
 from decube.parts.orchestrator.validation.pod_specs import set_pod_spec_defaults
 from decube.parts.orchestrator.validation.values import validate_enum, validate_non_negative
-from decube.parts.orchestrator.validation.warnings.fields import name_warnings
+from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -76,7 +76,7 @@ class CronJobStrategy(Strategy[CronJob]):
 
     def warnings_on_create(self, cron_job: CronJob) -> Iterator[str]:
         """Return the warnings for a new CronJob, including one if its name is not a DNS label."""
-        yield from name_warnings(cron_job)
+        yield from non_dns_label_name_warnings(cron_job)
         yield from self.warnings(cron_job)
 
 

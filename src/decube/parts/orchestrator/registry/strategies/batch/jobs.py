@@ -30,9 +30,9 @@ from decube.parts.orchestrator.validation.pod_specs import (
 )
 from decube.parts.orchestrator.validation.values import (
     validate_non_negative,
-    validate_required_and_format,
+    validate_required_string_format,
 )
-from decube.parts.orchestrator.validation.warnings.fields import name_warnings
+from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
 from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
 if TYPE_CHECKING:
@@ -157,7 +157,7 @@ class JobStrategy(Strategy[Job]):
 
     def warnings_on_create(self, job: Job) -> Iterator[str]:
         """Return the warnings for a new Job, including one if its name is not a DNS label."""
-        yield from name_warnings(job)
+        yield from non_dns_label_name_warnings(job)
         yield from self.warnings(job)
 
 
@@ -198,7 +198,7 @@ def validate_job_spec(spec: JobSpec, path: str, errors: FieldErrorList) -> None:
     """Validate the spec of a Job or Job template, except for its selector."""
     validate_non_negative(spec, _NON_NEGATIVE_FIELDS, path, errors)
     if "managedBy" in spec:
-        validate_required_and_format(
+        validate_required_string_format(
             spec["managedBy"], formats.domain_prefixed_path_error, f"{path}.managedBy", errors
         )
     if "maxFailedIndexes" in spec and "backoffLimitPerIndex" not in spec:

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.service_accounts import (
 )
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.warnings.fields import annotation_warnings
+from decube.parts.orchestrator.validation.warnings.fields import deprecated_annotation_warnings
 from decube.parts.orchestrator.validation.warnings.key_pairs import tls_key_pair_warnings
 
 if TYPE_CHECKING:
@@ -155,4 +155,4 @@ class ServiceAccountStrategy(StatuslessStrategy[ServiceAccount]):
 
     def warnings_on_create(self, account: ServiceAccount) -> Iterator[str]:
         """Warn if a new ServiceAccount has a deprecated annotation."""
-        return annotation_warnings(account, _DEPRECATED_ACCOUNT_ANNOTATIONS)
+        return deprecated_annotation_warnings(account, _DEPRECATED_ACCOUNT_ANNOTATIONS)

@@ -9,7 +9,7 @@ from decube.parts.orchestrator.model.taints import TAINT_NOT_READY
 from decube.parts.orchestrator.registry.strategies.base import CoreGroupStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.resources import (
-    round_up_quantities_in_place,
+    set_resource_list_defaults,
     validate_quantity,
 )
 from decube.parts.orchestrator.validation.scheduling import TAINT_EFFECTS
@@ -45,7 +45,7 @@ class NodeStrategy(CoreGroupStrategy[Node]):
         if "capacity" in status:
             status.setdefault("allocatable", dict(status["capacity"]))
         for name in _RESOURCE_FIELDS:
-            round_up_quantities_in_place(status.get(name))
+            set_resource_list_defaults(status.get(name))
         if spec.get("podCIDR"):
             spec.setdefault("podCIDRs", [spec["podCIDR"]])
         elif spec.get("podCIDRs"):

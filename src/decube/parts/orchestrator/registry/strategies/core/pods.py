@@ -35,7 +35,7 @@ from decube.parts.orchestrator.validation.pods import (
 )
 from decube.parts.orchestrator.validation.resize import validate_pod_resize
 from decube.parts.orchestrator.validation.values import validate_ip, validate_one_per_ip_family
-from decube.parts.orchestrator.validation.warnings.fields import name_warnings
+from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
 from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
 if TYPE_CHECKING:
@@ -170,7 +170,7 @@ class PodStrategy(CoreGroupStrategy[Pod]):
 
     def warnings_on_create(self, pod: Pod) -> Iterator[str]:
         """Return the API warnings for a new pod's name and spec."""
-        yield from name_warnings(pod, "the Pod's hostname")
+        yield from non_dns_label_name_warnings(pod, "the Pod's hostname")
         yield from pod_warnings(pod)
 
 

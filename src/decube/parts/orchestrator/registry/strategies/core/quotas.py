@@ -12,7 +12,7 @@ from decube.parts.orchestrator.registry.strategies.base import CoreGroupStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.resources import (
     QUOTA_RESOURCES,
-    round_up_quantities_in_place,
+    set_resource_list_defaults,
     validate_container_resource_name,
     validate_quantity,
     validate_resource_name,
@@ -73,7 +73,7 @@ class ResourceQuotaStrategy(CoreGroupStrategy[ResourceQuota]):
         """Round a ResourceQuota's quantities up to thousandths."""
         status = quota["status"]
         for quantities in (quota["spec"].get("hard"), status.get("hard"), status.get("used")):
-            round_up_quantities_in_place(quantities)
+            set_resource_list_defaults(quantities)
 
     def validate(self, quota: ResourceQuota, errors: FieldErrorList) -> None:
         """Validate `spec.hard`, the scopes and the scope selector."""
@@ -196,7 +196,7 @@ class LimitRangeStrategy(StatuslessStrategy[LimitRange]):
                 if requests:
                     limit["defaultRequest"] = requests
             for name in _LIMIT_FIELDS:
-                round_up_quantities_in_place(limit.get(name))
+                set_resource_list_defaults(limit.get(name))
 
     def validate(self, limit_range: LimitRange, errors: FieldErrorList) -> None:
         """Validate each limit of a LimitRange, and that their types are unique."""

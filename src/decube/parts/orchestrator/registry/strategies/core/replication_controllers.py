@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING
 from decube.parts.orchestrator.model.api import PodTemplate, ReplicationController
 from decube.parts.orchestrator.registry.strategies.base import CoreGroupStrategy, StatuslessStrategy
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
+    validate_long_running_pod_template,
     validate_replica_counts,
-    validate_restart_always_and_no_deadline,
 )
 from decube.parts.orchestrator.validation.pod_specs import (
     set_pod_spec_defaults,
     validate_pod_template,
 )
 from decube.parts.orchestrator.validation.values import validate_non_negative
-from decube.parts.orchestrator.validation.warnings.fields import name_warnings
+from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
 from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ class ReplicationControllerStrategy(CoreGroupStrategy[ReplicationController]):
             detail = "`selector` does not match template `labels`"
             errors.invalid(f"{path}.metadata.labels", labels or None, detail)
         validate_pod_template(template, path, errors)
-        validate_restart_always_and_no_deadline(template, "ReplicationController", errors)
+        validate_long_running_pod_template(template, "ReplicationController", errors)
 
     def validate_status_update(
         self, controller: ReplicationController, old: ReplicationController, errors: FieldErrorList
@@ -89,5 +89,5 @@ class ReplicationControllerStrategy(CoreGroupStrategy[ReplicationController]):
 
     def warnings_on_create(self, controller: ReplicationController) -> Iterator[str]:
         """Return the warnings for a new ReplicationController, such as for a non-DNS-label name."""
-        yield from name_warnings(controller)
+        yield from non_dns_label_name_warnings(controller)
         yield from self.warnings(controller)

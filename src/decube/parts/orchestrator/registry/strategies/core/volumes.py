@@ -26,12 +26,12 @@ from decube.parts.orchestrator.validation.claims import (
     validate_access_modes,
     validate_claim_spec,
 )
-from decube.parts.orchestrator.validation.resources import round_up_quantities_in_place
+from decube.parts.orchestrator.validation.resources import set_resource_list_defaults
 from decube.parts.orchestrator.validation.scheduling import validate_node_selector
 from decube.parts.orchestrator.validation.values import (
     validate_format,
     validate_path_has_no_backsteps,
-    validate_required_and_format,
+    validate_required_string_format,
 )
 from decube.parts.orchestrator.validation.volume_sources import (
     SourceValidator,
@@ -40,8 +40,8 @@ from decube.parts.orchestrator.validation.volume_sources import (
     validate_volume_source,
 )
 from decube.parts.orchestrator.validation.warnings.fields import (
-    annotation_warnings,
     claim_spec_warnings,
+    deprecated_annotation_warnings,
     node_selector_term_warnings,
     volume_source_warnings,
 )
@@ -90,7 +90,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
         spec.setdefault("persistentVolumeReclaimPolicy", "Retain")
         spec.setdefault("volumeMode", "Filesystem")
         set_volume_source_defaults(spec)
-        round_up_quantities_in_place(spec.get("capacity"))
+        set_resource_list_defaults(spec.get("capacity"))
         volume["status"].setdefault("phase", "Pending")
 
     def prepare_for_create(self, volume: PersistentVolume) -> None:
@@ -155,7 +155,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
     def warnings(self, volume: PersistentVolume) -> Iterator[str]:
         """Warn about deprecated annotations, policies, node labels and sources."""
         spec = volume["spec"]
-        yield from annotation_warnings(volume, _DEPRECATED_VOLUME_ANNOTATIONS)
+        yield from deprecated_annotation_warnings(volume, _DEPRECATED_VOLUME_ANNOTATIONS)
         if spec["persistentVolumeReclaimPolicy"] == "Recycle":
             yield (
                 "spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. "
@@ -218,7 +218,7 @@ def _validate_csi_source(
                 ("namespace", formats.dns_label_error),
             ):
                 field_path = f"{path}.{field}.{name}"
-                validate_required_and_format(secret.get(name), check, field_path, errors)
+                validate_required_string_format(secret.get(name), check, field_path, errors)
 
 
 _SOURCE_VALIDATORS: Final[dict[str, SourceValidator]] = {
@@ -238,8 +238,8 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
         set_claim_spec_defaults(claim["spec"])
         status = claim["status"]
         status.setdefault("phase", "Pending")
-        round_up_quantities_in_place(status.get("capacity"))
-        round_up_quantities_in_place(status.get("allocatedResources"))
+        set_resource_list_defaults(status.get("capacity"))
+        set_resource_list_defaults(status.get("allocatedResources"))
 
     def prepare_for_create(self, claim: PersistentVolumeClaim) -> None:
         """Reset a new claim's status to `Pending`, and sync `dataSource` and `dataSourceRef`."""
@@ -290,7 +290,7 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
 
     def warnings(self, claim: PersistentVolumeClaim) -> Iterator[str]:
         """Warn about a claim's deprecated annotation, and about a fractional storage size."""
-        yield from annotation_warnings(claim, _DEPRECATED_CLAIM_ANNOTATIONS)
+        yield from deprecated_annotation_warnings(claim, _DEPRECATED_CLAIM_ANNOTATIONS)
         yield from claim_spec_warnings(claim["spec"], "spec")
 
 
