@@ -95,6 +95,9 @@ class ListIterator:
         if query.token:
             self._continue_from = _parse_continue_token(query.token, self._digest)
             self.revision = self._continue_from.resource_version
+            # Anyone can compute a token, and the request is authorized only for this prefix.
+            if not self._continue_from.last_key.startswith(key_prefix):
+                raise bad_request("continue key is not valid: it belongs to another list")
             last = self._continue_from.last_key.encode(errors="surrogateescape")
             self._keys = KeyRange(last + b"\0", self._keys.end)
         elif key := _single_object_storage_key(kind, query):

@@ -9,6 +9,8 @@ from prometheus_client import CollectorRegistry
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import embedded
 
+from decube.model.metadata import ResourceVersion
+from decube.objects.continue_token import ListCursor, encode_cursor, listing_digest
 from decube.parts.orchestrator.model.kinds import built_in_kind
 from decube.parts.orchestrator.registry.storage.listing import (
     CHUNK_BYTES,
@@ -138,3 +140,13 @@ async def test_a_watch_from_an_old_revision_ends_with_an_event(api: OwnApi) -> N
     response = await api.send(Request("GET", f"{MAPS}?watch=true&resourceVersion=1"))
     assert (response.status, response.item["type"]) == (200, "ERROR")
     assert response.item["object"]["reason"] == "Expired"
+
+
+async def test_a_continue_token_stays_within_its_list(api: OwnApi) -> None:
+    """A token with an edited key listed objects of other namespaces and kinds."""
+    selection = parse_selection_predicate(MAP, "", "")
+    prefix = f"{MAP.key_prefix}default/"
+    digest = listing_digest(prefix, str(selection.labels), repr(selection.fields))
+    for last_key, status in ((prefix + NAMES[20], 200), ("/", 400)):
+        token = encode_cursor(ListCursor(ResourceVersion(0), last_key), digest)
+        assert (await api.send(Request("GET", f"{MAPS}?continue={token}"))).status == status
