@@ -90,6 +90,7 @@ class Orchestrator:
         self._own_address = self._create_address_tracker()
         self._listen = _listen_address(self._address, self._current_host)
         self._drain = Drain()
+        is_embedded = node.settings.store.backend == "embedded"
         try:
             self.files = CredentialFileWriter(data_directory, keyring.identity())
             names = (self._host, *_configured_hosts(node.settings))
@@ -113,6 +114,7 @@ class Orchestrator:
                 pod_tunnel=settings.pod_tunnel,
                 networks=networks,
                 options=ControlPlaneOptions(terminal_pods_max=settings.terminal_pods_max),
+                is_store_remote=lambda: not is_embedded or access.is_standby(),
             )
         except Invalid as error:
             raise StartFailure(

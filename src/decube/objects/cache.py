@@ -16,6 +16,7 @@ together. If the store has compacted what the watch still needs, `run` reads eve
 from __future__ import annotations
 
 import asyncio
+from bisect import bisect_left, insort
 from contextlib import suppress
 from typing import TYPE_CHECKING, ClassVar, Final, Generic
 
@@ -73,6 +74,9 @@ class Cache(Generic[V]):
         """The number of stored rows, including unreadable ones."""
         self.unreadable: dict[bytes, str] = {}
         """The keys of rows that could not be decoded, each with the reason."""
+        self.last_repair_revision = Revision(0)
+        """When an unreadable row was last replaced or deleted, which the history does not show."""
+        self._sorted_keys: list[bytes] | None = None
         self._view = view
         self._indexes = dict(indexes or {})
         self._clock = clock
@@ -96,6 +100,12 @@ class Cache(Generic[V]):
     def entries(self) -> Iterator[Entry[V]]:
         """Return all cached entries, in no order. Do not await while iterating."""
         return iter(self._entries)
+
+    def sorted_keys(self) -> list[bytes]:
+        """Return the keys of all entries. They are sorted on first use, and then kept in order."""
+        if self._sorted_keys is None:
+            self._sorted_keys = sorted(entry.row.key for entry in self._entries)
+        return self._sorted_keys
 
     def select(self, index: str, value: str) -> Iterator[Entry[V]]:
         """Return the cached entries with a value in an index. Do not await while iterating."""
@@ -185,6 +195,7 @@ class Cache(Generic[V]):
             if page.kvs:
                 rest = KeyRange(page.kvs[-1].key + b"\0", self.keys.end)
         self._entries, self.unreadable = entries, unreadable
+        self._sorted_keys, self.last_repair_revision = None, Revision(0)
         self.row_count = row_count
         self.changes += 1
         self.loads += 1
@@ -207,7 +218,8 @@ class Cache(Generic[V]):
         for event in batch.events:
             self.row_count += -1 if event.deleted else event.kv.version == 1
             old = self._entries.remove(event.kv.key)
-            self.unreadable.pop(event.kv.key, None)
+            if self.unreadable.pop(event.kv.key, None) is not None:
+                self.last_repair_revision = event.kv.mod_revision
             new = None if event.deleted else self._decode_entry(event.kv, self.unreadable, old)
             if new is None and not event.deleted and self.keeps_last_readable:
                 new = old
@@ -215,6 +227,10 @@ class Cache(Generic[V]):
                 self._entries.add(new)
             if old is not new:
                 changes.append(CacheEvent(event.kv.mod_revision, old, new))
+                if self._sorted_keys is not None and old is None:
+                    insort(self._sorted_keys, event.kv.key)
+                elif self._sorted_keys is not None and new is None:
+                    del self._sorted_keys[bisect_left(self._sorted_keys, event.kv.key)]
         self.changes += bool(changes)
         self._history.append(changes, batch.revision)
 

@@ -251,6 +251,7 @@ class OwnApi:
         with_admission: bool = False,
         limits: InFlightLimits = DEFAULT_LIMITS,
         tunnels: PodTunnelDialer | None = None,
+        is_store_remote: bool = False,
     ) -> None:
         clock = self.clock = ManualClock()
         leases = NodeLeaseStore(store, clock, lambda: True)
@@ -278,6 +279,7 @@ class OwnApi:
             ),
             aggregator=self.aggregator,
             limits=limits,
+            is_store_remote=lambda: is_store_remote,
         )
         self._router = router
         api = KubernetesApi(router, Auditor(self.guard), Drain())

@@ -76,15 +76,18 @@ class KubernetesControlPlanePart(Part):
         pod_tunnel: str = "",
         networks: ClusterNetworks = DEFAULT_NETWORKS,
         options: ControlPlaneOptions = DEFAULT_OPTIONS,
+        is_store_remote: Callable[[], bool] = lambda: False,
     ) -> None:
         """With a `node_inventory`, the REST port also serves Mube's routes.
 
-        A node without a heartbeat for `node_grace_s` is marked as not ready.
+        A node without a heartbeat for `node_grace_s` is marked as not ready. While
+        `is_store_remote`, reads prefer the watch caches.
         """
         self._node_grace_s = node_grace_s
         self._pod_tunnel = pod_tunnel
         self._networks = networks
         self._options = options
+        self._is_store_remote = is_store_remote
         self._guard = guard
         self._node_inventory = node_inventory
         self._encryption = encryption
@@ -143,6 +146,7 @@ class KubernetesControlPlanePart(Part):
             readiness=self._readiness,
             aggregator=self._aggregator,
             registrar=registrar,
+            is_store_remote=self._is_store_remote,
         )
 
     def add_manifest_directory(self, directory: Path, server: str) -> Callable[[], str]:

@@ -70,6 +70,8 @@ from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.registry.storage.node_leases import LeaseRenewalCache, NodeLeaseStore
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.access.control import AlwaysOnGuard
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.aggregation.aggregator import Aggregator
@@ -129,6 +131,7 @@ class Router:
         aggregator: Aggregator,
         limits: InFlightLimits = DEFAULT_LIMITS,
         registrar: MachineRegistrar | None = None,
+        is_store_remote: Callable[[], bool] = lambda: False,
     ) -> None:
         self._readiness = readiness
         self._flow_control = FlowControlFilter(watch_caches, clock)
@@ -149,7 +152,9 @@ class Router:
         )
         self._reviews = AuthReviewHandler(guard, accounts)
         self._discovery = DiscoveryHandler(watch_caches.catalogue, aggregator)
-        self._reads = ReadHandler(store, watch_caches, listers, clock, limits)
+        self._reads = ReadHandler(
+            store, watch_caches, listers, clock, limits, is_store_remote=is_store_remote
+        )
         self._registry = registry
         self._huge_writes = asyncio.Semaphore(_HUGE_WRITES_MAX)
         self._writes = WriteHandler(registry, LeaseRenewalCache(store))

@@ -26,12 +26,12 @@ from decube.parts.orchestrator.apiserver.tables.convertor import (
     stored_objects_to_table,
 )
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.registry.cache.node_listing import open_list_iterator
+from decube.parts.orchestrator.registry.cache.delegator import CacheDelegator
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
+from decube.parts.orchestrator.registry.storage.current_revision import EMPTY_READ
 from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
-    read_stored_object,
     stored_object_to_list_item_json,
     stored_object_to_response_json,
 )
@@ -41,14 +41,11 @@ from decube.parts.orchestrator.registry.storage.selection import (
     parse_selection_predicate,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
-from decube.parts.orchestrator.registry.storage.versioned_store import (
-    convert_stored_objects,
-    store_with_version_conversion,
-)
-from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest
+from decube.parts.orchestrator.registry.storage.versioned_store import convert_stored_objects
+from decube.store.types import LATEST, KeyValue
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator
+    from collections.abc import AsyncGenerator, Callable
     from datetime import datetime
 
     from decube.kit.clock import Clock
@@ -61,7 +58,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchEvent
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-    from decube.store.protocol import Store
+    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 
 _BOOKMARK_INTERVAL_S: Final = 60.0
 _DEFAULT_WATCH_TIMEOUT_S: Final = 1800
@@ -75,15 +72,18 @@ _OWN_USER_AGENT: Final = "decube"
 class ReadHandler:
     """Serves gets, lists and watches of stored objects."""
 
-    def __init__(
+    def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
-        store: Store,
+        store: NodeLeaseStore,
         watch_caches: WatchCacheManager,
         listers: ObjectLister,
         clock: Clock,
         limits: InFlightLimits,
+        *,
+        is_store_remote: Callable[[], bool],
     ) -> None:
         self._store = store
+        self._delegator = CacheDelegator(store, listers.converter, is_store_remote)
         self.listers = listers
         self._watch_caches = watch_caches
         self._clock = clock
@@ -93,7 +93,8 @@ class ReadHandler:
     async def get(self, target: ResourceRequest, query: QueryParameters, accept: str) -> Response:
         """Return one object in the format that `Accept` asks for. Raises `StatusError`."""
         kind, representation = target.kind, representation_from_accept_header(accept)
-        row = await read_stored_object(self._version_converting_store(target), kind, *target.key)
+        watch_cache = self._watch_caches.for_kind(kind)
+        row = await self._delegator.get(watch_cache, *target.key, _parse_revision_min(query))
         # The defaults of a custom kind are applied at each read.
         weight = 0 if kind.custom is None else await estimate_validation_cpu_cost(kind, row.value)
         if representation == "object":
@@ -108,9 +109,6 @@ class ReadHandler:
             return json_response(partial_object_metadata(obj))
         version = {"resourceVersion": obj["metadata"]["resourceVersion"]}
         return json_response(self.convert_to_table(target, query, [row], version))
-
-    def _version_converting_store(self, target: ResourceRequest) -> Store:
-        return store_with_version_conversion(self._store, target.kind, self.listers.converter)
 
     def convert_to_table(
         self,
@@ -130,17 +128,18 @@ class ReadHandler:
         """Return a list of objects. Raises `StatusError`."""
         validate_list_options(request.query, is_watch=False)
         request.cleanup_callbacks.enter_context(self._lists.hold_in_flight_slot(request.user_name))
-        if revision := request.query.get_int("resourceVersion"):
+        watch_cache = self._watch_caches.for_kind(target.kind)
+        revision = request.query.get_int("resourceVersion")
+        revision_min = _parse_revision_min(request.query)
+        if revision and not self._delegator.serves_from_cache(watch_cache, revision_min):
             await self._reject_too_large_resource_version(revision)
         query = parse_list_query(target, request.query)
-        listing = open_list_iterator(
-            self._version_converting_store(target), self._watch_caches.for_kind(target.kind), query
-        )
+        listing = self._delegator.open_list(watch_cache, query, revision_min)
         return await list_response(target.kind, listing, request, self._clock.now())
 
     async def _reject_too_large_resource_version(self, revision: int) -> None:
         """Raise `StatusError` for a resourceVersion newer than the store's, to force a relist."""
-        current = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
+        current = await self._store.range(EMPTY_READ)
         if revision > current.revision:
             message = "Too large resource version"
             raise StatusError(
@@ -170,10 +169,8 @@ class ReadHandler:
         revision = 0 if query.get_bool("sendInitialEvents") else query.get_int("resourceVersion")
         initial: AsyncGenerator[bytes] | None = None
         if not revision:
-            listing = open_list_iterator(
-                self._version_converting_store(target),
-                watch_cache,
-                parse_list_query(target, query, limit=0),
+            listing = self._delegator.open_list(
+                watch_cache, parse_list_query(target, query, limit=0), _parse_revision_min(query)
             )
             rows = await listing.next_chunk()
             revision = listing.revision
@@ -342,6 +339,16 @@ def _parse_selection_predicate(
     if target.name:
         fields = f"metadata.name={target.name}" + (f",{fields}" if fields else "")
     return parse_selection_predicate(target.kind, query.get("labelSelector", ""), fields)
+
+
+def _parse_revision_min(query: QueryParameters) -> int | None:
+    """Return the oldest revision that a read accepts; None for a consistent or exact read."""
+    if not query.get("resourceVersion") or query.get("resourceVersionMatch") == "Exact":
+        return None
+    try:
+        return query.get_int("resourceVersion")
+    except StatusError:
+        return None  # a GET ignores a malformed version
 
 
 def parse_list_query(

@@ -3,40 +3,42 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.registry.storage.containerless_pods import POD_KEY_PREFIX
 from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, ListIterator
-from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, RangeResult, Revision
+from decube.store.types import LATEST, KeyValue, RangeResult, Revision
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
+    from decube.parts.orchestrator.registry.cache.freshness import CacheFreshness
     from decube.parts.orchestrator.registry.storage.listing import ListParameters
     from decube.store.protocol import Store
 
 _CACHE_WAIT_S_MAX: Final = 1.0
+"""Longer than for other lists, because the store would have to send the pods of all nodes."""
 
 
-def open_list_iterator(
-    store: Store, watch_cache: WatchCache, query: ListParameters
-) -> ListIterator:
-    """Return an iterator for a LIST request. Raises `StatusError` for a bad `continue` token."""
-    is_latest = query.revision == LATEST and not query.token
-    if (
-        is_latest
-        and watch_cache.kind.key_prefix == POD_KEY_PREFIX
-        and query.selection.exact_match_value_of_field("spec.nodeName")
-    ):
-        return _PodsOnNodeListIterator(store, watch_cache, query)
-    return ListIterator(store, watch_cache.kind, query, watch_cache.cache)
+def lists_pods_on_node(query: ListParameters) -> bool:
+    """Return whether a LIST is for the first page of one node's current pods."""
+    return (
+        query.revision == LATEST
+        and not query.token
+        and query.selection.kind.key_prefix == POD_KEY_PREFIX
+        and bool(query.selection.exact_match_value_of_field("spec.nodeName"))
+    )
 
 
-class _PodsOnNodeListIterator(ListIterator):
-    """Lists one node's pods from the watch cache, after the cache catches up with the store."""
+class PodsOnNodeListIterator(ListIterator):
+    """Lists one node's pods from the watch cache. Unless that `is_fresh`, it catches up first."""
 
-    def __init__(self, store: Store, watch_cache: WatchCache, query: ListParameters) -> None:
-        super().__init__(store, watch_cache.kind, query, watch_cache.cache)
-        self._pods = watch_cache.cache
+    def __init__(
+        self, store: Store, query: ListParameters, freshness: CacheFreshness, *, is_fresh: bool
+    ) -> None:
+        super().__init__(store, query.selection.kind, query, freshness.cache)
+        self._pods = freshness.cache
+        self._freshness = freshness
+        self._is_fresh = is_fresh
         self._node = query.selection.exact_match_value_of_field("spec.nodeName")
         self._rows: list[KeyValue] | None = None
 
@@ -54,15 +56,18 @@ class _PodsOnNodeListIterator(ListIterator):
 
     async def _node_pods_from_cache(self) -> list[KeyValue] | None:
         """Return the node's pods by descending key; None if the watch cache lags too far behind."""
-        newest = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
-        try:
-            async with asyncio.timeout(_CACHE_WAIT_S_MAX):
-                await self._pods.wait_until_loaded()
-                await self._pods.wait_until(newest.revision)
-        except TimeoutError:
+        if not self._is_fresh and not await self._catch_up():
             return None
         self.revision = self._pods.revision
         start, end = self._keys.key, self._keys.end
         on_node = (entry.row for entry in self._pods.select("node", self._node))
         rows = (row for row in on_node if start <= row.key < end)
         return sorted(rows, key=lambda row: row.key, reverse=True)
+
+    async def _catch_up(self) -> bool:
+        revision = await self._freshness.read_store_revision()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_CACHE_WAIT_S_MAX):
+                await self._pods.wait_until_loaded()
+                await self._pods.wait_until(revision)
+        return self._freshness.has(revision)

@@ -125,7 +125,10 @@ class NodeLeaseStore(DelegatingStore):
 
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read a range of keys from the store, giving node Leases their in-memory `renewTime`."""
-        result = await self._store.range(request)
+        return self.with_in_memory_renewals(await self._store.range(request))
+
+    def with_in_memory_renewals(self, result: RangeResult) -> RangeResult:
+        """Give the node Leases among stored or cached rows their in-memory `renewTime`."""
         # The rows are sorted, so the first and last key tell whether any is a node Lease.
         if (
             not result.kvs

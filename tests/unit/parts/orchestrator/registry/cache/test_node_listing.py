@@ -8,10 +8,16 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.store.backends import embedded
 
+from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.registry.cache.node_listing import open_list_iterator
+from decube.parts.orchestrator.registry.cache.delegator import CacheDelegator
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
-from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, ListParameters
+from decube.parts.orchestrator.registry.storage.listing import (
+    CHUNK_BYTES,
+    ListIterator,
+    ListParameters,
+)
+from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.selection import parse_selection_predicate
 from decube.store.types import Put, Txn
@@ -35,6 +41,14 @@ async def write(store: Store, namespace: str, name: str, node: str, text: str = 
     item = {"metadata": {"namespace": namespace, "name": name, "uid": name}, "spec": spec}
     put = Put(PODS.key(namespace, name), encode_for_storage(PODS, item))
     return (await store.txn(Txn(success=(put,)))).revision
+
+
+def open_list_iterator(
+    store: Store, watch_cache: WatchCache, query: ListParameters
+) -> ListIterator:
+    leases = NodeLeaseStore(store, SystemClock(), is_leader=lambda: True)
+    delegator = CacheDelegator(leases, None, is_store_remote=lambda: False)
+    return delegator.open_list(watch_cache, query, revision_min=None)
 
 
 async def names(

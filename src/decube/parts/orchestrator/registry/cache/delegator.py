@@ -1,0 +1,172 @@
+"""Serves a GET or LIST from the watch cache or from the store, like upstream's `CacheDelegator`.
+
+The embedded store of a primary is read directly, which is cheapest. Etcd or a standby's primary is
+shared by all servers, so objects come from this server's cache where possible:
+
+    request                              the store is asked for
+    `resourceVersion` 0, or a cached one nothing
+    consistent LIST                      its revision, and the progress of the cache's watch
+    consistent GET                       the same if many run at once, otherwise the object
+    `continue`, or `Exact`               whether it has compacted the revision
+
+Whatever the cache cannot serve exactly as the store would, the store serves, also from the middle
+of a list on.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from functools import partial
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.parts.orchestrator.registry.cache.freshness import CacheFreshness
+from decube.parts.orchestrator.registry.cache.node_listing import (
+    PodsOnNodeListIterator,
+    lists_pods_on_node,
+)
+from decube.parts.orchestrator.registry.cache.snapshot import CacheSnapshot
+from decube.parts.orchestrator.registry.storage.current_revision import (
+    EMPTY_READ,
+    CurrentRevisionReader,
+)
+from decube.parts.orchestrator.registry.storage.listing import ListIterator
+from decube.parts.orchestrator.registry.storage.rows import read_stored_object
+from decube.parts.orchestrator.registry.storage.versioned_store import store_with_version_conversion
+from decube.store.types import LATEST
+from decube.store.wrappers import DelegatingStore
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
+    from decube.parts.orchestrator.registry.storage.listing import ListParameters
+    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
+    from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
+    from decube.store.protocol import Store
+    from decube.store.types import KeyValue, RangeRequest, RangeResult, Revision
+
+_DIRECT_GETS_MAX: Final = 4
+"""The revision and the progress take two round trips, the object one. So only a batch gains."""
+
+
+class CacheDelegator:
+    """Reads objects for API requests, in the version of their watch cache's kind.
+
+    `revision_min` is the oldest revision that a request accepts; None asks for a consistent read.
+    """
+
+    def __init__(
+        self,
+        store: NodeLeaseStore,
+        converter: CustomResourceConverter | None,
+        is_store_remote: Callable[[], bool],
+    ) -> None:
+        self._store = store
+        self._converter = converter
+        self._is_store_remote = is_store_remote
+        self._revisions = CurrentRevisionReader(store)
+        self._freshness: dict[WatchCache, CacheFreshness] = {}
+        self._gets_in_flight: Counter[WatchCache] = Counter()
+        self._reports_progress: bool | None = None
+
+    def serves_from_cache(self, watch_cache: WatchCache, revision_min: int | None) -> bool:
+        """Return whether a read needs no call of the store."""
+        return (
+            revision_min is not None
+            and self._is_store_remote()
+            and self._freshness_of(watch_cache).has(revision_min)
+        )
+
+    async def get(
+        self, watch_cache: WatchCache, namespace: str, name: str, revision_min: int | None
+    ) -> KeyValue:
+        """Read one object. Raises `StatusError` if it is missing or undecodable."""
+        kind = watch_cache.kind
+        is_batched = self._gets_in_flight[watch_cache] >= _DIRECT_GETS_MAX
+        if is_batched or self.serves_from_cache(watch_cache, revision_min):
+            store = self._store_for_request(watch_cache, revision_min)
+        else:
+            store = store_with_version_conversion(self._store, kind, self._converter)
+        self._gets_in_flight[watch_cache] += 1
+        try:
+            return await read_stored_object(store, kind, namespace, name)
+        finally:
+            self._gets_in_flight[watch_cache] -= 1
+
+    def open_list(
+        self, watch_cache: WatchCache, query: ListParameters, revision_min: int | None
+    ) -> ListIterator:
+        """Return an iterator for a LIST. Raises `StatusError` for a bad `continue` token."""
+        if lists_pods_on_node(query):
+            is_fresh = self.serves_from_cache(watch_cache, revision_min)
+            freshness = self._freshness_of(watch_cache)
+            return PodsOnNodeListIterator(self._store, query, freshness, is_fresh=is_fresh)
+        store = self._store_for_request(watch_cache, revision_min)
+        return ListIterator(store, watch_cache.kind, query, watch_cache.cache)
+
+    def _store_for_request(self, watch_cache: WatchCache, revision_min: int | None) -> Store:
+        store: Store = self._store
+        if self._is_store_remote():
+            take_snapshot = partial(self._take_snapshot, watch_cache, revision_min)
+            store = _SnapshotStore(self._store, take_snapshot)
+        return store_with_version_conversion(store, watch_cache.kind, self._converter)
+
+    async def _take_snapshot(
+        self, watch_cache: WatchCache, revision_min: int | None, revision: Revision
+    ) -> CacheSnapshot | None:
+        """Return a snapshot for a read at `revision`, or None if the cache lags."""
+        cache, freshness = watch_cache.cache, self._freshness_of(watch_cache)
+        if revision == LATEST and self.serves_from_cache(watch_cache, revision_min):
+            return CacheSnapshot(cache, cache.revision)
+        if not freshness.is_worth_waiting_for or not await self._store_reports_progress():
+            return None
+        if revision == LATEST:
+            needed = await freshness.read_store_revision()
+        else:
+            # Raises `Compacted`: a token expires at the same time on every server.
+            await self._store.range(msgspec.structs.replace(EMPTY_READ, revision=revision))
+            needed = revision
+        if not await freshness.catch_up(needed):
+            return None
+        return CacheSnapshot(cache, revision or cache.revision)
+
+    async def _store_reports_progress(self) -> bool:
+        if self._reports_progress is None:
+            self._reports_progress = (await self._store.status()).reports_progress
+        return self._reports_progress
+
+    def _freshness_of(self, watch_cache: WatchCache) -> CacheFreshness:
+        if watch_cache not in self._freshness:
+            self._freshness[watch_cache] = CacheFreshness(watch_cache.cache, self._revisions)
+        return self._freshness[watch_cache]
+
+
+class _SnapshotStore(DelegatingStore):
+    """The store of one request. Its first read takes a snapshot, which serves what it can."""
+
+    def __init__(
+        self,
+        store: NodeLeaseStore,
+        take_snapshot: Callable[[Revision], Awaitable[CacheSnapshot | None]],
+    ) -> None:
+        super().__init__(store)
+        self._leases = store
+        self._take_snapshot = take_snapshot
+        self._is_first_read = True
+        self._snapshot: CacheSnapshot | None = None
+
+    async def range(self, request: RangeRequest) -> RangeResult:
+        """Read rows. All reads after the first must name the revision of its result."""
+        if self._is_first_read:
+            self._is_first_read = False
+            self._snapshot = await self._take_snapshot(request.revision)
+        else:
+            await asyncio.sleep(0)  # a long list must not block the event loop
+        result = None if self._snapshot is None else self._snapshot.range(request)
+        if result is None:
+            self._snapshot = None
+            return await self._store.range(request)
+        return self._leases.with_in_memory_renewals(result)

@@ -1,0 +1,61 @@
+"""Decides whether a watch cache is recent enough for a read, and lets it catch up."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import structlog
+
+from decube.kit.tasks import wait_at_most
+from decube.store.types import Revision
+
+if TYPE_CHECKING:
+    from decube.objects.cache import Cache
+    from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
+    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+
+_PROGRESS_WAITS_S: Final = (0.005, 0.025, 0.22)
+"""Each wait requests progress again: at the first request, a standby's copy can still be behind."""
+_log = structlog.get_logger("decube.cache")
+
+
+class CacheFreshness:
+    """Compares one watch cache with the store, like upstream's `waitUntilFreshAndBlock`."""
+
+    def __init__(self, cache: Cache[IndexedFields], revisions: CurrentRevisionReader) -> None:
+        self.cache = cache
+        self._revisions = revisions
+        self._missed_revision = Revision(0)
+        self._rolled_back_load: int | None = None
+
+    def has(self, revision: int) -> bool:
+        """Return whether the cache can serve a read that must not be older than a revision."""
+        return self.cache.has(Revision(revision)) and self.cache.loads != self._rolled_back_load
+
+    @property
+    def is_worth_waiting_for(self) -> bool:
+        """False while the cache loads, and from a timeout until it has what that read wanted."""
+        return self.has(self._missed_revision)
+
+    async def read_store_revision(self) -> Revision:
+        """Return the store's current revision. A cache ahead of it is unusable until it reloads."""
+        load, cached = self.cache.loads, self.cache.revision
+        current = await self._revisions.read()
+        if current < cached and load != self._rolled_back_load:
+            _log.warning(
+                "the store went back in time: reads bypass a watch cache",
+                revision=current,
+                cached_revision=cached,
+                hint="restart this server if etcd was restored without --bump-revision",
+            )
+            self._rolled_back_load, self._missed_revision = load, Revision(0)
+        return current
+
+    async def catch_up(self, revision: Revision) -> bool:
+        """Wait briefly for the cache to reach a revision, and return whether it has."""
+        for wait_s in _PROGRESS_WAITS_S:
+            if self.cache.revision < revision:
+                await wait_at_most(self.cache.wait_until(revision), wait_s)
+        if self.cache.revision < revision:
+            self._missed_revision = revision
+        return self.has(revision)

@@ -1,0 +1,112 @@
+"""Reads key ranges from a watch cache at a fixed revision, while the cache keeps changing.
+
+A snapshot copies no objects. It reads the cache's current entries in key order, and undoes later
+changes with the cache's history. So it is valid only while the history reaches back to it.
+"""
+
+from __future__ import annotations
+
+import heapq
+from bisect import bisect_left, insort
+from itertools import groupby
+from typing import TYPE_CHECKING
+
+from decube.kit.errors import Compacted
+from decube.store.types import RangeResult, Revision
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from decube.objects.cache import Cache
+    from decube.objects.cache_storage import CacheEvent, Entry
+    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.store.types import KeyRange, KeyValue, RangeRequest
+
+
+class CacheSnapshot:
+    """The rows of a cache at a revision that it has reached."""
+
+    def __init__(self, cache: Cache[IndexedFields], revision: Revision) -> None:
+        self.revision = revision
+        self._cache = cache
+        self._load = cache.loads
+        self._recorded_until = revision
+        # Revisions instead of entries, so that a slow client keeps no old objects in memory.
+        self._first_changed_at: dict[bytes, Revision] = {}
+        # Sorted, with a key for each later creation or deletion.
+        self._created: list[bytes] = []
+        self._deleted: list[bytes] = []
+
+    def range(self, request: RangeRequest) -> RangeResult | None:
+        """Return the store's result for a read of rows, or None if only the store knows it."""
+        if self._cache.loads != self._load or self._may_have_unreadable_rows(request.range):
+            return None
+        try:
+            self._record_later_changes()
+        except Compacted:
+            return None
+        if not request.range.end:
+            entry = self._entry(request.range.key)
+            found = () if entry is None else (entry.row,)
+            return RangeResult(self.revision, found, len(found), more=False)
+        page: list[KeyValue] = []
+        size = 0
+        for row in self._rows(request.range):
+            page.append(row)
+            size += len(row.value)
+            if len(page) == request.limit or 0 < request.bytes_max <= size:
+                break
+        count = self._count(request.range)
+        return RangeResult(self.revision, tuple(page), count, more=len(page) < count)
+
+    def _may_have_unreadable_rows(self, keys: KeyRange) -> bool:
+        """Check for unreadable rows, which the cache lacks or has in an earlier version."""
+        if self.revision < self._cache.last_repair_revision:
+            return True
+        if not keys.end:
+            return keys.key in self._cache.unreadable
+        return any(keys.key <= key < keys.end for key in self._cache.unreadable)
+
+    def _record_later_changes(self) -> None:
+        """Note which keys changed since the last read. Raises `Compacted`."""
+        # Fails if the history no longer has the changes that were recorded earlier.
+        self._cache.changes_between(self.revision, self.revision)
+        for change in self._cache.changes_between(self._recorded_until, self._cache.revision):
+            key = _changed_key(change)
+            self._first_changed_at.setdefault(key, change.revision)
+            if change.before is None:
+                insort(self._created, key)
+            elif change.after is None:
+                insort(self._deleted, key)
+        self._recorded_until = self._cache.revision
+
+    def _entry(self, key: bytes) -> Entry[IndexedFields] | None:
+        changed_at = self._first_changed_at.get(key)
+        if changed_at is None:
+            return self._cache.get(key)
+        changes = self._cache.changes_between(Revision(changed_at - 1), changed_at)
+        return next(change.before for change in changes if _changed_key(change) == key)
+
+    def _rows(self, keys: KeyRange) -> Iterator[KeyValue]:
+        current, deleted = (
+            map(sorted_keys.__getitem__, _positions(sorted_keys, keys))
+            for sorted_keys in (self._cache.sorted_keys(), self._deleted)
+        )
+        for key, _ in groupby(heapq.merge(current, deleted)):
+            if (entry := self._entry(key)) is not None:
+                yield entry.row
+
+    def _count(self, keys: KeyRange) -> int:
+        current, created, deleted = (
+            len(_positions(sorted_keys, keys))
+            for sorted_keys in (self._cache.sorted_keys(), self._created, self._deleted)
+        )
+        return current - created + deleted
+
+
+def _positions(sorted_keys: Sequence[bytes], keys: KeyRange) -> range:
+    return range(bisect_left(sorted_keys, keys.key), bisect_left(sorted_keys, keys.end))
+
+
+def _changed_key(change: CacheEvent[IndexedFields]) -> bytes:
+    return next(entry.row.key for entry in (change.before, change.after) if entry is not None)

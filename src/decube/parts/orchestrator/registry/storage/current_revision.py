@@ -1,0 +1,46 @@
+"""Reads the store's current revision, which a consistent read from a cache has to wait for."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Final
+
+from decube.store.types import KeyRange, RangeRequest
+
+if TYPE_CHECKING:
+    from decube.store.protocol import Store
+    from decube.store.types import Revision
+
+EMPTY_READ: Final = RangeRequest(range=KeyRange(b"/decube/"), count_only=True)
+"""The cheapest linearizable read: of one key that does not exist."""
+
+
+class CurrentRevisionReader:
+    """Batches concurrent reads of the revision, as etcd batches its `ReadIndex` requests.
+
+    A caller never shares the read in flight, which can miss a write that was acknowledged before
+    the call. It shares the next one. The store's timeout ends both tasks.
+    """
+
+    def __init__(self, store: Store) -> None:
+        self._store = store
+        self._one_at_a_time = asyncio.Lock()
+        self._next_read: asyncio.Task[Revision] | None = None
+
+    async def read(self) -> Revision:
+        """Return a revision that includes every write acknowledged before this call."""
+        if self._next_read is None:
+            self._next_read = asyncio.create_task(self._read_in_turn(), name="current-revision")
+            self._next_read.add_done_callback(_retrieve_error)
+        return await asyncio.shield(self._next_read)
+
+    async def _read_in_turn(self) -> Revision:
+        async with self._one_at_a_time:
+            self._next_read = None
+            return (await self._store.range(EMPTY_READ)).revision
+
+
+def _retrieve_error(read: asyncio.Task[Revision]) -> None:
+    """Keep asyncio from logging the error of a read whose callers were all cancelled."""
+    if not read.cancelled():
+        read.exception()

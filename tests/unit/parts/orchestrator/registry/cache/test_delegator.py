@@ -1,0 +1,245 @@
+"""With a remote store, reads come from the watch cache and return what the store would."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, Any
+
+import msgspec
+import pytest
+from tests.support.orchestrator.api_servers import OwnApi, Request
+from tests.support.store.backends import WAIT_S_MAX, embedded
+
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, LEASES
+from decube.parts.orchestrator.registry.cache import freshness
+from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
+from decube.store.types import Put, Revision, Txn
+from decube.store.wrappers import DelegatingStore
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+    from decube.store.protocol import Store, Watch
+    from decube.store.types import RangeRequest, RangeResult, StoreStatus, WatchBatch, WatchRequest
+
+MAPS = "/api/v1/namespaces/default/configmaps"
+NAMES = [f"map-{number:02}" for number in range(12)]
+
+
+class Link(DelegatingStore):
+    """The connection to a store: it counts reads, and can hold back responses and events."""
+
+    def __init__(self, store: Store) -> None:
+        super().__init__(store)
+        self.revision_reads = self.object_reads = 0
+        self.reports_progress = True
+        self.has_read, self.responds, self.delivers = (asyncio.Event() for _ in range(3))
+        self.responds.set()
+        self.delivers.set()
+
+    async def range(self, request: RangeRequest) -> RangeResult:
+        self.revision_reads += request.count_only
+        self.object_reads += not (request.count_only or request.serializable)
+        result = await self._store.range(request)
+        self.has_read.set()
+        await self.responds.wait()
+        return result
+
+    async def status(self) -> StoreStatus:
+        status = await self._store.status()
+        return msgspec.structs.replace(status, reports_progress=self.reports_progress)
+
+    @asynccontextmanager
+    async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
+        async with self._store.watch(request) as batches:
+            yield _HeldWatch(batches, self.delivers)
+
+    def restore(self, older: Store) -> None:
+        """Read from another store, without ending the watches."""
+        self._store = older
+
+
+class _HeldWatch:
+    def __init__(self, batches: Watch, delivers: asyncio.Event) -> None:
+        self._batches = batches
+        self._delivers = delivers
+        self.request_progress = batches.request_progress
+
+    def __aiter__(self) -> _HeldWatch:
+        return self
+
+    async def __anext__(self) -> WatchBatch:
+        batch = await anext(self._batches)
+        await self._delivers.wait()
+        return batch
+
+
+@pytest.fixture
+async def store() -> AsyncIterator[Store]:
+    async with embedded() as opened:
+        yield opened
+
+
+@pytest.fixture
+def link(store: Store) -> Link:
+    return Link(store)
+
+
+@pytest.fixture
+async def api(link: Link, monkeypatch: pytest.MonkeyPatch) -> OwnApi:
+    monkeypatch.setattr(freshness, "_PROGRESS_WAITS_S", (WAIT_S_MAX,))
+    made = OwnApi(link, is_store_remote=True)
+    await made.start()
+    for name in reversed(NAMES):
+        revision = await create(made, name)
+    await made.watch_caches.for_kind(CONFIG_MAPS).cache.wait_until(revision)
+    link.revision_reads = link.object_reads = 0
+    return made
+
+
+async def create(api: OwnApi, name: str) -> Revision:
+    created = await api.send(Request("POST", MAPS, {"metadata": {"name": name}}))
+    return Revision(int(created.item["metadata"]["resourceVersion"]))
+
+
+async def read(api: OwnApi, path: str) -> dict[str, Any]:
+    return (await api.send(Request("GET", path))).item
+
+
+def names(listed: dict[str, Any]) -> list[str]:
+    return [item["metadata"]["name"] for item in listed["items"]]
+
+
+async def test_any_cached_version_needs_no_call_of_the_store(api: OwnApi, link: Link) -> None:
+    listed = await read(api, f"{MAPS}?resourceVersion=0")
+    version = listed["metadata"]["resourceVersion"]
+    newer = await read(api, f"{MAPS}?resourceVersion={version}&resourceVersionMatch=NotOlderThan")
+    assert names(listed) == names(newer) == NAMES
+    assert (await read(api, f"{MAPS}/map-03?resourceVersion=0"))["metadata"]["name"] == "map-03"
+    assert (await read(api, f"{MAPS}/absent?resourceVersion=0"))["reason"] == "NotFound"
+    events = await api.watch(MAPS, "watch=1&resourceVersion=0")
+    assert (await anext(events)).count(b'"ADDED"') == len(NAMES)
+    await events.aclose()
+    assert (link.revision_reads, link.object_reads) == (0, 0)
+
+
+async def test_a_future_version_is_rejected(api: OwnApi) -> None:
+    assert (await read(api, f"{MAPS}?resourceVersion=1000000"))["reason"] == "Timeout"
+
+
+async def test_a_consistent_list_waits_for_the_cache(api: OwnApi, link: Link) -> None:
+    link.delivers.clear()
+    await create(api, "new")
+    await link.txn(Txn(success=(Put(b"/of-another-kind", b""),)))
+    link.has_read.clear()
+    link.object_reads = 0
+    listing = asyncio.create_task(read(api, MAPS))
+    await link.has_read.wait()
+    link.delivers.set()
+    assert names(await listing) == [*NAMES, "new"]
+    assert (link.revision_reads, link.object_reads) == (1, 0)
+
+
+async def test_a_lagging_cache_is_waited_for_only_once(
+    api: OwnApi, link: Link, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(freshness, "_PROGRESS_WAITS_S", (0.001,))
+    link.delivers.clear()
+    revision = await create(api, "new")
+    for _ in range(3):
+        assert names(await read(api, MAPS)) == [*NAMES, "new"]
+    assert link.revision_reads == 1
+    link.delivers.set()
+    await api.watch_caches.for_kind(CONFIG_MAPS).cache.wait_until(revision)
+    link.object_reads = 0
+    assert names(await read(api, MAPS)) == [*NAMES, "new"]
+    assert link.object_reads == 0
+
+
+async def test_a_store_without_progress_serves_consistent_lists(api: OwnApi, link: Link) -> None:
+    link.reports_progress = False
+    assert names(await read(api, MAPS)) == NAMES
+    assert link.revision_reads == 0
+
+
+async def test_pages_have_one_revision_until_it_is_compacted(api: OwnApi, link: Link) -> None:
+    first = await read(api, f"{MAPS}?limit=5")
+    await api.send(Request("DELETE", f"{MAPS}/map-06"))
+    revision = await create(api, "map-05a")
+    await api.watch_caches.for_kind(CONFIG_MAPS).cache.wait_until(revision)
+    link.object_reads = 0
+    second_page = f"{MAPS}?limit=5&continue={first['metadata']['continue']}"
+    second = await read(api, second_page)
+    assert names(first) + names(second) == NAMES[:10]
+    assert [page["metadata"]["remainingItemCount"] for page in (first, second)] == [7, 2]
+    assert second["metadata"]["resourceVersion"] == first["metadata"]["resourceVersion"]
+    assert link.object_reads == 0
+    await link.compact(revision)
+    expired = await read(api, second_page)
+    assert expired["reason"] == "Expired"
+    rest = await read(api, f"{MAPS}?limit=3&continue={expired['metadata']['continue']}")
+    assert names(rest) == ["map-05", "map-05a", "map-07"]
+
+
+async def test_only_concurrent_gets_wait_for_the_cache(api: OwnApi, link: Link) -> None:
+    await read(api, f"{MAPS}/map-00")
+    assert (link.revision_reads, link.object_reads) == (0, 1)
+    link.responds.clear()
+    gets = asyncio.gather(*(read(api, f"{MAPS}/{name}") for name in NAMES))
+    async with asyncio.timeout(WAIT_S_MAX):
+        while not link.revision_reads:
+            link.has_read.clear()
+            await link.has_read.wait()
+    link.responds.set()
+    assert [item["metadata"]["name"] for item in await gets] == NAMES
+    assert link.revision_reads + link.object_reads < len(NAMES)
+
+
+async def test_a_read_in_flight_is_not_shared(link: Link) -> None:
+    revisions = CurrentRevisionReader(link)
+    link.responds.clear()
+    first = asyncio.create_task(revisions.read())
+    await link.has_read.wait()
+    written = (await link.txn(Txn(success=(Put(b"key", b""),)))).revision
+    cancelled, *later = [asyncio.create_task(revisions.read()) for _ in range(4)]
+    await asyncio.sleep(0)
+    cancelled.cancel()
+    link.responds.set()
+    assert await first < written
+    assert await asyncio.gather(*later) == [written] * 3
+    assert link.revision_reads == 2
+
+
+@pytest.mark.parametrize("query", ["", "?resourceVersion=0"])
+async def test_unreadable_objects_keep_their_errors(api: OwnApi, link: Link, query: str) -> None:
+    damaged = await link.txn(Txn(success=(Put(CONFIG_MAPS.key("default", "map-00"), b"?"),)))
+    await api.watch_caches.for_kind(CONFIG_MAPS).cache.wait_until(damaged.revision)
+    assert "is unreadable" in (await read(api, f"{MAPS}/map-00{query}"))["message"]
+    listed = await api.exchange(Request("GET", MAPS + query))
+    assert names(msgspec.json.decode(listed.content)) == NAMES[1:]
+    assert "map-00 is unreadable" in listed.header_values("warning")[0]
+
+
+async def test_node_leases_have_their_latest_renewal(api: OwnApi, link: Link) -> None:
+    path = LEASES.path("kube-node-lease")
+    await api.send(Request("POST", "/api/v1/namespaces", {"metadata": {"name": "kube-node-lease"}}))
+    new = {"metadata": {"name": "one"}, "spec": {"renewTime": "2026-01-01T00:00:00.000000Z"}}
+    lease = (await api.send(Request("POST", path, new))).item
+    lease["spec"]["renewTime"] = "2026-01-01T00:00:10.000000Z"
+    renewed = (await api.send(Request("PUT", f"{path}/one", lease))).item
+    assert renewed["metadata"]["resourceVersion"] == lease["metadata"]["resourceVersion"]
+    link.object_reads = 0
+    assert (await read(api, path))["items"][0]["spec"] == lease["spec"]
+    assert (await read(api, f"{path}/one?resourceVersion=0"))["spec"] == lease["spec"]
+    assert link.object_reads == 0
+
+
+async def test_a_cache_ahead_of_a_restored_store_is_not_used(api: OwnApi, link: Link) -> None:
+    async with embedded() as restored:
+        link.restore(restored)
+        assert names(await read(api, MAPS)) == []
+        for _ in range(2 * len(NAMES)):
+            await restored.txn(Txn(success=(Put(b"key", b""),)))
+        assert names(await read(api, MAPS)) == []
+        assert names(await read(api, f"{MAPS}?resourceVersion=0")) == []
