@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tools.bench import aging, clients, sizes
+from tools.bench import aging, clients, reads, sizes
 from tools.bench.figures import Bench, Section, Sizes
 from tools.bench.kubesim import Load
 from tools.bench.report import page
@@ -85,3 +85,11 @@ def test_only_a_run_of_the_full_size_meets_the_target(
     section = sizes.section(bench, steps(*[20] * completed, pods=pods // 10), {})
     assert f"150,000 pods: {result})" in written(section)
     assert f"up to {pods:,} pods" in section.about
+
+
+def test_reads_scale_until_the_shared_part_needs_a_core() -> None:
+    costs = [reads.Cost("etcd", "GET", 200, 25), reads.Cost("etcd", "cached GET", 200, 0)]
+    assert reads.section(costs).lines[2:] == [
+        "| etcd | GET | 200 | 25 | 8 |",
+        "| etcd | cached GET | 200 | 0 | not known |",
+    ]

@@ -83,6 +83,19 @@ def cluster(plane: Plane, nodes: int) -> Iterator[Cluster]:
         yield Cluster(plane, process)
 
 
+def cpu_of_load(
+    plane: Plane, command: str, **flags: float | str
+) -> tuple[dict[str, Any], list[float]]:
+    """Run a load that keeps its objects; return its result and each process's CPU time in it."""
+    with _started(plane, command, {**flags, "keep": "true"}) as clients, _limited(clients):
+        clients.wait_for_output("ready")
+        before_s = [cpu_s(pid) for pid in plane.pids]
+        result = clients.read_result()
+        used_s = [cpu_s(pid) - start_s for pid, start_s in zip(plane.pids, before_s, strict=True)]
+        clients.end()
+    return result, used_s
+
+
 def _started(
     plane: Plane, command: str, flags: Mapping[str, float | str]
 ) -> AbstractContextManager[Held]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import secrets
 import signal
 import subprocess
 import time
@@ -16,6 +17,7 @@ from tests.support.replication.three_machines import free_peer_port
 
 from tools.bench.processes import cpu_s
 from tools.kubernetes_cluster import PROGRAMS, ControlPlane
+from tools.ports import free_port
 from tools.servers import DECUBE, PEERS, NodeProcess
 
 if TYPE_CHECKING:
@@ -28,6 +30,7 @@ KUBERNETES = "Kubernetes 1.34.3"
 KUBECTL = PROGRAMS / "kubectl"
 IDLE_PERCENT_MAX = 5.0
 IDLE_WAIT_S_MAX = 120
+SHARED_SECRET = secrets.token_hex(32)
 
 
 @dataclass(frozen=True)
@@ -100,6 +103,26 @@ def decube_on_etcd(directory: Path) -> Iterator[Plane]:
         # etcd outlives a server that is killed.
         with suppress(FileNotFoundError, ProcessLookupError):
             os.kill(etcd_of_manager(manager), signal.SIGKILL)
+
+
+@contextmanager
+def decube_standby(directory: Path) -> Iterator[Plane]:
+    """Run a new primary and a standby. Clients use the standby, which is the first process."""
+    first, second = (f"127.0.0.1:{free_port()}" for _ in range(2))
+
+    def server(role: str, address: str, peer: str) -> AbstractContextManager[Plane]:
+        return decube(
+            directory / role,
+            DECUBE_NODE_ID=role,
+            DECUBE_NODE_PEER_ADDRESSES=peer,
+            DECUBE_CLUSTER_SECRET=SHARED_SECRET,
+            DECUBE_REPLICATION_ROLE=role,
+            DECUBE_REPLICATION_LISTEN_ADDRESS=address,
+            DECUBE_REPLICATION_TOKEN=SHARED_SECRET,
+        )
+
+    with server("primary", first, second) as primary, server("standby", second, first) as standby:
+        yield Plane(standby.kubeconfig, [*standby.pids, *primary.pids])
 
 
 @contextmanager
