@@ -2,14 +2,18 @@
 
 Each server publishes its address under an etcd-style lease. Pods and agents find all servers
 through the endpoints of the Service `kubernetes`, and a lost server disappears within seconds.
-A second key on the same lease has the address of DeCube's REST API, for job executors and the CLI:
+A second key on the same lease has the address of DeCube's REST API, for job executors and the CLI.
+It also tells the others that the server reads forwarded renewals of node Leases:
 
     /decube/kubernetes/servers/HOST/PORT        HOST PORT
-    /decube/kubernetes/servers/HOST/PORT/info   a `ServerInfo` in JSON
+    /decube/kubernetes/servers-info/HOST/PORT   a `_ServerRecord` in JSON
+
+Release a9347073 publishes only the first key, and fails on any other value below `servers/`.
 """
 
 from __future__ import annotations
 
+import math
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -23,26 +27,40 @@ from decube.model.servers import ServerInfo
 from decube.store.types import NO_LEASE, KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.kit.clock import Clock
     from decube.store.protocol import Store
+    from decube.store.types import LeaseId
 
-_ROOT: Final = b"/decube/kubernetes/servers/"
-_INFO: Final = b"/info"
+_ROOT: Final = b"/decube/kubernetes/servers"
+_ADDRESSES: Final = _ROOT + b"/"
+_RECORDS: Final = _ROOT + b"-info/"
 _TTL_S: Final = 15
 _RENEWAL_S: Final = 5.0
 _log = structlog.get_logger("decube.kubernetes")
 
 
+class _ServerRecord(msgspec.Struct, frozen=True):
+    """What a server publishes besides its address. The leader runs the node monitor."""
+
+    info: ServerInfo
+    is_leader: bool
+
+
 class ApiServerDiscovery:
     """Publishes this server's address, and lists the addresses of all API servers."""
 
-    def __init__(self, store: Store, clock: Clock) -> None:
+    def __init__(self, store: Store, clock: Clock, is_leader: Callable[[], bool]) -> None:
         self.own: ServerAddress | None = None
         """Where pods reach this server, once it listens."""
+        self.lease = NO_LEASE
+        """The store lease of this server's keys, which ends soon after the server."""
         self._store = store
         self._clock = clock
-        self._lease = NO_LEASE
-        self._is_published = False
+        self._is_leader = is_leader
+        self._published: _ServerRecord | None = None
+        self._can_forward_until_s = -math.inf
         self._addresses: tuple[ServerAddress, ...] = ()
         self._own_info: ServerInfo | None = None
         self._servers: tuple[ServerInfo, ...] = ()
@@ -50,7 +68,6 @@ class ApiServerDiscovery:
     def set_own_addresses(self, own: ServerAddress, name: str, rest_url: str) -> None:
         """Set this server's name and addresses, for `run` to publish in the store."""
         self.own = own
-        self._is_published = False
         self._own_info = ServerInfo(
             name=name, address=rest_url, kubernetes_address=str(Address(*own))
         )
@@ -72,41 +89,61 @@ class ApiServerDiscovery:
             return self._addresses
         return self.own, *self._addresses
 
+    def can_forward_renewals(self) -> bool:
+        """Return whether there are other servers, one server leads, and all read renewals."""
+        return self.lease != NO_LEASE and self._clock.monotonic_s() < self._can_forward_until_s
+
     async def run(self) -> None:
         """Keep this API server's address published in the store until cancelled."""
         while True:
-            if self.own is not None:
+            if self.own is not None and self._own_info is not None:
                 try:
-                    await self._renew_lease_and_read_addresses(self.own)
+                    await self._publish(self.own, _ServerRecord(self._own_info, self._is_leader()))
+                    await self._read_servers()
                 except DecubeError as error:
                     _log.debug("other servers cannot be found now", error=error.message)
             await self._clock.sleep(_RENEWAL_S)
 
-    async def _renew_lease_and_read_addresses(self, own: ServerAddress) -> None:
-        """Renew this server's lease, and read the addresses of all servers."""
+    async def _publish(self, own: ServerAddress, record: _ServerRecord) -> None:
+        """Renew this server's lease, and write its keys if they are missing or outdated."""
         try:
-            if self._lease != NO_LEASE and not self._is_published:  # The address has changed.
-                await self._store.lease_revoke(self._lease)
-                self._lease = NO_LEASE
-            if self._lease != NO_LEASE:
-                await self._store.lease_keep_alive(self._lease)
+            if self._published is not None and self._published.info != record.info:
+                await self._store.lease_revoke(self.lease)  # Deletes the previous address.
+                self.lease, self._published = NO_LEASE, None
+            if self.lease != NO_LEASE:
+                await self._store.lease_keep_alive(self.lease)
         except NotFound:
-            self._lease = NO_LEASE
-        if self._lease == NO_LEASE:
-            lease = (await self._store.lease_grant(_TTL_S)).id
-            address = f"{own.host} {own.port}".encode()
-            key, info = _ROOT + address.replace(b" ", b"/"), msgspec.json.encode(self._own_info)
-            rows = (Put(key, address, lease=lease), Put(key + _INFO, info, lease=lease))
-            await self._store.txn(Txn(success=rows))
-            self._lease, self._is_published = lease, own == self.own
-        published = await self._store.range(RangeRequest(range=KeyRange.prefix(_ROOT)))
-        addresses = (row.value.decode(errors="replace").partition(" ") for row in published.kvs)
-        self._addresses = tuple(
-            ServerAddress(host, int(port)) for host, _, port in addresses if port.isdecimal()
+            self.lease, self._published = NO_LEASE, None
+        if record == self._published:
+            return
+        lease = self.lease or (await self._store.lease_grant(_TTL_S)).id
+        name = f"{own.host}/{own.port}".encode()
+        rows = (
+            Put(_ADDRESSES + name, f"{own.host} {own.port}".encode(), lease=lease),
+            Put(_RECORDS + name, msgspec.json.encode(record), lease=lease),
         )
-        servers = []
+        await self._store.txn(Txn(success=rows))
+        self.lease, self._published = lease, record
+
+    async def _read_servers(self) -> None:
+        """Read the keys of all servers. Their leases tell which keys are of the same process."""
+        started_s = self._clock.monotonic_s()
+        published = await self._store.range(RangeRequest(range=KeyRange.prefix(_ROOT)))
+        addresses: list[ServerAddress] = []
+        records: dict[LeaseId, _ServerRecord] = {}
         for row in published.kvs:
-            if row.key.endswith(_INFO):
-                with suppress(msgspec.DecodeError, UnicodeDecodeError):
-                    servers.append(msgspec.json.decode(row.value, type=ServerInfo))
-        self._servers = tuple(servers)
+            with suppress(msgspec.DecodeError, ValueError):  # A damaged row fails alone.
+                if row.key.startswith(_RECORDS):
+                    records[row.lease] = msgspec.json.decode(row.value, type=_ServerRecord)
+                else:
+                    host, port = row.value.decode().split()
+                    addresses.append(ServerAddress(host, int(port)))
+        self._addresses = tuple(addresses)
+        self._servers = tuple(record.info for record in records.values())
+        can_forward = (
+            any(lease != self.lease for lease in records)
+            and all(row.lease in records for row in published.kvs)
+            # An older leader can be unlisted: servers with the same address share their keys.
+            and any(record.is_leader for record in records.values())
+        )
+        self._can_forward_until_s = started_s + _TTL_S if can_forward else -math.inf

@@ -36,6 +36,7 @@ from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheMana
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.encryption import EncryptingStore
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
+from decube.parts.orchestrator.renewal_forwarding import LeaseRenewalForwarder
 from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import ResourceUsageCache
 from decube.reconcile.supervisor import Supervisor
@@ -122,7 +123,8 @@ class KubernetesControlPlanePart(Part):
         self._diagnosis = router.diagnosis
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
-        self.servers = ApiServerDiscovery(store, self._clock)
+        self.servers = ApiServerDiscovery(store, self._clock, lambda: self._is_leading)
+        self._renewals = LeaseRenewalForwarder(store, self._leases, self.servers, self._clock)
         self._manifest_tasks: tuple[Task, ...] = ()
 
     def _new_api_router(
@@ -196,6 +198,8 @@ class KubernetesControlPlanePart(Part):
             Task("kubernetes-aggregator", self._run_api_aggregator),
             Task("kubernetes-webhook-connections", self._run_webhook_connection_pool),
             Task("kubernetes-servers", self.servers.run),
+            Task("kubernetes-renewal-sender", self._renewals.run_sender),
+            Task("kubernetes-renewal-receiver", self._renewals.run_receiver),
             Task("kubernetes-open-streams", self.api.streams.run),
             Task("kubernetes-revision-times", self._revision_times.run),
             *self._manifest_tasks,

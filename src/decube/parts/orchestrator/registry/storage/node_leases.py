@@ -2,8 +2,12 @@
 
 Each node renews its Lease every 10 seconds. Such a renewal is not stored, so the Lease keeps its
 `resourceVersion` and no watch event is sent. Reads through `NodeLeaseStore` see the latest
-`renewTime`. The leader decides which nodes are alive, so the other servers store every second
-renewal, which is well within the nodes' grace period.
+`renewTime`.
+
+The leader decides which nodes are alive, so servers forward their renewals to each other
+(`renewal_forwarding.py`). If a node's previous renewal was not forwarded, for whatever reason, a
+non-leader stores the next one. So the leader misses at most every second renewal that succeeds,
+which is well within the nodes' grace period.
 
 `LeaseRenewalCache` also saves the decoding: a request whose bytes differ from the previous renewal
 only in `renewTime` is neither decoded nor validated.
@@ -11,9 +15,10 @@ only in `renewTime` is neither decoded nor validated.
 
 from __future__ import annotations
 
+import math
 from contextlib import suppress
 from hashlib import blake2b
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple
 
 import msgspec
 
@@ -26,7 +31,7 @@ from decube.store.types import KeyRange, KeyValue, RangeRequest, RangeResult
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Lease
@@ -37,23 +42,41 @@ if TYPE_CHECKING:
 _KEY_PREFIX: Final = LEASES.key(NODE_LEASE_NAMESPACE, "")
 _RENEW_TIME: Final = b'"renewTime":"'
 _IN_MEMORY_S: Final = 8.0
-"""How long a non-leader keeps renewals only in memory: less than the renewal interval."""
+"""How long a non-leader keeps a renewal to itself: less than the renewal interval."""
+_REORDERING_S: Final = 5.0
+"""For how long a forwarded renewal can be overtaken by the node's next one."""
 _NODES_MAX: Final = 100_000
 _LEASE_BYTES_MAX: Final = 16 * 1024
 _TIMESTAMP_BYTES: Final = len("2026-01-01T00:00:00.000000Z")
 _normalize_timestamp = SCALAR_NORMALIZERS["micro-time"]
 
 
+class ForwardedRenewal(msgspec.Struct, frozen=True, array_like=True):
+    """A renewal of a node's Lease, which is stored at `revision`, as servers send it."""
+
+    node: str
+    revision: int
+    # Restricted, because it is spliced into the Lease's JSON.
+    renew_time: Annotated[str, msgspec.Meta(pattern=r"\A[0-9T:.Z-]+\Z")]
+
+
 class _InMemoryLeaseRenewal(NamedTuple):
     """The latest renewal of a node's Lease, which is kept in memory instead of being stored.
 
-    `since_s` and `last_s` are the monotonic times of the first and of the latest such renewal.
+    `last_s` is the monotonic time of its arrival. `unforwarded_since_s` is that of the first
+    renewal that only this server knows, and infinite if there is none.
     """
 
     revision: int
     renew_time: str
-    since_s: float
     last_s: float
+    unforwarded_since_s: float = math.inf
+
+    def supersedes(self, forwarded: ForwardedRenewal, now_s: float) -> bool:
+        """Return whether a forwarded renewal is a duplicate of this one, or was overtaken by it."""
+        own, other = (self.revision, self.renew_time), (forwarded.revision, forwarded.renew_time)
+        # Not forever: a node's clock can be set back, and so can the revisions of a restored etcd.
+        return own == other or (own > other and now_s - self.last_s < _REORDERING_S)
 
 
 class NodeLeaseStore(DelegatingStore):
@@ -111,17 +134,48 @@ class NodeLeaseStore(DelegatingStore):
     def _try_record_renewal_in_memory(self, key: bytes, revision: int, renew_time: str) -> bool:
         """Record a node's Lease renewal in memory; False if the leader needs it in the store."""
         now_s, last = self._clock.monotonic_s(), self._heartbeats.get(key)
-        is_first = last is None or last.revision != revision
-        since_s = now_s if last is None or is_first else last.since_s
+        since_s = now_s
+        if last is not None and last.revision == revision:
+            since_s = min(last.unforwarded_since_s, now_s)
         if now_s - since_s >= _IN_MEMORY_S and not self._is_leader():
             return False
-        if last is None and len(self._heartbeats) >= _NODES_MAX:
+        self._record(key, _InMemoryLeaseRenewal(revision, renew_time, now_s, since_s))
+        return True
+
+    def _record(self, key: bytes, heartbeat: _InMemoryLeaseRenewal) -> None:
+        if key not in self._heartbeats and len(self._heartbeats) >= _NODES_MAX:
             # Leases of deleted nodes are the oldest.
             del self._heartbeats[
                 min(self._heartbeats, key=lambda key: self._heartbeats[key].last_s)
             ]
-        self._heartbeats[key] = _InMemoryLeaseRenewal(revision, renew_time, since_s, now_s)
-        return True
+        self._heartbeats[key] = heartbeat
+
+    def renewals_to_forward(self) -> list[ForwardedRenewal]:
+        """Return the recent renewals that only this server knows. An old one proves no life."""
+        oldest_s = self._clock.monotonic_s() - _IN_MEMORY_S
+        return [
+            ForwardedRenewal(key.removeprefix(_KEY_PREFIX).decode(), last.revision, last.renew_time)
+            for key, last in self._heartbeats.items()
+            if last.unforwarded_since_s < math.inf and last.last_s > oldest_s
+        ]
+
+    def mark_forwarded(self, renewals: Iterable[ForwardedRenewal]) -> None:
+        """Record that renewals were sent, so that the next ones can stay in memory too."""
+        for renewal in renewals:
+            key = _KEY_PREFIX + renewal.node.encode()
+            if self.revision_of_in_memory_renewal(key, renewal.renew_time) == renewal.revision:
+                self._heartbeats[key] = self._heartbeats[key]._replace(unforwarded_since_s=math.inf)
+
+    def merge_forwarded(self, renewals: Iterable[ForwardedRenewal]) -> None:
+        """Record the renewals of another server, as heartbeats that arrive now."""
+        now_s = self._clock.monotonic_s()
+        for renewal in renewals:
+            key = _KEY_PREFIX + renewal.node.encode()
+            last = self._heartbeats.get(key)
+            if last is None or not last.supersedes(renewal, now_s):
+                self._record(
+                    key, _InMemoryLeaseRenewal(renewal.revision, renewal.renew_time, now_s)
+                )
 
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read a range of keys from the store, giving node Leases their in-memory `renewTime`."""

@@ -84,7 +84,7 @@ async def test_another_client_takes_the_time_over_with_a_write(server: Server) -
     assert "kubectl-edit" in {entry["manager"] for entry in after["metadata"]["managedFields"]}
 
 
-async def test_a_server_that_does_not_lead_stores_every_second_renewal(server: Server) -> None:
+async def test_a_follower_that_does_not_forward_stores_every_second_renewal(server: Server) -> None:
     server.is_leader = False
     revisions = []
     for number in range(1, 7):
