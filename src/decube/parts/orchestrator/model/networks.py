@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.kit.net.ip_families import IPV4, ip_family_of
 
 if TYPE_CHECKING:
-    from collections.abc import Container
+    from collections.abc import Container, Iterable
 
 _WILDCARD_HOST_IPS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listened on
 
@@ -53,14 +53,18 @@ class ClusterIpOrNodePortRange(NamedTuple):
 
     def next_free_ip_or_port(self, start: int, allocated_keys: Container[str]) -> str | None:
         """Return a free cluster IP or node port, preferring the range's dynamic upper band."""
-        begin = self.static_band + start % (self.size - self.static_band)
-        offsets = chain(
-            range(begin, self.size), range(self.static_band, begin), range(self.static_band)
-        )
+        # Each band is searched from `start`, so that concurrent requests pick different values.
+        bands = (range(self.static_band, self.size), range(self.static_band))
+        offsets = chain.from_iterable(_rotated(band, start) for band in bands if band)
         values = (self.format_ip_or_port(self.first + offset) for offset in offsets)
         return next(
             (value for value in values if self.allocation_key(value) not in allocated_keys), None
         )
+
+
+def _rotated(numbers: range, steps: int) -> Iterable[int]:
+    middle = numbers.start + steps % (numbers.stop - numbers.start)
+    return chain(range(middle, numbers.stop), range(numbers.start, middle))
 
 
 CLUSTER_IPS: Final = "cluster-ips"

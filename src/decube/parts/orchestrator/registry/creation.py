@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.errors import (
     forbidden,
     generated_name_conflict_error,
 )
-from decube.parts.orchestrator.model.kinds import NODES, RESOURCE_QUOTAS, ResourceKind
+from decube.parts.orchestrator.model.kinds import NODES, RESOURCE_QUOTAS, SERVICES, ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, is_terminating, name_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
@@ -62,7 +62,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.storage.transactions import EventTtlLeaseManager
     from decube.store.protocol import Store
 
-_ATTEMPTS_MAX: Final = 8
+_ATTEMPTS_MAX: Final = 32
+"""Concurrent requests compete for the last free cluster IPs, and only one wins each round."""
 _COPIED_BYTES_MAX: Final = 1024 * 1024
 """The total size of the copies in one transaction."""
 
@@ -139,6 +140,9 @@ class ObjectCreator:
                 raise _name_in_use_error(kind, existing)
         if is_taken:
             raise generated_name_conflict_error(kind, metadata["name"])
+        if kind is SERVICES:
+            message = "other requests keep taking the free cluster IPs or node ports: try again"
+            raise StatusError("ServiceUnavailable", message)
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
     def _handle_create_txn_conflict(self, kind: ResourceKind, item: Object) -> None:

@@ -128,6 +128,14 @@ async def test_an_unavailable_ip_or_port_is_rejected(
     assert await reserved(store) == before
 
 
+async def test_concurrent_requests_fill_a_range(store: Store) -> None:
+    """Once the upper band was full, all picked the same address, and most got a 503."""
+    networks = ClusterNetworks(service_network="10.96.0.0/27")
+    registry = Registry(store, ManualClock(), RandomIds(), networks=networks)
+    created = await asyncio.gather(*(create(registry, f"a{number}") for number in range(30)))
+    assert len({spec["clusterIP"] for spec in created}) == 30
+
+
 async def test_two_servers_never_give_the_same_cluster_ip(store: Store) -> None:
     """Two servers share ranges that have exactly enough numbers."""
     networks = ClusterNetworks(service_network="10.96.0.0/27")
