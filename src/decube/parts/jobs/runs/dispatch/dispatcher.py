@@ -43,7 +43,7 @@ from decube.parts.jobs.runs.states import (
     unblock,
 )
 from decube.parts.jobs.runs.storage import RUNS, RunStorage, RunUpdate
-from decube.store.types import Revision
+from decube.store.types import KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -142,14 +142,17 @@ class Dispatcher:
 
         The result includes every run that was queued up to the resource version `seen`.
         """
+        await self._sync_cache(Revision(seen))
+        cached = sorted(Name(run_id_of(entry)) for entry in self.runs.select("schedule", schedule))
+        # The cache can still hold runs that have just finished.
+        return await self._storage.unfinished(cached)
+
+    async def _sync_cache(self, revision: Revision) -> None:
         # An old etcd reports progress only every 10 minutes.
         with suppress(TimeoutError):
             async with asyncio.timeout(_CACHE_SYNC_S_MAX):
                 await self.runs.wait_until_loaded()
-                await self.runs.wait_until(Revision(seen))
-        cached = sorted(Name(run_id_of(entry)) for entry in self.runs.select("schedule", schedule))
-        # The cache can still hold runs that have just finished.
-        return await self._storage.unfinished(cached)
+                await self.runs.wait_until(revision)
 
     async def wait_until_finished(self, run_id: str, seconds: float) -> None:
         """Wait until a run has finished, or for at most `seconds`.
@@ -288,6 +291,9 @@ class Dispatcher:
     async def end(self, name: str, session: str) -> None:
         """Close the session of an executor that shuts down. Raises `Conflict` if it expired."""
         await self.sessions.renew(name, session)
+        # A run that was assigned a moment ago must not be left behind, to count as lost later.
+        empty_read = await self._storage.store.range(RangeRequest(range=KeyRange(run_key(""))))
+        await self._sync_cache(empty_read.revision)
         transition = partial(apply_executor_shutdown, session=session, now=self._clock.now())
         await self._update_runs(list(self.runs.select("session", session)), transition)
         await self.sessions.end(name, session)

@@ -10,6 +10,7 @@ from tests.support.jobs.executors import FakeExecutor, dispatching, outdated
 from tests.support.jobs.queued_runs import queue, queue_each
 
 from decube.kit.errors import Conflict, Unavailable
+from decube.kit.tasks import cancel_and_wait
 from decube.model.metadata import NOT_STORED
 from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.protocol import AttemptId, Registration
@@ -65,6 +66,23 @@ async def test_a_session_that_is_over_gets_no_runs(store: EmbeddedStore) -> None
         other = await FakeExecutor.connect(dispatcher, "other")
         (assignment,) = (await other.work(wait_s=20)).assignments
         assert (assignment.run, assignment.attempt) == (run_id, 1)
+
+
+async def test_a_shutdown_requeues_a_run_that_the_cache_does_not_know_yet(
+    store: EmbeddedStore,
+) -> None:
+    """It stayed assigned to a session that had ended."""
+    lagging = await outdated(store)
+    async with dispatching(store) as dispatcher:
+        executor = await FakeExecutor.connect(dispatcher)
+        (run_id,) = await queue(store)
+        await executor.work(wait_s=20)
+    ending = asyncio.create_task(lagging.end(executor.name, executor.session))
+    await asyncio.wait([ending], timeout=0.1)
+    catching_up = asyncio.create_task(lagging.runs.run())
+    await ending
+    await cancel_and_wait(catching_up)
+    assert (await status_of(store, run_id)).state == "PENDING"
 
 
 async def test_runs_are_not_lost_while_their_executor_registers_again(
