@@ -30,6 +30,7 @@ def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
 def cluster(shared: Cluster) -> Iterator[Cluster]:
     yield shared
     shared.objects.delete(NETWORK_POLICIES, *shared.objects.list(NETWORK_POLICIES))
+    shared.kubectl("delete", "service", "web", "--ignore-not-found")
     shared.delete_pods(*shared.objects.list(PODS))
 
 

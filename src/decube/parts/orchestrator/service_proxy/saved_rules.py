@@ -9,6 +9,7 @@ reboot, which ends all pods.
 from __future__ import annotations
 
 import asyncio
+import time
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -36,7 +37,7 @@ RULES_DIRECTORY: Final = "nftables"
 _PAUSE_S: Final = 1.0
 """Before each load and save. A server usually responds first, and changes come in bursts."""
 _SAVE_PAUSE_FACTOR: Final = 50
-"""Limits the share of time that a large table with constant changes spends on its file."""
+"""Limits the share of CPU time that a large table with constant changes spends on its file."""
 _RETRIES: Final = BackoffPolicy(initial_s=1.0, max_s=60.0)
 _log = structlog.get_logger("decube.agent")
 
@@ -57,6 +58,8 @@ class NftablesRulesFile:
         )
         self._unsaved: Callable[[], Iterable[str]] | None = None
         self._needs_save = asyncio.Event()
+        # Not the elapsed time: a slow disk would postpone the next save for minutes.
+        self._save_cpu_s = 0.0
 
     async def restore_rules_until_synced(self, has_desired_state: Awaitable[object]) -> None:
         """Restore missing or modified nftables rules until the desired state is known."""
@@ -78,10 +81,8 @@ class NftablesRulesFile:
                 await self._needs_save.wait()
                 await self._clock.sleep(_PAUSE_S)
                 self._needs_save.clear()
-                started_s = self._clock.monotonic_s()
                 await self._save_rules()
-                duration_s = self._clock.monotonic_s() - started_s
-                await self._clock.sleep(duration_s * _SAVE_PAUSE_FACTOR)
+                await self._clock.sleep(self._save_cpu_s * _SAVE_PAUSE_FACTOR)
         finally:
             if self._needs_save.is_set():
                 await self._save_rules()
@@ -102,8 +103,10 @@ class NftablesRulesFile:
             self._problems.clear(self._not_saved)
 
     def _write_rules_file(self, script: Iterable[str]) -> None:
+        started_s = time.thread_time()
         self._file.parent.mkdir(mode=0o700, exist_ok=True)
         replace_file(self._file, "".join((_boot_id_header_line(), *script)).encode())
+        self._save_cpu_s = time.thread_time() - started_s
 
     def _read_rules_file(self) -> str:
         """Return the saved `nft` script, or "" if none was saved since the machine booted."""
