@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import Cli
@@ -34,6 +34,7 @@ def decube(node: NodeProcess, tmp_path: Path) -> Iterator[Cli]:
     (tmp_path / "hello.json").write_text(json.dumps(JOB))
     created = cli("jobs", "create", "--job-path", str(tmp_path / "hello.json"))
     assert created.returncode == 0, created.stderr
+    wait_until(lambda: executor.name in cli("executor", "list").stdout, "it is connected")
     yield cli
     executor.close()
 
@@ -79,14 +80,9 @@ def test_a_run_that_no_executor_can_take_says_so(decube: Cli, tmp_path: Path) ->
 
 def test_the_connected_executors_are_listed(decube: Cli) -> None:
     """No command showed whether an executor is connected, and with which labels."""
-
-    def listed() -> dict[str, Any]:
-        found: dict[str, Any] = json.loads(decube("executor", "list", "-o", "json").stdout)
-        return found
-
-    wait_until(lambda: listed()["count"], "the executor is connected")
-    (executor,) = listed()["executors"]
-    assert (listed()["count"], executor["labels"]) == (1, {"runtime": "process"})
+    listed = json.loads(decube("executor", "list", "-o", "json").stdout)
+    (executor,) = listed["executors"]
+    assert (listed["count"], executor["labels"]) == (1, {"runtime": "process"})
     head, row = decube("executor", "list").stdout.splitlines()
     assert head.split()[:3] == ["NAME", "RUNNING", "LABELS"]
     assert row.split()[:3] == [executor["name"], "0/10", "runtime=process"]
