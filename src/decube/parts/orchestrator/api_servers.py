@@ -24,7 +24,7 @@ from decube.client.destination import ServerAddress
 from decube.kit.errors import DecubeError, NotFound
 from decube.kit.net.addresses import Address
 from decube.model.servers import ServerInfo
-from decube.store.types import NO_LEASE, KeyRange, Put, RangeRequest, Txn
+from decube.store.types import NO_LEASE, KeyRange, Put, RangeRequest, RangeResult, Txn
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -33,9 +33,12 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import LeaseId
 
-_ROOT: Final = b"/decube/kubernetes/servers"
-_ADDRESSES: Final = _ROOT + b"/"
-_RECORDS: Final = _ROOT + b"-info/"
+_ADDRESSES: Final = b"/decube/kubernetes/servers/"
+_RECORDS: Final = b"/decube/kubernetes/servers-info/"
+# Two ranges, because the objects of an API group such as `servers.example.com` lie between them.
+_READ_SERVERS: Final = Txn(
+    success=tuple(RangeRequest(range=KeyRange.prefix(prefix)) for prefix in (_ADDRESSES, _RECORDS))
+)
 _TTL_S: Final = 15
 _RENEWAL_S: Final = 5.0
 _log = structlog.get_logger("decube.kubernetes")
@@ -128,10 +131,11 @@ class ApiServerDiscovery:
     async def _read_servers(self) -> None:
         """Read the keys of all servers. Their leases tell which keys are of the same process."""
         started_s = self._clock.monotonic_s()
-        published = await self._store.range(RangeRequest(range=KeyRange.prefix(_ROOT)))
+        results = (await self._store.txn(_READ_SERVERS)).results
+        rows = [row for result in results if isinstance(result, RangeResult) for row in result.kvs]
         addresses: list[ServerAddress] = []
         records: dict[LeaseId, _ServerRecord] = {}
-        for row in published.kvs:
+        for row in rows:
             with suppress(msgspec.DecodeError, ValueError):  # A damaged row fails alone.
                 if row.key.startswith(_RECORDS):
                     records[row.lease] = msgspec.json.decode(row.value, type=_ServerRecord)
@@ -142,7 +146,7 @@ class ApiServerDiscovery:
         self._servers = tuple(record.info for record in records.values())
         can_forward = (
             any(lease != self.lease for lease in records)
-            and all(row.lease in records for row in published.kvs)
+            and all(row.lease in records for row in rows)
             # An older leader can be unlisted: servers with the same address share their keys.
             and any(record.is_leader for record in records.values())
         )

@@ -193,6 +193,13 @@ async def test_older_servers_can_read_the_addresses(cluster: Cluster) -> None:
     assert addresses == [b"127.0.0.1 1", b"127.0.0.1 2"]
 
 
+async def test_a_custom_object_is_not_taken_for_a_server(cluster: Cluster) -> None:
+    """The keys of its API group sort between the records and the addresses of the servers."""
+    custom = Put(b"/decube/kubernetes/servers.example.com/racks/a", b"{}")
+    await cluster.store.txn(Txn(success=(custom,)))
+    assert await cluster.stored_of_four_renewals(cluster.follower) == 0
+
+
 async def test_renewals_are_stored_until_there_is_a_new_leader(cluster: Cluster) -> None:
     cluster.leader.is_leader = False
     await cluster.advance(10)
