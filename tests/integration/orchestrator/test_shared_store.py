@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import signal
 from contextlib import ExitStack
+from itertools import count
 from typing import TYPE_CHECKING
 
 import pytest
@@ -58,3 +59,33 @@ def test_a_paused_leader_makes_no_extra_pods(servers: list[Orchestrator]) -> Non
         wait_until(lambda: running() == 30, "30 pods")
         first.kubectl("scale", "deployment/web", "--replicas=31")
         wait_until(lambda: running() == 31, "31 pods")
+
+
+def test_a_renewal_reaches_the_leader_without_being_stored(servers: list[Orchestrator]) -> None:
+    leader, follower = servers
+    times = (f"2026-01-01T00:00:00.{number:06}Z" for number in count())
+    state = (
+        "-n",
+        "kube-node-lease",
+        "-o",
+        "jsonpath={.metadata.resourceVersion} {.spec.renewTime}",
+    )
+    write = (*state, "--field-manager=kubelet")
+    lease = {
+        "apiVersion": "coordination.k8s.io/v1",
+        "kind": "Lease",
+        "metadata": {"name": "n1"},
+        "spec": {"renewTime": next(times)},
+    }
+    version, time = follower.kubectl("create", "-f", "-", *write, given=json.dumps(lease)).split()
+    stored_times = {version: time}
+
+    def leader_shows_an_unstored_time() -> bool:
+        """Renew again, because renewals are stored until the servers have found each other."""
+        patch = json.dumps({"spec": {"renewTime": next(times)}})
+        version, time = follower.kubectl("patch", "lease/n1", "-p", patch, *write).split()
+        stored_times.setdefault(version, time)
+        version, time = leader.kubectl("get", "lease/n1", *state).split()
+        return time != stored_times[version]
+
+    wait_until(leader_shows_an_unstored_time, "the leader shows a forwarded renewal")
