@@ -83,7 +83,7 @@ class ReadHandler:
         is_store_remote: Callable[[], bool],
     ) -> None:
         self._store = store
-        self._delegator = CacheDelegator(store, listers.converter, is_store_remote)
+        self._delegator = CacheDelegator(store, watch_caches, listers.converter, is_store_remote)
         self.listers = listers
         self._watch_caches = watch_caches
         self._clock = clock

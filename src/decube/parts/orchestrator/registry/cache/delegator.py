@@ -42,6 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.listing import ListParameters
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
@@ -61,10 +62,12 @@ class CacheDelegator:
     def __init__(
         self,
         store: NodeLeaseStore,
+        watch_caches: WatchCacheManager,
         converter: CustomResourceConverter | None,
         is_store_remote: Callable[[], bool],
     ) -> None:
         self._store = store
+        self._watch_caches = watch_caches
         self._converter = converter
         self._is_store_remote = is_store_remote
         self._revisions = CurrentRevisionReader(store)
@@ -140,8 +143,15 @@ class CacheDelegator:
 
     def _freshness_of(self, watch_cache: WatchCache) -> CacheFreshness:
         if watch_cache not in self._freshness:
-            self._freshness[watch_cache] = CacheFreshness(watch_cache.cache, self._revisions)
+            self._freshness[watch_cache] = CacheFreshness(
+                watch_cache.cache, self._revisions, on_rollback=self._bypass_all_caches
+            )
         return self._freshness[watch_cache]
+
+    def _bypass_all_caches(self) -> None:
+        # A cache cannot notice a rollback itself once the store has passed its revision again.
+        for watch_cache in self._watch_caches.started():
+            self._freshness_of(watch_cache).bypass_until_reload()
 
 
 class _SnapshotStore(DelegatingStore):

@@ -10,6 +10,8 @@ from decube.kit.tasks import wait_at_most
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
     from decube.parts.orchestrator.registry.storage.selection import IndexedFields
@@ -22,9 +24,16 @@ _log = structlog.get_logger("decube.cache")
 class CacheFreshness:
     """Compares one watch cache with the store, like upstream's `waitUntilFreshAndBlock`."""
 
-    def __init__(self, cache: Cache[IndexedFields], revisions: CurrentRevisionReader) -> None:
+    def __init__(
+        self,
+        cache: Cache[IndexedFields],
+        revisions: CurrentRevisionReader,
+        *,
+        on_rollback: Callable[[], None],
+    ) -> None:
         self.cache = cache
         self._revisions = revisions
+        self._on_rollback = on_rollback
         self._missed_revision = Revision(0)
         self._rolled_back_load: int | None = None
 
@@ -38,18 +47,22 @@ class CacheFreshness:
         return self.has(self._missed_revision)
 
     async def read_store_revision(self) -> Revision:
-        """Return the store's current revision. A cache ahead of it is unusable until it reloads."""
+        """Return the store's current revision, and call `on_rollback` if the cache is ahead."""
         load, cached = self.cache.loads, self.cache.revision
         current = await self._revisions.read()
-        if current < cached and load != self._rolled_back_load:
+        if current < cached and load == self.cache.loads and self.has(cached):
             _log.warning(
-                "the store went back in time: reads bypass a watch cache",
+                "the store went back in time: reads bypass the watch caches",
                 revision=current,
                 cached_revision=cached,
                 hint="restart this server if etcd was restored without --bump-revision",
             )
-            self._rolled_back_load, self._missed_revision = load, Revision(0)
+            self._on_rollback()
         return current
+
+    def bypass_until_reload(self) -> None:
+        """Stop serving reads from the cache's current entries, which the store may have lost."""
+        self._rolled_back_load, self._missed_revision = self.cache.loads, Revision(0)
 
     async def catch_up(self, revision: Revision) -> bool:
         """Wait briefly for the cache to reach a revision, and return whether it has."""

@@ -43,6 +43,10 @@ class WatchCacheManager:
         watch_cache.kind = kind  # the definition of a custom kind can change
         return watch_cache
 
+    def started(self) -> list[WatchCache]:
+        """Return the watch caches of the kinds that have been used."""
+        return list(self._caches.values())
+
     def unreadable_object_keys(self) -> dict[bytes, ResourceKind]:
         """Return the key and kind of each undecodable stored object that this server has seen."""
         keys = {

@@ -11,7 +11,7 @@ import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import WAIT_S_MAX, embedded
 
-from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, LEASES
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, LEASES, SECRETS
 from decube.parts.orchestrator.registry.cache import freshness
 from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
 from decube.store.types import Put, Revision, Txn
@@ -243,3 +243,15 @@ async def test_a_cache_ahead_of_a_restored_store_is_not_used(api: OwnApi, link: 
             await restored.txn(Txn(success=(Put(b"key", b""),)))
         assert names(await read(api, MAPS)) == []
         assert names(await read(api, f"{MAPS}?resourceVersion=0")) == []
+
+
+async def test_a_restore_that_one_kind_notices_applies_to_all(api: OwnApi, link: Link) -> None:
+    """A kind that was first read after the store had passed its cache listed lost objects."""
+    secrets = api.watch_caches.for_kind(SECRETS).cache
+    await secrets.wait_until_loaded()
+    async with embedded() as restored:
+        link.restore(restored)
+        assert names(await read(api, SECRETS.path("default"))) == []
+        for _ in range(secrets.revision - 1):
+            await restored.txn(Txn(success=(Put(b"key", b""),)))
+        assert names(await read(api, MAPS)) == []

@@ -12,6 +12,7 @@ from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.registry.cache.delegator import CacheDelegator
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.storage.listing import (
     CHUNK_BYTES,
     ListIterator,
@@ -47,7 +48,9 @@ def open_list_iterator(
     store: Store, watch_cache: WatchCache, query: ListParameters
 ) -> ListIterator:
     leases = NodeLeaseStore(store, SystemClock(), is_leader=lambda: True)
-    delegator = CacheDelegator(leases, None, is_store_remote=lambda: False)
+    delegator = CacheDelegator(
+        leases, WatchCacheManager(leases), None, is_store_remote=lambda: False
+    )
     return delegator.open_list(watch_cache, query, revision_min=None)
 
 
