@@ -1,4 +1,4 @@
-"""The controllers that are part of kube-apiserver, so that they also run without the others."""
+"""Lists the controllers that run inside kube-apiserver upstream, not in the controller manager."""
 
 from __future__ import annotations
 

@@ -92,6 +92,7 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
         )
 
     def _api_service_keys_for_services(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
+        """Return the queue keys of the APIServices that are backed by these Services."""
         return [
             ("", name)
             for service in services
@@ -217,6 +218,7 @@ class APIServiceRegistrationController(CustomQueueController[str]):
 
 
 def _map_auth_config_map_to_namespace(changed: CachedObject, _: CacheSnapshot) -> list[ObjectKey]:
+    """Map the ConfigMap `extension-apiserver-authentication` to the key of its Namespace."""
     return [("", changed.namespace)] if changed.key == _AUTHENTICATION else []
 
 

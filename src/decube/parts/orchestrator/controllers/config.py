@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ControllerConfig:
-    """The signing keys, settings and data sources with which the controllers are created."""
+    """The controllers' CA certificates, signers, API server addresses, usage cache and settings."""
 
     ca_certificate: str
     """The PEM certificate of the CA that signed the API server's certificate."""
@@ -39,7 +39,7 @@ class ControllerConfig:
 
     @property
     def service_account_ca_bundle(self) -> str:
-        """The `ca.crt` that pods mount, with which scrapers also verify the kubelet APIs.
+        """The `ca.crt` that pods mount: the CAs of the API server and of the kubelets' servers.
 
         The API server's CA is first, for clients that read only one certificate.
         """

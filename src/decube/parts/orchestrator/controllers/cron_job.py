@@ -97,7 +97,7 @@ class CronJobController(Controller[CronJob]):
 
 
 def _jobs_created_by_schedule(jobs: list[Job]) -> list[Job]:
-    """Return the Jobs that the controller created, without those of `kubectl create job --from`."""
+    """Return a CronJob's scheduled Jobs, omitting manual ones from `kubectl create job --from`."""
     return [job for job in jobs if SCHEDULED_TIMESTAMP in annotations_of(job)]
 
 

@@ -72,7 +72,7 @@ _decode_status: Final = new_partial_object_decoder(_PartialCrd)
 def _map_to_affected_crds(changed: CachedObject, snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
     """Yield the keys of a changed CRD and of the CRDs in its API group with name conflicts.
 
-    Two CRDs share a name if they were reconciled at the same time.
+    Two CRDs can both have accepted the same name if they were reconciled concurrently.
     """
     yield changed.key
     accepted = changed.decode_selected_fields(_decode_status)["status"]["acceptedNames"]
@@ -201,6 +201,7 @@ def _status_with_accepted_names(
 def _collect_crd_names(
     names_of_crds: Iterable[Mapping[str, object]], fields: Sequence[str]
 ) -> set[object]:
+    """Return the names that CRDs have in these fields of `names`, such as `shortNames`."""
     return {
         name
         for names in names_of_crds

@@ -65,7 +65,7 @@ _NODE_ADDRESSES: Final = new_partial_object_decoder(_PartialNode)
 
 
 def _is_relevant_node_change(old: CachedObject | None, new: CachedObject | None) -> bool:
-    """Filter watch events: ignore the status updates of a node that keep its addresses."""
+    """Return whether a node came or went, or its spec, labels, owners or addresses changed."""
     if old is None or new is None or spec_labels_or_owners_changed(old, new):
         return True
     return old.decode_selected_fields(_NODE_ADDRESSES) != new.decode_selected_fields(

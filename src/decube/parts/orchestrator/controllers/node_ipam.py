@@ -46,9 +46,10 @@ _NODE_CIDRS: Final = new_partial_object_decoder(_PartialNode)
 
 
 class NodeIpamController(Controller[Node]):
-    """Assigns a free CIDR of each IP family to each node without one, like `rangeAllocator`.
+    """Assigns `spec.podCIDRs` to each node that has none, like `rangeAllocator`.
 
-    Goes through the pod networks in order, and scans all nodes only when it reaches an end.
+    Hands out the subnets of the cluster CIDRs in order, one per IP family. It lists all nodes to
+    find freed subnets only when it has run out.
     """
 
     name = "node-ipam-controller"

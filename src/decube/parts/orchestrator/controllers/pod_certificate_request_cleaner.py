@@ -1,4 +1,4 @@
-"""Deletes old PodCertificateRequests, of which a pod gets a new one for each refresh."""
+"""Deletes old PodCertificateRequests, which pile up because each refresh creates a new one."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _AGE_S_MAX: Final = 15 * 60
 
 
 class PodCertificateRequestCleanerController(Controller[PodCertificateRequest]):
-    """Deletes a PodCertificateRequest after 15 minutes. If it was pending, its node asks again."""
+    """Deletes each PodCertificateRequest after 15 minutes. The kubelet recreates a pending one."""
 
     name = "podcertificaterequest-cleaner-controller"
     kind = POD_CERTIFICATE_REQUESTS

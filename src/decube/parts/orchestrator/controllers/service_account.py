@@ -63,6 +63,7 @@ _ACCOUNT_POLL_S: Final = 1.0
 
 
 def _map_named_object_to_namespace(name: str) -> MapFunc:
+    """Return a watch handler that enqueues the Namespace of each changed object with this name."""
     return lambda changed, _: [("", changed.namespace)] if changed.name == name else []
 
 

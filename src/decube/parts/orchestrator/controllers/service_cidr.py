@@ -91,7 +91,7 @@ def _with_finalizer_unless_terminating(service_cidr: ServiceCIDR) -> ServiceCIDR
 
 
 def _is_service_cidr_still_needed(service_cidr: ServiceCIDR, snapshot: CacheSnapshot) -> bool:
-    """Return whether this ServiceCIDR has a cluster IP that no non-terminating one covers."""
+    """Return whether deleting a ServiceCIDR would leave a cluster IP outside all remaining ones."""
     own = [ip_network(cidr, strict=False) for cidr in service_cidr["spec"]["cidrs"]]
     staying = [
         ip_network(cidr, strict=False)

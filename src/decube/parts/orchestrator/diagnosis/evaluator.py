@@ -68,7 +68,7 @@ class HealthEvaluator:
             return Diagnosis(stopped=str(error))
 
     async def problems(self, may_read: MayRead, kind: ResourceKind | None = None) -> list[Problem]:
-        """Diagnose all objects of a kind, or of all kinds. Raises `StatusError`.
+        """Return the problems of all objects of a kind, or of all kinds. Raises `StatusError`.
 
         Without `kind`, omits objects whose owner is a workload that the user may list.
         """
@@ -114,7 +114,7 @@ class HealthEvaluator:
     async def _new_cluster_view(
         self, needed: Collection[ResourceKind], may_read: MayRead, namespace: str = ""
     ) -> ClusterView:
-        """Return a cache reader with the indexes needed to diagnose these kinds."""
+        """Return a lister limited to the user's permissions, with the indexes for these kinds."""
 
         def entries_of(kind: ResourceKind) -> Iterator[Entry[IndexedFields]]:
             cached = cache_of(kind)
@@ -144,7 +144,10 @@ class HealthEvaluator:
 def _is_reported_by_owner(
     entry: Entry[IndexedFields], is_listed: Callable[[str, PartialOwnerReference], bool]
 ) -> bool:
-    """Return whether an object's problems are reported on its owner. Not if it is terminating."""
+    """Return whether to skip an object because its owner's diagnosis covers it.
+
+    A terminating object is never skipped.
+    """
     owner = entry.view.controller_reference
     if owner is None or not is_listed(entry.view.metadata.namespace, owner):
         return False

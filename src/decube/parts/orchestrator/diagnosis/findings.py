@@ -44,7 +44,10 @@ class Subject(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem of one object, with its cause. `message` is a predicate: "has no endpoints"."""
+    """A diagnosed problem of one object: its reason, suggested fix, and the finding that caused it.
+
+    `message` continues a sentence that starts with the object's name: "has no endpoints".
+    """
 
     subject: Subject
     reason: str
@@ -57,7 +60,10 @@ class Finding:
     """Why the cause is unknown, if the user may not read it."""
 
     def with_cause(self, find_cause: Callable[[], Finding | None]) -> Finding:
-        """Return a copy with the cause from `find_cause`, or with the permission that it lacked."""
+        """Return a copy whose `cause` is the result of `find_cause`.
+
+        If the user may not read the cause, the copy names the missing permission instead.
+        """
         try:
             return replace(self, cause=find_cause())
         except ReadForbidden as error:
@@ -87,7 +93,7 @@ class Finding:
         )
 
     def to_root_cause_problem(self) -> Problem:
-        """Return one `Problem` that names this finding, its root cause and the suggested fix."""
+        """Summarize this finding, its root cause and the suggested fix as one API `Problem`."""
         *_, root = self.cause_chain()
         problem = self.to_problem()
         if root is self:
@@ -110,7 +116,7 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def of(cls, finding: Finding | None) -> Diagnosis:
-        """List a finding and its causes, with the suggested fix that is closest to the root."""
+        """Build the response from a finding's causes, with the fix closest to the root cause."""
         if finding is None:
             return cls()
         chain = list(finding.cause_chain())

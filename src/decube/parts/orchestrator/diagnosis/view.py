@@ -60,7 +60,7 @@ _READY: Final = _Condition("Ready", "True")
 
 
 class ClusterView:
-    """Reads the watch caches as one user. Raises `ReadForbidden` for what the user may not read."""
+    """Lists cached objects with one user's permissions. Raises `ReadForbidden` if denied."""
 
     def __init__(
         self,
@@ -97,7 +97,7 @@ class ClusterView:
         return Finding(subject, "Unreadable", "is unreadable in the store", REMEDY)
 
     def diagnose_missing_object(self, subject: Subject, hint: str = "") -> Finding:
-        """Return the finding that an object that `get` did not find is corrupt or missing."""
+        """Return a finding that an object absent from the cache is corrupt or does not exist."""
         return self.unreadable(subject) or missing(subject, hint)
 
     def list_owned_objects(

@@ -87,7 +87,10 @@ def fields_to_diff(kind: ResourceKind, obj: Object | None, *, with_status: bool 
 def field_changes(
     kind: ResourceKind, before: Object, after: Object
 ) -> tuple[list[FieldChange], int]:
-    """Diff two results of `fields_to_diff`. Return the first changes, and the number omitted."""
+    """Return the fields that differ between two versions of an object, up to a limit.
+
+    Also returns how many changes were omitted. Takes the results of `fields_to_diff`.
+    """
     differences = list(_diff_values("", before, after, 0))
     changes = [
         _to_redacted_field_change(kind, *difference) for difference in differences[:CHANGES_MAX]
@@ -122,7 +125,10 @@ def _diff_values(
 
 
 def _pair_child_values(path: str, before: JsonValue, after: JsonValue) -> list[_Difference] | None:
-    """Pair the fields of two maps or the items of two lists; None to diff them as one value."""
+    """Return the path, old value and new value of each child of two maps or two lists.
+
+    Returns None if the two values must be compared as a whole.
+    """
     if (before is UNSET or after is UNSET) and _MAPS.fullmatch(path):
         before, after = ({} if side is UNSET else side for side in (before, after))
     if isinstance(before, dict) and isinstance(after, dict):
@@ -142,7 +148,10 @@ def _pair_child_values(path: str, before: JsonValue, after: JsonValue) -> list[_
 def _index_lists_by_merge_key(
     before: list[JsonValue], after: list[JsonValue]
 ) -> tuple[Object, Object]:
-    """Index two lists' items by a merge key such as `name`, or by position; else empty."""
+    """Return two versions of a list as maps, keyed by a merge key such as `name` or by position.
+
+    Both maps are empty if the items cannot be matched up.
+    """
     if not all(isinstance(item, dict) for item in (*before, *after)):
         return {}, {}
     for field in _LIST_KEYS:

@@ -31,7 +31,7 @@ _DEPENDENT_KINDS: Final = (
 
 
 class TimelineFilter(NamedTuple):
-    """Whether a change history includes status updates, and objects that controllers create."""
+    """Whether a change history includes status updates and controller-created objects."""
 
     with_status: bool = False
     with_dependents: bool = False

@@ -44,7 +44,10 @@ class RevisionRange(NamedTuple):
 
 
 class ReplayResult(NamedTuple):
-    """The watch events in a range of revisions, newest first, each with its key range's index."""
+    """The past watch events of a range of revisions, the cost of reading them, and the next range.
+
+    `events` is newest first, and pairs each event with the index of the key range that contains it.
+    """
 
     events: list[tuple[int, Event]]
     cost: int
@@ -68,7 +71,7 @@ async def oldest_readable_revision(store: Store, current: int) -> int:
 
 
 class HistoryReader:
-    """Reads past watch events of sorted, disjoint key ranges, filtered by `select`."""
+    """Replays past etcd watch events of sorted, disjoint key ranges. `select` filters them."""
 
     def __init__(
         self,
@@ -87,7 +90,10 @@ class HistoryReader:
         self._cost = 0
 
     async def replay(self, window: RevisionRange, oldest: int) -> ReplayResult:
-        """Read the events in a range of revisions, after revision `oldest`. Raises `Compacted`."""
+        """Return the watch events in `window` that are after the revision `oldest`.
+
+        Returns no events and a smaller window if reading costs too much. Raises `Compacted`.
+        """
         window = RevisionRange(window.last, min(window.span, window.last - oldest))
         self._events, self._cost = [], 0
         for start in range(0, len(self._watched), _WATCHES_MAX):
@@ -141,9 +147,9 @@ class HistoryReader:
 
 
 async def _next_watch_batch(watch: Watch) -> WatchBatch:
-    """Return a watch's next events or progress notification, repeating the progress request.
+    """Wait for a watch's next events or progress notification, requesting progress repeatedly.
 
-    A store can ignore such requests while the watch catches up.
+    The store can ignore progress requests while the watch catches up.
     """
     waits_s = iter(_PROGRESS_WAITS_S)
     while True:

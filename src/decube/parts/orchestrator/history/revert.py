@@ -48,7 +48,10 @@ _JOB_UID_LABELS: Final = ("controller-uid", "batch.kubernetes.io/controller-uid"
 
 
 class ObjectReverter:
-    """Reverts an object to an earlier revision. `store` must serve it in `source`'s API version."""
+    """Reverts an object to an earlier `resourceVersion`, recreating it if it was deleted.
+
+    `store` must return the object in the API version of `source`.
+    """
 
     def __init__(
         self, store: Store, registry: Registry, source: TimelineSource, request: RevertRequest
@@ -65,7 +68,7 @@ class ObjectReverter:
         return not (await self._store.range(request)).count
 
     async def update(self, options: WriteOptions) -> RevertResult:
-        """Revert the existing object. Raises `StatusError`."""
+        """Update the existing object to its earlier configuration. Raises `StatusError`."""
         kind, version = self._kind, self._request.resource_version
         earlier = await self._read_requested_revision()
         expected = await self._read_object_at_revision(int(version)) if version else None
@@ -83,7 +86,7 @@ class ObjectReverter:
         return self._revert_result(replaced, updated, updated["metadata"]["resourceVersion"])
 
     async def create(self, create_object: Callable[[Object], Awaitable[Object]]) -> RevertResult:
-        """Create the deleted object again, with the given function. Raises `StatusError`."""
+        """Recreate the deleted object by calling `create_object`. Raises `StatusError`."""
         if self._request.resource_version not in ("", _ABSENT):
             raise self._conflict_error()
         earlier = await self._read_requested_revision()

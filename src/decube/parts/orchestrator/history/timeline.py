@@ -35,7 +35,7 @@ _TOKEN: Final = re.compile(r"([1-9][0-9]{0,17})-([1-9][0-9]{0,17})")
 
 
 class TimelineSource(NamedTuple):
-    """The object whose history to read. Without a name: all objects of a kind in a namespace."""
+    """Selects whose change history to read: one object, or without `name` a kind in a namespace."""
 
     kind: ResourceKind
     namespace: str
@@ -43,15 +43,15 @@ class TimelineSource(NamedTuple):
 
     @property
     def keys(self) -> KeyRange:
-        """The range of these objects' storage keys."""
+        """The range of etcd keys of the selected objects."""
         key = self.kind.key(self.namespace, self.name)
         return KeyRange(key) if self.name else KeyRange.prefix(key)
 
 
 class TimelineQuery(NamedTuple):
-    """A request for one page of change history.
+    """A request for one page of change history: the objects, a filter, `limit` and `continue`.
 
-    The history of a source with a name ends with that object's oldest retained state.
+    The history of a single named object ends with its oldest version that is not compacted.
     """
 
     sources: Sequence[TimelineSource]
@@ -126,7 +126,7 @@ class _TimelinePageReader:
         return not differ_only_in_status(event.previous.value, event.kv.value)
 
     async def _add_oldest_retained_versions(self, oldest: int) -> bool:
-        """Add each named object's state at the oldest retained revision; False if out of room."""
+        """Add each named object's oldest uncompacted version. Return False if the page is full."""
         for source in self._sources:
             if not source.name:
                 continue

@@ -176,6 +176,7 @@ class ServiceAccountAuthenticator:
     async def _validate_token_object_reference(
         self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any], issued_s: float
     ) -> None:
+        """Reject a token if its ServiceAccount or bound object is gone, or it was revoked."""
         row = await self._listers.get_stored_object(kind, namespace, reference["name"])
         if row is None or _DECODER.decode(row.value).metadata.uid != reference["uid"]:
             raise token_error(f"its {kind.singular} {reference['name']} does not exist any more")

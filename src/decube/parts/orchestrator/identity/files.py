@@ -109,7 +109,7 @@ class CredentialFileWriter:
         return ConfiguredFile(file, "orchestrator")
 
     def write_kubeconfig(self, address: str, now: datetime) -> CertificateInfo:
-        """Write the admin kubeconfig with a new client certificate; return the certificate info."""
+        """Write the admin kubeconfig with a new client certificate, and return its details."""
         request = LeafRequest(
             _ADMINISTRATOR, (), server=False, client=True, groups=(ADMINISTRATORS,)
         )

@@ -41,7 +41,7 @@ TTL_S_MAX: Final = 7 * 24 * 3600
 
 
 class _JoinTokenSecretData(msgspec.Struct):
-    """The data in the Secret of a join token."""
+    """A join token as stored in its Secret: the hash, expiry, allowed node name and role."""
 
     hash: str
     expires: Annotated[datetime, msgspec.Meta(tz=True)]

@@ -84,7 +84,7 @@ _SUMMARIES: Final = msgspec.json.Decoder(_CredentialFingerprint)
 
 
 def encode_credential_fingerprint(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
-    """Encode an object's UID, node and token hash, to compare it before and after a restore."""
+    """Encode an object's UID, node and token hash, to compare them across a backup restore."""
     try:
         stored = _OBJECTS.decode(value)
         if stored.encrypted and encryption is not None:

@@ -26,6 +26,8 @@ _CACHED_MAX: Final = 16_384
 
 
 class _CachedRevocationLookup(NamedTuple):
+    """The cached time before which an object's bound tokens are revoked, and its cache expiry."""
+
     row: KeyValue
     first_read_s: float
     expires_s: float

@@ -52,12 +52,12 @@ class NodeCertificateSigner:
 
     @property
     def ca_pem(self) -> bytes:
-        """The CA certificate in PEM."""
+        """The cluster's CA certificate in PEM."""
         return self._certificate_authority.certificate.public_bytes(serialization.Encoding.PEM)
 
     @property
     def kubelet_ca_pem(self) -> bytes:
-        """The certificate of the CA of the kubelet APIs, in PEM."""
+        """The certificate of the CA that signs kubelet serving certificates, in PEM."""
         return derive_kubelet_ca(self._secret).certificate
 
     @property

@@ -30,9 +30,10 @@ _REASONS_THAT_QUOTE_VALUES: Final = ("BadRequest", "InternalError", "Invalid")
 def resolve_manifest_file_conflict(
     own: ManifestOrigin, stored: ManifestOrigin
 ) -> ManifestOrigin | None:
-    """Return the source, time and hash to annotate an object with when applying its manifest.
+    """Decide whether this server's manifest or the one last applied to an object wins.
 
-    Returns None if the stored object comes from a newer manifest in a different file.
+    Returns the origin (file, time, hash) to annotate the object with, or None if the stored object
+    comes from a newer manifest in a different file.
     """
     if own.digest == stored.digest:
         return stored  # Equal copies on several servers cause no writes.
@@ -42,9 +43,10 @@ def resolve_manifest_file_conflict(
 async def apply_manifest_unless_outdated(
     registry: Registry, kinds: Iterable[ResourceKind], manifest: Manifest
 ) -> str:
-    """Apply a manifest and return "", or return `SERVER:FILE` of a newer manifest of the object.
+    """Apply a manifest, unless a newer file describes the same object.
 
-    Raises `StatusError` and storage errors.
+    Returns "" if applied, or else the newer file as `SERVER:FILE`. Raises `StatusError` and storage
+    errors.
     """
     kind, metadata = _resolve_manifest_kind(kinds, manifest.item), manifest.item["metadata"]
     namespace, annotations = metadata.get("namespace") or "default", metadata.get("annotations")

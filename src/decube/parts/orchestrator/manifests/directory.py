@@ -154,6 +154,7 @@ class ManifestDirectoryApplier:
             self._record_event(file, "ManifestOutdated", message, "Warning")
 
     def _handle_apply_result(self, file: Path, pending: _PendingManifestFile) -> None:
+        """Report that a manifest file was applied, or report its errors and schedule a retry."""
         if not pending.errors:
             del self._pending[file]
             if not pending.is_outdated:

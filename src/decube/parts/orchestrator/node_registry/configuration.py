@@ -22,7 +22,7 @@ _PORT_MAX: Final = 65_535
 
 
 class NodeInventoryEntry(msgspec.Struct, frozen=True):
-    """A node in the configuration file of the Mube-compatible API, allowed to send heartbeats."""
+    """The name, IP and port of a node that the configuration file allows to send heartbeats."""
 
     name: str = ""
     ip: str = ""
@@ -42,7 +42,7 @@ class NodeInventory(msgspec.Struct, frozen=True):
 
 
 def read_node_inventory(environment: Mapping[str, str]) -> NodeInventory | None:
-    """Read the node list for the Mube-compatible API; None if unconfigured. Raises `Invalid`."""
+    """Read the list of nodes that may send heartbeats; None if unconfigured. Raises `Invalid`."""
     path = environment.get(FILE, "")
     if not path:
         return None

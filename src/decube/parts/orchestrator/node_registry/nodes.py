@@ -26,7 +26,7 @@ _NonEmptyString = Annotated[str, msgspec.Meta(min_length=1)]
 
 
 class Heartbeat(msgspec.Struct, frozen=True):
-    """The body of a heartbeat request to the node registry API."""
+    """The body of a node's heartbeat request: its name, runtime, version and capacity."""
 
     name: _NonEmptyString
     runtime: _NonEmptyString
@@ -69,7 +69,7 @@ def last_heartbeat_timestamp(node: Node) -> str:
 def to_node_status_response(
     node: Node, registered: NodeInventoryEntry, state: str
 ) -> NodeStatusResponse:
-    """Convert a Node to its form in the Mube-compatible API, with its configured address."""
+    """Convert a Node and its configured address to a response of the legacy node registry API."""
     status = node.get("status", {})
     info = status.get("nodeInfo", {})
     pods = str(status.get("capacity", {}).get("pods", "0"))

@@ -88,6 +88,8 @@ class UsageSample(NamedTuple):
 
 
 class _CachedNodeUsage(NamedTuple):
+    """A node's latest usage report, with its arrival time and its pods indexed by key."""
+
     arrived_s: float
     time: datetime
     node: NodeUsage

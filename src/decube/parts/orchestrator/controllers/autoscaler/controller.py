@@ -159,7 +159,10 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
     def _register_and_validate_pod_selector(
         self, key: ObjectKey, selector: Selector, pods: list[Pod]
     ) -> ConditionReasonAndMessage | None:
-        """Reject an HPA target's pod selector if it is empty or selects pods of a second HPA."""
+        """Remember an HPA's pod selector. Return an error if it is empty or overlaps another HPA's.
+
+        Like `validateAndParseSelector`.
+        """
         self._selectors[key] = selector
         if selector.is_everything:
             return ConditionReasonAndMessage(

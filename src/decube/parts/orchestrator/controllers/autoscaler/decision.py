@@ -36,10 +36,10 @@ if TYPE_CHECKING:
 
 
 class ScaleTargetState(NamedTuple):
-    """The desired and the existing replicas, and the pods, of the workload in `scaleTargetRef`.
+    """The `spec.replicas`, `status.replicas`, pods and metric values of an HPA's target workload.
 
-    `readings` has the value of each metric of the autoscaler. `selector_error` is set if the
-    workload's selector is unfit for autoscaling.
+    `readings` has the value of each of the HPA's metrics. `selector_error` is set if the workload's
+    pod selector is empty or also selects the pods of another HPA.
     """
 
     replicas: int
@@ -89,7 +89,11 @@ class ScalingDecision:
             self.set_condition("ScaledToZero", "False", "NotScaledToZero", message)
 
     def should_scale_by_metrics(self, replicas: int) -> bool:
-        """Return whether replicas are within min and max, or the HPA itself scaled them to 0."""
+        """Return whether the HPA's metrics decide the replica count, rather than its bounds.
+
+        True if `replicas` is between `minReplicas` and `maxReplicas`, or the HPA itself scaled to
+        0.
+        """
         if replicas == 0:
             return is_condition_true(self.status.get("conditions"), "ScaledToZero")
         return self._spec.get("minReplicas", 1) <= replicas <= self._spec["maxReplicas"]

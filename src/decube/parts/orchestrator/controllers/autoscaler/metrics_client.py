@@ -1,7 +1,7 @@
-"""Reads the current values of an autoscaler's metrics, like upstream's `restMetricsClient`.
+"""Reads the current values of an HPA's metrics, like upstream's `restMetricsClient`.
 
-Custom and external metrics come from extension servers. Resource metrics come from the agents'
-reports, unless a metrics-server has taken over `metrics.k8s.io`.
+Custom and external metrics come from aggregated API servers. CPU and memory usage comes from the
+reports of the node agents (DeCube's kubelets), unless a metrics-server serves `metrics.k8s.io`.
 """
 
 from __future__ import annotations

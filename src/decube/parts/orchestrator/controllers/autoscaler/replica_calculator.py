@@ -36,7 +36,7 @@ class PodMetric(NamedTuple):
 
 
 class ParsedMetricTarget(NamedTuple):
-    """A metric's target: `averageUtilization` in percent, or `averageValue` in milli-units."""
+    """An HPA metric's target: `averageUtilization` in percent, or `averageValue` in milli-units."""
 
     resource: str
     value: int

@@ -66,7 +66,10 @@ class DaemonNodeMatcher:
 
 
 def daemon_tolerations(spec: PodSpec) -> list[Toleration]:
-    """Return a pod's tolerations plus those of all daemon pods, for node conditions and cordons."""
+    """Return a pod's tolerations plus the default ones of daemon pods.
+
+    Like `AddOrUpdateDaemonPodTolerations`.
+    """
     taints = (*_DAEMON_TOLERATIONS, *(_HOST_NETWORK_TOLERATIONS if spec.get("hostNetwork") else ()))
     added: list[Toleration] = [
         {"key": key, "operator": "Exists", "effect": effect} for key, effect in taints

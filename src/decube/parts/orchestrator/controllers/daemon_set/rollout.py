@@ -86,6 +86,7 @@ class DaemonSetRolloutPlanner:
                 ]
 
     def _plan_pods_on_eligible_node(self, name: str, node: NodeEligibility) -> None:
+        """Plan deleting a node's terminal and surplus daemon pods, like `podsShouldBeOnNode`."""
         pods = self._non_terminating_pods_on_node(name)
         for pod in filter(is_terminal, pods):
             self._plan_terminal_pod_delete(pod)

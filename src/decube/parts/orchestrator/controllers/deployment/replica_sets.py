@@ -67,7 +67,7 @@ class PlannedReplicaSet:
         return parse_non_negative_int(self.annotations.get(name)) or 0
 
     def set_planned_replicas(self, deployment: Deployment, replicas: int) -> None:
-        """Set the planned `spec.replicas` and the `desired-` and `max-replicas` annotations."""
+        """Plan `spec.replicas` and the annotations `desired-replicas` and `max-replicas`."""
         desired = deployment["spec"]["replicas"]
         self.replicas = replicas
         self.annotations[DESIRED_REPLICAS_ANNOTATION] = f"{desired}"

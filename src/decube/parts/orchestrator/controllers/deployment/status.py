@@ -35,7 +35,7 @@ _NO_DEADLINE: Final = 2**31 - 1
 
 
 class RolloutState(NamedTuple):
-    """A Deployment with its new and old ReplicaSets.
+    """A Deployment with its new and old ReplicaSets, from which its status is calculated.
 
     `is_rolling` is false while the Deployment is paused, is terminating, or is only being scaled.
     """

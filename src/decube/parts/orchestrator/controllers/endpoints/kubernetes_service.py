@@ -119,7 +119,10 @@ class KubernetesServiceController(Controller[Namespace]):
 def _plan_create_or_update(
     kind: ResourceKind[AnyObjectT], desired: AnyObjectT, snapshot: CacheSnapshot
 ) -> list[Step]:
-    """Plan creating an object, or resetting all fields but `metadata`. Empty lists become null."""
+    """Plan creating the `kubernetes` Service or its endpoints, or restoring their desired fields.
+
+    An update leaves `metadata` alone. Empty lists are written as null.
+    """
     fields = {name: value or None for name, value in desired.items() if name != "metadata"}
     stored = snapshot.get(kind, _NAMESPACE, _NAME)
     if stored is None:
@@ -161,7 +164,10 @@ def _new_endpoints(hosts: list[str], port: int) -> Endpoints:
 
 
 def _new_endpoint_slice(hosts: list[str], port: int, family: str) -> EndpointSlice:
-    """Return the `kubernetes` Service's EndpointSlice, with `family` addresses if any exist."""
+    """Return the `kubernetes` Service's EndpointSlice, with the hosts of one IP family.
+
+    Uses `family` if a host has it, and otherwise the family of the first host.
+    """
     if hosts and not first_of_family(hosts, family):
         family = ip_family_of(hosts[0])
     hosts = [host for host in hosts if ip_family_of(host) == family]

@@ -44,7 +44,7 @@ _RETRIES: Final = BackoffPolicy(initial_s=1.0, max_s=30.0)
 
 
 class ObjectMetadata(msgspec.Struct, rename="camel"):
-    """The metadata of an aggregated object, or of a list."""
+    """The `ObjectMeta` or `ListMeta` fields that the garbage collector needs."""
 
     name: str = ""
     namespace: str = ""
@@ -147,7 +147,10 @@ class AggregatedResourceClient(NamedTuple):
 def preferred_aggregated_resources(
     servers: Iterable[ExtensionServer], *verbs: str
 ) -> dict[str, AggregatedResourceClient]:
-    """Return the preferred version of each aggregated resource with these verbs, by key prefix."""
+    """Return a client for each aggregated API resource that supports these verbs.
+
+    Uses each resource's preferred version. The result is keyed by storage key prefix.
+    """
     ranked = sorted(servers, key=lambda server: (server.is_available, server.priority.version))
     return {
         kind.key_prefix: AggregatedResourceClient(server, kind)
@@ -157,7 +160,7 @@ def preferred_aggregated_resources(
 
 
 class AggregatedObjectMonitor:
-    """Runs an informer for each aggregated kind that can be deleted, like `GraphBuilder`."""
+    """Feeds objects of aggregated APIs into the owner graph, like `GraphBuilder`'s monitors."""
 
     def __init__(
         self, aggregator: Aggregator, graph: OwnerGraph, handle: ChangeHandler, clock: Clock

@@ -218,6 +218,7 @@ def _new_job_condition(
 
 
 def _map_job_or_orphan_pod_to_key(pod: CachedObject[Pod], _: CacheSnapshot) -> Iterator[ObjectKey]:
+    """Map a pod to its own queue key if a Job controls it or it has no controller."""
     if pod.controller_reference is None or pod.controller_reference.kind == JOBS.kind:
         yield pod.key
 

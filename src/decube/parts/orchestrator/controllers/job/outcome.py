@@ -64,7 +64,7 @@ def outcome_from_conditions(status: JobStatus) -> JobOutcome | None:
 
 
 def evaluate_job_termination_criteria(tracker: JobPodTracker, now: datetime) -> JobOutcome | None:
-    """Return why a Job fails or succeeds before it reaches `completions`, or else None."""
+    """Return the reason to end a Job early, such as `backoffLimit` or `successPolicy`, or None."""
     return (
         outcome_from_conditions(tracker.status)
         or _job_failure_outcome(tracker, now)

@@ -45,10 +45,10 @@ _LARGE_ZONE_THRESHOLD: Final = 50
 
 
 class NodeHealth(NamedTuple):
-    """The readiness of a node.
+    """A node's name, zone and readiness, as input to the per-zone eviction rate limit.
 
     `is_unreachable`: `Ready` is Unknown. `needs_taint`: `Ready` is False or Unknown, but the node
-    has no `NoExecute` taint for it yet.
+    has no `NoExecute` taint for that yet.
     """
 
     name: str
@@ -59,7 +59,7 @@ class NodeHealth(NamedTuple):
 
 
 class _LastObservedNodeState(NamedTuple):
-    """The last seen state of a node and its Lease, with the time of its last heartbeat."""
+    """When a node's last heartbeat was seen, and its health then, like `nodeHealthData`."""
 
     node_revision: int
     lease_revision: int

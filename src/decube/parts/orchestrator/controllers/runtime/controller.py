@@ -82,7 +82,7 @@ class ControllerContext:
 
 
 class BaseController:
-    """The base class of all controllers, which declares their common settings."""
+    """The base class of all controllers: declares the name, Event source and number of workers."""
 
     name: ClassVar[str]
     """The unique name in logs, metrics and health checks: upstream's name, if there is one."""
@@ -149,7 +149,7 @@ class Controller(ObjectController[AnyObjectT]):
 
 
 class CustomQueueController(BaseController, ABC, Generic[KeyT]):
-    """A controller that fills its work queue itself, with any keys, like `WatchesRawSource`."""
+    """The base of controllers that enqueue arbitrary keys themselves, like `WatchesRawSource`."""
 
     @abstractmethod
     async def watch(self, context: ControllerContext, queue: WorkQueue[KeyT], /) -> None:

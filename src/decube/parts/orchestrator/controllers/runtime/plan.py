@@ -96,10 +96,10 @@ class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
 
 
 class DeleteStep(msgspec.Struct, frozen=True):
-    """A planned API delete, with `uid` and a non-zero `revision` as preconditions.
+    """A planned API delete, with `uid` and `revision` (`resourceVersion`) as preconditions.
 
-    `finalizer` is removed first. An empty `uid` addresses a corrupt object. `is_cleanup` means that
-    the object's owner, namespace or CRD was deleted.
+    A `revision` of 0 is not checked, and an empty `uid` deletes a corrupt object. `finalizer` is
+    removed first. `is_cleanup` means that the object's owner, namespace or CRD was deleted.
     """
 
     kind: ResourceKind
@@ -211,9 +211,10 @@ def _resource_kind_of_object(obj: AnyObject) -> ResourceKind:
 class ApiWriteReport(msgspec.Struct):
     """Which API writes of a reconciliation succeeded, and which were rejected.
 
-    `succeeded` pairs each step with the name of its object, once for each copy. `revisions` has the
-    last revision written for each resource. `name_conflict` is set if a create got AlreadyExists.
-    After an `error` other than an API error, it is unknown whether the step took effect.
+    `succeeded` pairs each write with the name of each object that it wrote. `revisions` has the
+    last `resourceVersion` written for each resource. `name_conflict` is set if a create got
+    AlreadyExists. `error` is a failure other than an API error, after which it is unknown whether
+    the write took effect.
     """
 
     succeeded: list[tuple[Step, str]] = msgspec.field(default_factory=list)

@@ -86,7 +86,7 @@ async def run_controller(
 
 
 class _ObjectReconcileState(msgspec.Struct):
-    """The state that is carried from one reconciliation of an object to the next."""
+    """What an object's last reconciliation wrote, its API error, Events and debounce delay."""
 
     written_revisions: dict[str, int] = msgspec.field(default_factory=dict)
     has_unknown_writes: bool = False
@@ -259,7 +259,7 @@ def controller_task_factories(
     caches: WatchCacheManager,
     clock: Clock,
 ) -> dict[str, Start]:
-    """Return the background tasks by name: one per controller, one to cache owner references."""
+    """Return task factories by name: one per controller, and one that fills the owner graph."""
     tasks: dict[str, Start] = {"owner-graph": lambda _: caches.owner_graph.run()}
     for controller in controllers:
         tasks[controller.name] = partial(run_controller, controller, registry, caches, clock)

@@ -32,7 +32,7 @@ Predicate: TypeAlias = Callable[[CachedObject | None, CachedObject | None], bool
 
 
 class Watch(NamedTuple):
-    """A kind that a controller watches, its event-to-queue-key mapping, and a predicate."""
+    """A kind to watch, a function that maps its objects to queue keys, and an event predicate."""
 
     kind: ResourceKind
     keys: MapFunc

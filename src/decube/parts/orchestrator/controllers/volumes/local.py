@@ -151,7 +151,7 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
 
 
 def _can_delete_volume_object(volume: PersistentVolume, snapshot: CacheSnapshot) -> bool:
-    """Return whether the API object of a local PersistentVolume can be deleted."""
+    """Return whether a local PersistentVolume can be deleted without waiting for its node."""
     state = volume_directory_state(volume)
     if is_terminating(volume) and not has_finalizer(volume, FINALIZER):
         return False  # already released by this controller

@@ -104,7 +104,10 @@ class RevisionHistory:
 
 
 def controller_revision_hash_label(obj: ControllerRevision | Pod) -> str:
-    """Return the `controller-revision-hash` label: for a StatefulSet's pod, a revision name."""
+    """Return the `controller-revision-hash` label of a pod or ControllerRevision, or "".
+
+    On a StatefulSet's pod, the value is the full name of a ControllerRevision.
+    """
     return labels_of(obj).get(REVISION_HASH_LABEL, "")
 
 
