@@ -42,7 +42,7 @@ class _ClientCredentials(NamedTuple):
 
 
 class _NodeKubeconfig(NamedTuple):
-    """The content of the kubeconfig of a node that has joined."""
+    """The server URL, CA and client credentials in the kubeconfig of a joined node."""
 
     server: str
     ca: bytes
@@ -92,7 +92,7 @@ async def renew_certificate(config: ClientConfig, name: str, file: Path) -> None
 
 
 def previous_kubeconfig_path(file: Path) -> Path:
-    """Return the file that has the certificate from before the last renewal."""
+    """Return the path of the backup kubeconfig, with the certificate before the last renewal."""
     return file.with_name(f"{file.name}.previous")
 
 

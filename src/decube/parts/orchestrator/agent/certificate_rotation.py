@@ -87,7 +87,10 @@ class ClientCertificateManager:
         return self._validity is not None and self._validity.not_after <= self._clock.now()
 
     def fall_back_to_previous_certificate(self) -> None:
-        """Use the previous certificate if only that is valid by the clock. Raises `Invalid`."""
+        """Use the previous certificate if it is valid now but the current one is not.
+
+        Raises `Invalid`.
+        """
         now = self._clock.now()
         if not self._node or self._validity is None or self._validity.is_valid(now):
             return

@@ -53,7 +53,7 @@ class ClusterNetworksTracker:
         return self._is_confirmed or self._file.exists()
 
     async def wait_for_networks(self, clock: Clock) -> None:
-        """Fetch the cluster's CIDRs and domain as soon as a server responds."""
+        """Retry until an API server responds, and fetch the cluster's CIDRs and DNS domain."""
         with suppress(DecubeError):  # The node's registration reports it.
             self.networks = await retry_until_server_responds(self._fetch_and_save_networks, clock)
 

@@ -61,7 +61,7 @@ def health_status_overrides_from_environment(
 async def respond_to_health_request(
     status: dict[str, Any], metrics: Callable[[], str], request: http_server.Request
 ) -> http_server.Response:
-    """Return the response to a request in plain HTTP on the agent's port."""
+    """Serve `/healthz`, `/status` or `/metrics`, the agent's endpoints in plain HTTP."""
     bodies = {"/healthz": {"status": "ok"}, "/status": status, "/metrics": metrics()}
     body = bodies.get(request.path)
     code = HTTPStatus.OK

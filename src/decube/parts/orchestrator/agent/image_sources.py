@@ -1,4 +1,4 @@
-"""Keeps a node's sources of images current: its registries file, and its directory of archives.
+"""Applies a node's image registry configuration, and preloads image archives from a directory.
 
 An archive is imported when it appears or changes. Its images are exempt from garbage collection
 while it is there, because no registry may have them. A file in the data directory records the
@@ -43,7 +43,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class _ImportedImageArchive(msgspec.Struct):
-    """The image names in an archive, and its file's `stat` data as of the completed import."""
+    """The image names in an imported archive, and its `stat` data, which reveals later changes."""
 
     names: list[str]
     signature: FileSignature = None

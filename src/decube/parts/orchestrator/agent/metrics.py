@@ -42,7 +42,7 @@ _Labels = tuple[tuple[str, str], ...]
 
 
 class KubeletMetrics:
-    """The agent's `kubelet_*` counters and histograms. The names are the keys of `_HELP_TEXTS`."""
+    """The agent's `kubelet_*` Prometheus counters and histograms, as listed in `_HELP_TEXTS`."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -41,7 +41,7 @@ def mount_hugetlbfs(target: Path, page_bytes: int) -> None:
 
 
 def bind_mount_file_descriptor(descriptor: int, target: Path, *, is_private: bool) -> None:
-    """Bind-mount an open file or directory, whatever its path has become. Raises `OSError`.
+    """Bind-mount an open file or directory by descriptor instead of by path. Raises `OSError`.
 
     Unless `is_private`, later mounts below the source and the target propagate between them.
     """
@@ -81,7 +81,7 @@ def make_mount_shared(target: Path) -> None:
 
 
 def find_system_program(name: str) -> str | None:
-    """Return the path of a program such as `mount.nfs`, also if `PATH` lacks the `sbin` ones."""
+    """Return the path of a program such as `mount.nfs`, searching `PATH` and `sbin` directories."""
     return shutil.which(name, path=f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin")
 
 

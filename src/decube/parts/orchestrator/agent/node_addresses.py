@@ -127,7 +127,7 @@ class NodeAddressTracker:
         return self.addresses
 
     async def run(self) -> None:
-        """Follow the machine's addresses and routes until cancelled."""
+        """Update the node's IPs when the host's addresses or routes change, until cancelled."""
         is_due = asyncio.Event()
         with NetlinkSubscription(NETLINK_ROUTE, _GROUPS, lambda _: is_due.set(), is_due.set):
             while True:
@@ -137,14 +137,14 @@ class NodeAddressTracker:
                 await wait_at_most(is_due.wait(), _RESYNC_PERIOD_S)
 
     async def resolve_api_server_hostnames(self) -> None:
-        """Look up the API servers that are known by name, so that the routes to them count."""
+        """Resolve API server hostnames, as the routes to their IPs help select the node's IP."""
         for host, port in self._servers.all():
             if not Address(host, port).is_ip:
                 self._resolved_servers += await run_in_network_thread(partial(resolve_host, host))
         self.refresh()
 
     def refresh(self) -> None:
-        """Select the addresses again, from the machine's current state."""
+        """Select the node's IPs again from the host's current addresses and routes."""
         host = self._read_host_addresses()
         self._save_interfaces_of_node_ips(host.assigned)
         addresses = select_node_addresses(self._config, host, self.addresses, self._interfaces)
@@ -258,7 +258,7 @@ def _select_node_ip_for_family(
 
 
 def _prefer_stable_addresses(source: str, usable: Mapping[str, InterfaceAddress]) -> list[str]:
-    """Return `source`, or if that IP is temporary, the stable IPs of the same interface."""
+    """Return a route's source IP, or if that is temporary, the stable IPs of its interface."""
     if usable[source].is_stable:
         return [source]
     interface = usable[source].interface

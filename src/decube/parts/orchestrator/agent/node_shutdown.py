@@ -99,7 +99,7 @@ class NodeShutdownManager:
                 os.close(int(lock))
 
     async def _negotiate_grace_period_s(self, bus: SystemBus) -> float:
-        """Raise logind's limit for delays if necessary. Return the grace period that fits in it."""
+        """Raise logind's `InhibitDelayMaxSec` if needed. Return the grace period that it allows."""
         needed_s = math.ceil(self._grace_period_s + 2 * _REPORT_S)
         if (limit_s := await _read_max_inhibit_delay_s(bus)) >= needed_s:
             return self._grace_period_s
@@ -169,7 +169,7 @@ def _is_critical_pod(worker: PodWorker) -> bool:
 
 
 def should_restart_after_boot(pod: Pod, *, is_static: bool) -> bool:
-    """Return whether a shutdown only interrupts a pod, instead of failing it."""
+    """Return whether a pod restarts after a reboot, instead of failing at node shutdown."""
     policy = pod["spec"].get("restartPolicy", "Always")
     if is_static or controller_of(pod) is None:
         return policy != "Never"

@@ -187,7 +187,7 @@ class NodeStatusUpdater:
             await self._wait_for_next_status_update(failures)
 
     async def _wait_for_next_status_update(self, failures: int) -> None:
-        """Wait until the next Lease renewal is due, or until the node's problems change.
+        """Wait until the next Lease renewal is due, or a node problem appears or is resolved.
 
         After the first failure, waits only briefly, so that failover to another API server is fast.
         """
@@ -318,7 +318,7 @@ class NodeStatusUpdater:
 
 
 def _keep_addresses_set_by_others(own: list[NodeAddress], node: Node) -> list[NodeAddress]:
-    """Add the addresses that others have given a Node, such as a cloud's `ExternalIP`."""
+    """Return the agent's `own` addresses, plus the Node's of other types, such as `ExternalIP`."""
     reported = node.get("status", {}).get("addresses") or ()
     return [*own, *(entry for entry in reported if entry["type"] not in _OWN_ADDRESS_TYPES)]
 

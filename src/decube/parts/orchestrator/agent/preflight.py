@@ -160,7 +160,7 @@ class _ContainerRuntimeConfig(NamedTuple):
         return Path((self.values.get("cni") or {}).get("confDir") or "/etc/cni/net.d")
 
     def describe_cri_config_section(self, subtable: str = "") -> str:
-        """Return the section of containerd's `config.toml` that configures CRI, for messages."""
+        """Return the name of the CRI section in containerd's `config.toml`, for error messages."""
         is_1x = parse_version(self.version).major == 1
         name = "io.containerd.grpc.v1.cri" if is_1x else "io.containerd.cri.v1.runtime"
         return f'[plugins."{name}"{subtable}] of {_CONFIG_FILE_HINT}'
@@ -232,7 +232,7 @@ def _find_missing_cni_plugins(directories: Iterable[Path]) -> list[str]:
 
 
 class PreflightFailure(NamedTuple):
-    """Why a check failed, and the remedy."""
+    """The cause of a failed preflight check, and how to fix it."""
 
     finding: str
     remedy: str

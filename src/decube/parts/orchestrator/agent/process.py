@@ -96,6 +96,8 @@ _log = structlog.get_logger("decube.agent")
 
 
 class _SupervisedTask(NamedTuple):
+    """A named background task of the agent, which is restarted after an unexpected error."""
+
     name: str
     run: Loop
 
@@ -381,7 +383,7 @@ async def _register_node(
 
 
 async def _release_free_memory_periodically(clock: Clock) -> None:
-    """Shrink the process after a burst, such as the start of many pods. glibc never would."""
+    """Return freed heap memory to the OS, which glibc would keep after a burst of pod starts."""
     while True:
         await clock.sleep(_MEMORY_RELEASE_INTERVAL_S)
         release_free_memory()

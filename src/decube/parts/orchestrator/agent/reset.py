@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 
 
 class AgentPaths(NamedTuple):
-    """The runtime socket and the directories that an agent has used."""
+    """The containerd socket, and the data, log and CNI directories that a reset cleans up."""
 
     containerd: Path
     data: Path
@@ -48,7 +48,10 @@ class AgentPaths(NamedTuple):
 
 
 async def reset_node(paths: AgentPaths) -> None:
-    """Remove pods, rules, routes and files, continuing after errors. Raises `Unavailable`."""
+    """Remove the node's pods, firewall rules, routes and files. Raises `Unavailable`.
+
+    Continues after errors.
+    """
     errors = []
     containerd = ManagedContainerd(paths.containerd)
     networks = read_saved_cluster_networks(paths.data)
@@ -86,7 +89,7 @@ async def reset_node(paths: AgentPaths) -> None:
 
 
 async def remove_node_network(paths: AgentPaths) -> None:
-    """Remove the rules, routes and devices of a node without pods. Raises `Unavailable`."""
+    """Remove a podless node's firewall rules, routes and network devices. Raises `Unavailable`."""
     shutil.rmtree(paths.data / RULES_DIRECTORY, ignore_errors=True)
     await remove_service_proxy_rules()
     await remove_pod_network_from_host(paths.cni, read_saved_cluster_networks(paths.data))

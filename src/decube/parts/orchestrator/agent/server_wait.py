@@ -1,4 +1,4 @@
-"""Lets a starting agent wait for its server, which may boot later or be cut off for a while."""
+"""Lets a starting agent wait for an API server that is not up or not reachable yet."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 async def retry_until_server_responds(request: Callable[[], Awaitable[T]], clock: Clock) -> T:
-    """Repeat a request while it raises `Unavailable`, and log each new reason. Raises the rest."""
+    """Retry an API request while it raises `Unavailable`, logging each new error message."""
     backoff, logged = Backoff(_RETRIES, clock=clock), ""
     while True:
         try:

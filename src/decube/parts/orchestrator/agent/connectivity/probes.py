@@ -218,7 +218,7 @@ async def _probe_test_service(client: ConnectivityTestPod, address: str, pod_ip:
 
 
 def _remove_test_service(address: str, frontend: ServiceFrontend) -> bool:
-    """Remove the rules of the temporary Service. Return whether they still existed."""
+    """Remove the nftables rules of the temporary test Service. Return whether they existed."""
     try:
         _update_test_service_nftables_rules(address, frontend, None)
     except Unavailable:

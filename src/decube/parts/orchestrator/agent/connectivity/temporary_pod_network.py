@@ -75,7 +75,7 @@ _POLICY: Final[NetworkPolicy] = {"metadata": {"namespace": "default"}, "spec": {
 
 
 async def check_nftables_support() -> str:
-    """Check that every kind of rule that an agent uses can be loaded. Raises `Unavailable`."""
+    """Check that the kernel accepts each kind of nftables rule needed. Raises `Unavailable`."""
 
     async def load_sample_rules() -> None:
         await load_masquerade_rules([_SAMPLE_CIDR], DEFAULT_NETWORKS)

@@ -47,6 +47,8 @@ class _RegistrationSocket(NamedTuple):
 
 
 class _RegisteredDriver(NamedTuple):
+    """A registered CSI driver's name, gRPC client and `NodeGetInfo` response."""
+
     name: str
     driver: CsiDriverClient
     node_info: NodeGetInfoResponse
@@ -169,7 +171,7 @@ class CsiNodeWriter:
         self._in_use: list[str] | None = None
 
     def invalidate_last_written_state(self) -> None:
-        """Forget the drivers and volumes last written, so that a recreated Node gets them too."""
+        """Force the next write of the CSINode and `volumesInUse`, as after a Node is recreated."""
         self._drivers = self._in_use = None
 
     async def publish_registered_drivers(

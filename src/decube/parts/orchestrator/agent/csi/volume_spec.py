@@ -157,7 +157,7 @@ def token_audiences_and_expirations(driver: CSIDriver | None) -> list[tuple[str,
 
 
 def wants_tokens_in_secrets(driver: CSIDriver | None) -> bool:
-    """Return whether a CSIDriver wants service account tokens in the `secrets` of CSI calls."""
+    """Return a CSIDriver's `serviceAccountTokenInSecrets`: whether tokens go in CSI `secrets`."""
     return bool(_csi_driver_spec(driver).get("serviceAccountTokenInSecrets"))
 
 

@@ -108,7 +108,7 @@ class KubeletApiHandler:
         return _pod_list_response(self._list_allocated_pods())
 
     def _get_allocated_pod(self, identity: str) -> Response:
-        """Return the allocated pod with a uid, or with a `NAMESPACE/NAME`."""
+        """Respond with a pod and its allocated resources, found by uid or `NAMESPACE/NAME`."""
         for pod in self._list_allocated_pods():
             if identity in (uid_of(pod), "/".join(key_of(pod))):
                 return json_response({**pod, "kind": "Pod", "apiVersion": "v1"})
@@ -143,7 +143,7 @@ class KubeletApiHandler:
         return _pod_list_response(list(pods.values()))
 
     async def _get_kubelet_config(self, _: Request) -> Response:
-        """Return the agent's settings that a `KubeletConfiguration` has a field for."""
+        """Serve `/configz`: the agent's settings in the form of a `KubeletConfiguration`."""
         node, options = self._node, self._options
         config: dict[str, Any] = {
             "kind": "KubeletConfiguration",

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class KubeletApiDataSources(NamedTuple):
-    """The components of an agent that the kubelet API reports on."""
+    """The pod manager, runtime, volume manager and agent options that the kubelet API reads."""
 
     node: PodWorkerDependencies
     pods: PodManager

@@ -47,7 +47,10 @@ class _CpuSample(NamedTuple):
 
 
 class _DiskUsage(NamedTuple):
-    """The disk usage of a node. The keys are a pod's uid, and a container's or volume's name."""
+    """The disk usage of the node and image filesystems, and of each container log and volume.
+
+    Logs and volumes are keyed by pod uid and container or volume name.
+    """
 
     node: FilesystemStats
     images: FilesystemStats

@@ -82,7 +82,7 @@ class NodeUsage(NamedTuple):
 
 
 class UsageCollector:
-    """Combines the node's pods, the runtime's containers and the kernel's counters."""
+    """Collects the resource usage of the node, pods and containers from cgroups and the CRI."""
 
     def __init__(self, node: PodWorkerDependencies, list_pods: Callable[[], list[Pod]]) -> None:
         self._node = node

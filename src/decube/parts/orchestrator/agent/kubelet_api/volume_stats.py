@@ -50,6 +50,8 @@ class PvcVolumeStats(NamedTuple):
 
 
 class _VolumeMeasurementTask(NamedTuple):
+    """The background task that measures the disk usage of one path, and its start time."""
+
     started_s: float
     task: asyncio.Task[None]
 

@@ -23,13 +23,16 @@ _UCRED: Final = struct.Struct("3i")
 
 
 class SocketHandover(NamedTuple):
-    """The sockets received from the standby process, which serves them until dismissed."""
+    """The DNS and API proxy sockets that a new agent inherits from the standby process.
+
+    The standby serves them while no agent runs, until it is dismissed through `connection`.
+    """
 
     connection: socket.socket
     sockets: list[socket.socket]
 
     def dismiss(self) -> None:
-        """Tell the standby process to finish its requests and exit."""
+        """Tell the standby DNS and API proxy process to finish its requests and exit."""
         with suppress(OSError), self.connection:
             self.connection.send(DISMISS)
 

@@ -1,4 +1,4 @@
-"""Serves cluster DNS and the API's cluster IP, with a standby process for agent restarts."""
+"""Serves node-local DNS and proxies `kubernetes.default`; a standby process covers restarts."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ _NO_STANDBY: Final = NodeProblem(DNS_DEGRADED, "DNSWithoutStandby")
 
 
 class NodeServiceManager:
-    """Owns the node's listening sockets for cluster DNS and for the API's cluster IP."""
+    """Runs the node's DNS server and `kubernetes.default` proxy, and owns their sockets."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
         self,
@@ -114,7 +114,7 @@ class NodeServiceManager:
             loop.call_later(_REJECTION_REPORTED_S, self._problems.clear, _API_RELAY_FULL)
 
     async def maintain_standby_process(self) -> None:
-        """Keep an idle process that takes over DNS and the API's cluster IP when the agent ends."""
+        """Keep an idle process ready to serve DNS and `kubernetes.default` if the agent exits."""
         while True:
             try:
                 await self._supervise_idle_standby_process()
@@ -125,7 +125,10 @@ class NodeServiceManager:
                 await self._clock.sleep(_RETRY_S)
 
     async def _supervise_idle_standby_process(self) -> None:
-        """Run an idle standby process until it is outdated or has died. Raises `OSError`."""
+        """Run the standby DNS and API proxy until it dies or its sockets or servers change.
+
+        Raises `OSError`.
+        """
         loop, control = asyncio.get_running_loop(), self._open_control_socket()
         self._is_standby_outdated.clear()
         servers = frozenset(self._servers.addresses.all())
@@ -157,7 +160,7 @@ class NodeServiceManager:
                 process.stdin.close()
 
     def _start_idle_standby_process(self, control: socket.socket) -> subprocess.Popen[bytes]:
-        """Start the process with `Popen`: an asyncio subprocess would die with the event loop."""
+        """Spawn the standby DNS and API proxy with `Popen`, so that it outlives the event loop."""
         config = standby.StandbyConfig(
             [shared.fileno() for shared in (control, *self._sockets.values())],
             str(self._directory),
@@ -201,7 +204,7 @@ class NodeServiceManager:
         return self._control
 
     def _adopt_inherited_socket(self, inherited: socket.socket) -> None:
-        """Reuse a socket of the previous standby process, or close one of another cluster."""
+        """Keep a socket inherited at an agent restart, or close it if its IP is obsolete."""
         wanted = ((self._networks.dns_address, DNS_PORT), (self._networks.api_address, API_PORT))
         if inherited.family == socket.AF_UNIX:
             self._control = inherited

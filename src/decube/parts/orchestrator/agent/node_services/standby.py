@@ -38,7 +38,10 @@ _CLOCK: Final = SystemClock()
 
 
 class StandbyConfig(NamedTuple):
-    """The JSON argument of the standby process. After an upgrade, newer code may read it."""
+    """The sockets, DNS settings and API servers that the agent passes to its standby process.
+
+    Passed as a JSON argument. After an upgrade, newer code may read it.
+    """
 
     descriptors: list[int]
     data_directory: str
@@ -113,7 +116,7 @@ class _StandbyDnsAndApiProxy:
                 self._is_dismissed.set()
 
     async def _wait_until_standby_can_exit(self) -> None:
-        """Wait until the node has no pods, or an older agent without handover needs the ports."""
+        """Wait until the node has no pods, or an agent starts that does not take the sockets."""
         checks_with_other_agent = 0
         while has_pods(self._directory) and checks_with_other_agent <= 1:
             await _CLOCK.sleep(_CHECK_INTERVAL_S)

@@ -103,7 +103,7 @@ class PodResourceAllocation(msgspec.Struct):
         self.resources, self.resize = new, resize
 
     def prune_exited_containers(self, state: PodRuntimeState) -> None:
-        """Stop tracking the containers that need no resize, as they have exited or restarted."""
+        """Drop the containers that have exited or restarted from the resize in progress."""
         if self.resize is None:
             return
         latest = [

@@ -150,7 +150,7 @@ class PodWorkerDependencies:
     async def _add_container_exit_status(
         self, uid: str, listed: ContainerInstance
     ) -> ContainerInstance | None:
-        """Add the timestamps, exit code and message to a listed container. None if it is gone."""
+        """Add an exited container's timestamps, exit code and message; None if it was removed."""
         if listed.id in self._exited:
             return self._exited[listed.id]
         try:

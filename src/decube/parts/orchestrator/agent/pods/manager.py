@@ -108,7 +108,7 @@ class PodManager:
         return list(self._workers.values())
 
     def kill_pod(self, pod: Pod, request: PodKillRequest) -> None:
-        """Stop a pod and fail it, without waiting for that."""
+        """Request that a pod be stopped and marked `Failed`, as for an eviction. Does not wait."""
         if worker := self._workers.get(uid_of(pod)):
             worker.kill(request)
 

@@ -23,7 +23,7 @@ _QOS_CLASSES: Final = ("Guaranteed", "Burstable", "BestEffort")
 def select_pods_to_preempt(
     pod: Pod, shortages: Iterable[ResourceShortage], candidates: Iterable[Pod]
 ) -> list[Pod]:
-    """Return the candidates whose requests cover a critical pod's shortages; none if none do."""
+    """Return the pods to preempt so that a critical pod fits; empty if that is impossible."""
     missing = {shortage.resource: shortage.missing for shortage in shortages}
     remaining = [candidate for candidate in candidates if _may_preempt(pod, candidate)]
     if _shortage_after_preempting(missing, remaining):
@@ -63,7 +63,7 @@ def _select_victims_greedily(missing: Mapping[str, int], pods: list[Pod]) -> lis
 
 
 def _shortage_after_preempting(missing: Mapping[str, int], pods: Iterable[Pod]) -> dict[str, int]:
-    """Return the amounts that are still missing once these pods have stopped."""
+    """Return the resources that a critical pod still lacks after the given pods are preempted."""
     requests = list(map(pod_requests_with_pod_count, pods))
     rest = {
         name: amount - sum(freed.get(name, 0) for freed in requests)

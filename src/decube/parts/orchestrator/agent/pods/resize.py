@@ -45,7 +45,7 @@ _DEFERRAL_REQUEUE_S: Final = 30.0
 
 
 class PodResizer:
-    """Keeps the resources of one pod in line with its spec, as far as its node has room."""
+    """Applies in-place resizes to one pod, and defers those that do not fit on the node."""
 
     def __init__(
         self, node: PodWorkerDependencies, pod: Pod, find_deferral: Callable[[], str]
@@ -66,7 +66,7 @@ class PodResizer:
         return pod_with_resources(pod, self._allocation.resources)
 
     def pod_limits(self, pod: Pod) -> Resources:
-        """Return the settings that the pod's cgroup must have now."""
+        """Return the pod cgroup's CPU and memory settings, allowing for an ongoing resize."""
         limits, resize = pod_cgroup_resources(self.allocated_pod(pod)), self._allocation.resize
         return limits if resize is None else resize.pod_limits_during_resize(limits)
 

@@ -15,7 +15,7 @@ _RESET_AFTER_S: Final = 60.0
 
 
 class SandboxBackoff:
-    """Keeps the attempts of one pod 1, 2, 4 ... 30 s apart, until a sandbox lasts a minute."""
+    """The backoff (1 to 30 s) between a pod's sandbox starts, reset when one lasts a minute."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

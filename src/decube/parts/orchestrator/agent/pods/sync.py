@@ -124,7 +124,7 @@ class PodSyncer:
             raise
 
     def _raise_if_in_sandbox_backoff(self, pod: Pod) -> None:
-        """Raise `ContainerStartError` for the first container, until the next attempt is due."""
+        """Raise `ContainerStartError` if the pod must still wait before creating a new sandbox."""
         if remaining_s := self._sandbox_backoff.remaining_s:
             name, message = pod["spec"]["containers"][0]["name"], _SANDBOX_BACKOFF
             waiting = self._waiting_reasons.get(name)
@@ -147,7 +147,7 @@ class PodSyncer:
             ) from error
 
     async def _set_up_volumes(self, pod: Pod) -> None:
-        """Set up the volumes of a pod. Raises `ContainerStartError` for its first container."""
+        """Mount a pod's volumes, or record `FailedMount` and raise `ContainerStartError`."""
         name = pod["spec"]["containers"][0]["name"]
         try:
             await self._node.volumes.set_up(pod)

@@ -74,7 +74,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class PodAdmitResult(NamedTuple):
-    """Why a node rejects a new pod, or else the workers of the pods that it preempts."""
+    """The result of kubelet admission: the rejection, if any, and the pods to preempt."""
 
     rejection: PodRejection | None
     victims: Sequence[PodWorker] = ()
@@ -117,7 +117,7 @@ class PodWorker:
 
     @property
     def is_active(self) -> bool:
-        """Whether the pod takes resources and host ports of the node."""
+        """Whether the pod still counts against the node's allocatable resources and host ports."""
         if self.is_gone or self._rejection is not None or is_terminal(self.pod):
             return False
         return self._is_admitted or is_scheduled(self.pod)
@@ -129,7 +129,7 @@ class PodWorker:
 
     @property
     def has_deferred_resize(self) -> bool:
-        """Whether the pod waits for other pods to free resources."""
+        """Whether the pod's in-place resize is `Deferred` until other pods free resources."""
         return bool(self._resizer.deferral) and not self.is_stopping
 
     @property
@@ -401,7 +401,7 @@ class PodWorker:
         self._final_status = status
 
     async def _adopt_running_pod(self, state: PodRuntimeState) -> None:
-        """Register the IP and volumes of a running pod, which a previous agent may have started."""
+        """Track the IP and volumes of an already running pod, as after an agent restart."""
         if state.ready_sandbox is None:
             return
         if ips := await self._determine_pod_ips(state):

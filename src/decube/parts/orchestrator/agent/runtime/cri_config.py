@@ -55,7 +55,10 @@ MESSAGE_POLICY_ANNOTATION: Final = "io.kubernetes.container.terminationMessagePo
 
 
 class NodeConfig(NamedTuple):
-    """The node's settings that affect pods. Without `cluster_dns`, pods use the host's DNS."""
+    """The node's log directory, memory size, DNS servers and CIDRs, for building CRI configs.
+
+    Without `cluster_dns`, pods use the host's DNS.
+    """
 
     log_root: Path
     memory_bytes: int
@@ -97,7 +100,7 @@ def sandbox_config(
 
 
 class ContainerInputs(NamedTuple):
-    """The values resolved before a container is created, such as its environment and mounts."""
+    """A container's resolved env vars, mounts, target container and image user, for its config."""
 
     environment: Mapping[str, str]
     mounts: tuple[Mount, ...]

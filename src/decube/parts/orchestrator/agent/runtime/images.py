@@ -30,7 +30,7 @@ _DOUBLINGS_MAX: Final = 5
 
 
 class _PullBackoff(NamedTuple):
-    """The failed pulls of one image. `retry_at_s` is on the monotonic clock."""
+    """An image's pull failure count, last error, and next retry time on the monotonic clock."""
 
     failures: int = 0
     retry_at_s: float = 0.0
@@ -61,7 +61,7 @@ class ImageManager:
         self._backoffs.pop(uid, None)
 
     def clear_pull_backoffs(self) -> list[str]:
-        """Let all failed pulls be tried again at once. Return the uids of their pods."""
+        """Reset the backoff of all failed image pulls. Return the uids of the affected pods."""
         uids = [uid for uid, by_image in self._backoffs.items() if by_image]
         self._backoffs.clear()
         return uids

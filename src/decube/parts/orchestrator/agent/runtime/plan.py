@@ -183,7 +183,7 @@ class _ContainerActionPlanner:
         return True
 
     def plan_regular_containers(self) -> None:
-        """Plan the containers that have not exited for good, in this or an earlier sandbox."""
+        """Plan starts and stops of the regular containers, except those that will never restart."""
         policy = self._pod["spec"].get("restartPolicy", "Always")
         for container in self._pod["spec"]["containers"]:
             if not _has_exited_permanently(container, policy, self._state_of_round):

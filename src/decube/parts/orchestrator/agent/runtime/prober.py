@@ -76,9 +76,10 @@ class Prober:
     def sync_probes_of_pod(
         self, pod: Pod, state: PodRuntimeState, pod_ip: str, *, is_stopping: bool = False
     ) -> tuple[frozenset[str], frozenset[str]]:
-        """Probe only a pod's running containers. Return the started and the ready container ids.
+        """Start probing a pod's running containers, and stop probing its other ones.
 
-        While the pod `is_stopping`, only its readiness probes continue.
+        Returns the ids of the started and of the ready containers. While the pod `is_stopping`,
+        only its readiness probes continue.
         """
         uid, spec = uid_of(pod), pod["spec"]
         running: dict[str, Container] = {}

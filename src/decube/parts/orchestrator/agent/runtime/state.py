@@ -103,7 +103,7 @@ def restart_backoff_s(instance: ContainerInstance) -> int:
 def containers_and_sidecars_to_stop(
     pod: Pod, state: PodRuntimeState
 ) -> tuple[list[ContainerInstance], list[ContainerInstance]]:
-    """Return the running containers that stop in parallel, and then the sidecars in stop order."""
+    """Return a pod's running non-sidecar containers, and its running sidecars in reverse order."""
     running = {
         instance.name: instance for instance in state.containers if instance.state == "running"
     }

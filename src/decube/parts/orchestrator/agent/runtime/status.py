@@ -50,7 +50,7 @@ _ConditionUpdate = tuple[str, bool, "PodCondition"]
 
 
 class PodStatusInputs(NamedTuple):
-    """The data, besides the runtime's state, from which a pod's status is generated.
+    """The IPs, waiting reasons and probe results from which a pod's status is generated.
 
     `waiting_reasons` is keyed by container name; `started` and `ready` hold container ids.
     A pod that `is_stopping` keeps its phase until the status `is_final`.
@@ -222,7 +222,7 @@ def _container_status(
 
 
 def _volume_mount_status(mount: VolumeMount, instance: ContainerInstance) -> VolumeMountStatus:
-    """Return the status of a mount, which shows what `recursiveReadOnly: IfPossible` became."""
+    """Return a `VolumeMountStatus`, with `recursiveReadOnly` resolved to Enabled or Disabled."""
     status: VolumeMountStatus = {"name": mount["name"], "mountPath": mount["mountPath"]}
     if not mount.get("readOnly"):
         return status

@@ -138,7 +138,7 @@ class ApiServerStreamConnection:
         await self.writer.drain()
 
     async def end_response(self) -> None:
-        """Send the empty frame that ends a length-prefixed response body, if the body is one."""
+        """If the response body is sent in length-prefixed frames, send the final empty frame."""
         if self._is_framed:
             self.writer.write(bytes(4))
             await self.writer.drain()
@@ -155,7 +155,7 @@ class ApiServerStreamConnection:
 
 
 class _ResetTolerantProtocol(asyncio.StreamReaderProtocol):
-    """Delivers all that the peer has sent before a reset, and then EOF.
+    """An asyncio protocol that, after a TCP reset, delivers all received data and then EOF.
 
     After a failed write, asyncio closes the socket without reading the rest, and its reader raises
     instead of returning what it has buffered. So this keeps a duplicate of the socket.
@@ -175,7 +175,7 @@ class _ResetTolerantProtocol(asyncio.StreamReaderProtocol):
 async def open_reset_tolerant_connection(
     host: str, port: int
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-    """Connect to a peer that may close with unread input, as after `exec`. Raises `OSError`."""
+    """Open a TCP connection that loses no received data on a reset. Raises `OSError`."""
     loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(HEAD_BYTES_MAX)
     peer = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
     with ExitStack() as on_error:

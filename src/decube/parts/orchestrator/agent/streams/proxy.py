@@ -105,7 +105,7 @@ async def _read_final_response_head(
 async def _relay_response_body(
     reader: asyncio.StreamReader, headers: Headers, connection: ApiServerStreamConnection
 ) -> None:
-    """Relay a response body. If it is truncated, omit the end so that the API server aborts."""
+    """Relay a response body. If it is truncated, omit the final frame, so the API server aborts."""
     with suppress(OSError, EOFError, MalformedMessage):
         async for data in read_response_body(reader, headers):
             await connection.send_response_bytes(data)

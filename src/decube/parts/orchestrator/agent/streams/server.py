@@ -44,7 +44,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 def clarify_runtime_unreachable_error(error: DecubeError, node_name: str) -> DecubeError:
-    """Replace gRPC's text for an unreachable container runtime. Other errors stay as they are."""
+    """Return a user-friendly error if `error` means that the CRI is unreachable, else `error`."""
     if not is_unreachable(error):
         return error
     return Unavailable(

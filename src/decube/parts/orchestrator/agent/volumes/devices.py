@@ -27,7 +27,7 @@ _DEVICE_LOCK: Final = threading.Lock()
 
 
 class FilesystemDevice(NamedTuple):
-    """A block device, the type of its filesystem or "" for any, and its mount options."""
+    """A block device to mount: its path, `fsType` ("" for any) and mount options."""
 
     path: Path
     filesystem: str = ""
@@ -35,7 +35,7 @@ class FilesystemDevice(NamedTuple):
 
 
 def block_device_of_local_volume(volume: PersistentVolume, path: Path) -> FilesystemDevice | None:
-    """Return the device of a `local` volume at a path, if pods use a filesystem on it."""
+    """Return the block device of a `local` PV with `volumeMode: Filesystem`, else None."""
     spec = volume["spec"]
     if "local" not in spec or spec.get("volumeMode") == "Block" or not path.is_block_device():
         return None

@@ -1,4 +1,4 @@
-"""Reconciles the directories of local volumes with their PersistentVolumes.
+"""Reconciles the directories of the built-in local-path provisioner with their PersistentVolumes.
 
 `model/local_volumes.py` describes the protocol. A directory without a PersistentVolume is an
 orphan: it is reported, and stays until an administrator adopts or removes it.
@@ -67,7 +67,7 @@ _DELETED_PREFIX: Final = ".deleted-"
 
 
 class LocalPersistentVolumeManager:
-    """Creates, deletes and reports the directories of this node's local PersistentVolumes."""
+    """Creates, deletes and reports the directories of this node's local-path PersistentVolumes."""
 
     def __init__(
         self, api: KubernetesClient, node: str, directory: Path, problems: NodeProblemTracker
@@ -171,7 +171,7 @@ class LocalPersistentVolumeManager:
             raise Conflict(f"the volume {name} changes too often")
 
     async def _find_persistent_volume_of_this_node(self, name: str) -> PersistentVolume | None:
-        """Return the PersistentVolume of a directory, None if this node has no such volume."""
+        """Get a local PersistentVolume by name; None if it is missing or on another node."""
         try:
             volume = await self._api.get(PERSISTENT_VOLUMES, "", name)
         except NotFound:
@@ -257,7 +257,7 @@ def compute_desired_directory_state(
 
 
 class LocalVolumeDirectoryStore:
-    """The directories of local volumes. All methods block, and raise `OSError`.
+    """The directories of local-path PersistentVolumes. All methods block, and raise `OSError`.
 
     In the agent's data directory, `storage/NAME/` holds the files of a volume, and
     `storage-records/NAME.json` its `VolumeOwnershipRecord`.

@@ -63,7 +63,7 @@ _NO_IMAGE_MOUNTS: Final = (
 
 
 class ContainerMountInputs(NamedTuple):
-    """What the mounts of a container depend on, besides its pod."""
+    """The env vars, runtime features and running containers that a container's mounts depend on."""
 
     environment: Mapping[str, str]
     features: RuntimeFeatures
@@ -157,7 +157,7 @@ class VolumeManager:
             await self._directories.modify(uid_of(pod), partial(grow_filesystem, device, path))
 
     async def adopt_running_pod(self, pod: Pod) -> None:
-        """Keep the volumes of a running pod up to date, which a previous agent may have started."""
+        """Start refreshing the volumes of an already running pod, as after an agent restart."""
         self._pods[uid_of(pod)] = pod
         self._projected.track_pod(pod)
 
@@ -209,7 +209,7 @@ class VolumeManager:
                 await self._prepare_local_or_host_path_volume(pod, volume, bound.volume)
 
     async def _mount_nfs(self, pod: Pod, volume: Volume, export: NfsExport) -> Path:
-        """Mount an export as a pod's volume unless it is mounted, and return its host path."""
+        """Mount a pod's NFS volume unless it is already mounted, and return its host path."""
         path = self.pod_volume_directory(pod, volume["name"])
         await self._directories.modify(uid_of(pod), partial(ensure_nfs_mounted, export, path))
         return path
@@ -235,7 +235,7 @@ class VolumeManager:
     async def _mount_if_block_device(
         self, pod: Pod, volume: Volume, persistent: PersistentVolume
     ) -> Path:
-        """Return the host path of a `local` or `hostPath` volume, after mounting its device."""
+        """Return a `local` or `hostPath` PV's host path, first mounting it if it is a device."""
         path = self._persistent_volume_path(persistent)
         if device := block_device_of_local_volume(persistent, path):
             path = self.pod_volume_directory(pod, volume["name"])
@@ -286,7 +286,7 @@ class VolumeManager:
         volume: Volume,
         context: ContainerMountInputs,
     ) -> Mount:
-        """Return one of a container's `volumeMounts`, after binding its `subPath`."""
+        """Convert a `volumeMounts` entry to a CRI mount, bind-mounting its `subPath` if any."""
         spec, name = container["volumeMounts"][index], volume["name"]
         sub_path = volume_mount_sub_path(spec, context.environment)
         mount = Mount(
@@ -381,7 +381,7 @@ class VolumeManager:
         raise PodConfigError(f"volume {volume['name']}: this node does not support {kind}")
 
     async def _get_persistent_volume(self, pod: Pod, claim: str) -> PersistentVolume:
-        """Return the PersistentVolume of a pod's claim, which is read only once."""
+        """Return the PersistentVolume bound to a pod's PVC, cached after the first request."""
         by_claim = self._claims.setdefault(uid_of(pod), {})
         if claim not in by_claim:
             _, by_claim[claim] = await self._references.get_bound_claim_and_volume(
@@ -422,7 +422,7 @@ class VolumeManager:
         return MountedClaim(path, "kubernetes.io/local-volume")
 
     def _persistent_volume_path(self, volume: PersistentVolume) -> Path:
-        """Return the host path of a PersistentVolume without CSI. Raises `PodConfigError`."""
+        """Return the path of a local-path, `local` or `hostPath` PV. Raises `PodConfigError`."""
         name, spec = name_of(volume), volume["spec"]
         if is_local_volume(volume):
             return self._local.existing_volume_directory(name)

@@ -86,7 +86,7 @@ class PodCertificateManager:
             raise PodConfigError(f"the pod has no certificate: {self._problem}") from None
 
     async def run(self, on_issued: Callable[[], None]) -> None:
-        """Get a certificate, and a new one whenever it is due, until cancelled or denied."""
+        """Request a certificate, and renew it at `beginRefreshAt`, until cancelled or denied."""
         key, status = await self._request_until_issued_or_denied()
         while (decision := status["conditions"][0])["type"] == "Issued":
             self._files = self._key_and_certificate_files(
@@ -120,7 +120,7 @@ class PodCertificateManager:
         return {path: content for path, content in contents if path}
 
     async def _request_until_issued_or_denied(self) -> tuple[bytes, PodCertificateRequestStatus]:
-        """Return a new key, and the signer's decision about it."""
+        """Retry a PodCertificateRequest until it is decided. Return the new key and the status."""
         backoff, key, proof = Backoff(_RETRY_BACKOFF, clock=self._clock), b"", ""
         while True:
             try:

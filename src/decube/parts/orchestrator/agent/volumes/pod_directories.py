@@ -33,7 +33,7 @@ _ROOTS: Final = (_SUB_PATHS, _PODS)
 
 
 class PodDirectoryStore:
-    """Locates pod directories, and finishes pending changes to them before removing them."""
+    """Locates, modifies and removes pod directories. Removal waits for running file operations."""
 
     def __init__(self, data_directory: Path) -> None:
         self._data = data_directory
@@ -60,10 +60,10 @@ class PodDirectoryStore:
         return self._data / _SUB_PATHS / uid / container / str(index)
 
     async def modify(self, uid: str, change: Callable[[], T]) -> T:
-        """Run a blocking change to a pod's files or mounts. Raises `Internal` for an `OSError`.
+        """Run a blocking operation on a pod's files or mounts in a thread. Raises `Internal`.
 
-        The change outlives a cancellation, and `unmount` waits for it. It has a thread of its own,
-        because it blocks for as long as an NFS server is away.
+        The operation outlives a cancellation, and `unmount` waits for it. It has a thread of its
+        own, because it blocks for as long as an NFS server is unreachable.
         """
         operation = asyncio.create_task(run_in_network_thread(change), name="pod-directory")
         self._operations[operation] = uid
@@ -94,7 +94,7 @@ class PodDirectoryStore:
 
 
 def list_pod_directories(data_directory: Path) -> list[Path]:
-    """Return the directories of all pods, in the order of their removal."""
+    """Return the `subPath` and data directories of all pods, in a safe order for deletion."""
     return [path for root in _ROOTS for path in (data_directory / root).glob("*")]
 
 

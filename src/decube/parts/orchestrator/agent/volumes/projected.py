@@ -55,7 +55,7 @@ _PEM_LINE: Final = re.compile(r".{1,64}")
 
 
 class VolumeSourceSelector(NamedTuple):
-    """Selects the API objects from which a volume's files are made, for a watch."""
+    """The kind, namespace and field selector for watching the source objects of a volume."""
 
     kind: ResourceKind[Any]
     namespace: str
@@ -63,7 +63,7 @@ class VolumeSourceSelector(NamedTuple):
 
 
 def is_projected_from_api_objects(volume: Volume) -> bool:
-    """Return whether the agent writes a volume's files from API objects."""
+    """Return whether a volume is a `configMap`, `secret`, `downwardAPI` or `projected` one."""
     return any(source in volume for source in _PROJECTED_SOURCES)
 
 

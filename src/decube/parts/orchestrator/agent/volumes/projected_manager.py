@@ -65,7 +65,7 @@ _SIGNER_WAIT_S_MAX: Final = 10.0
 
 @dataclass(eq=False)
 class _ProjectedVolume:
-    """A projected volume of a pod that runs or is starting."""
+    """A pod's projected volume: its spec, its watched sources, and whether it needs a rewrite."""
 
     pod: Pod
     spec: Volume
@@ -99,7 +99,7 @@ class ProjectedVolumeManager:
         self._needs_sync = asyncio.Event()
 
     def track_pod(self, pod: Pod) -> None:
-        """Keep a pod's volumes up to date from now on, with this version of the pod."""
+        """Start refreshing a pod's projected volumes, or pass them a newer version of the pod."""
         if (volumes := self._volumes.get(uid_of(pod))) is None:
             self._volumes[uid_of(pod)] = {
                 spec["name"]: self._new_volume(pod, spec)
@@ -215,7 +215,10 @@ class ProjectedVolumeManager:
         )
 
     async def _watch_volume_source(self, source: VolumeSourceSelector) -> None:
-        """Mark the volumes of a source as stale after each change, until it is immutable."""
+        """Watch a volume source such as a ConfigMap, and mark its volumes stale on each change.
+
+        Returns once the source is immutable.
+        """
         query = {"fieldSelector": source.field_selector}
         informer = Informer(
             self._api, source.kind, query, _strip_object_for_cache, source.namespace
@@ -262,7 +265,7 @@ class ProjectedVolumeManager:
         return all(await asyncio.gather(*(run_rewrite_worker() for _ in range(_CONCURRENT_WRITES))))
 
     async def _rewrite_volume(self, volume: _ProjectedVolume) -> bool:
-        """Rewrite a volume, and return whether that is done. A failure keeps its old files."""
+        """Rewrite a volume's files. On failure, keep the old ones and return False to retry."""
         previous_error = volume.last_error
         try:
             if volume.is_stale:

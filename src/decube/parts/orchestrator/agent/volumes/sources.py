@@ -83,7 +83,7 @@ def verify_node_affinity(persistent: PersistentVolume, node: Node) -> None:
 
 
 def mounts_need_runtime_features(pod: Pod, container: Container) -> bool:
-    """Return whether a container's mounts may use a feature that only some runtimes have."""
+    """Return whether a pod has `image` volumes, or the container a `recursiveReadOnly` mount."""
     return any("image" in volume for volume in pod["spec"].get("volumes", ())) or any(
         "recursiveReadOnly" in mount for mount in container.get("volumeMounts", ())
     )

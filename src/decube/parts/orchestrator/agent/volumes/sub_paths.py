@@ -96,7 +96,7 @@ def _create_directory(parent: int, name: str, mode: int) -> None:
 
 
 def _replace_mount_point(target: Path, *, is_directory: bool) -> None:
-    """Create an empty mount point of the same type as what will be mounted on it."""
+    """Recreate a `subPath` mount point as an empty file or directory, to match its source."""
     target.parent.mkdir(parents=True, exist_ok=True)
     unmount_all_below(target)
     if target.is_dir():
