@@ -191,6 +191,8 @@ def _rrsets_to_dns_records(rrsets: Iterable[RRset]) -> tuple[DnsRecord, ...]:
 
 
 class _CacheEntry(NamedTuple):
+    """A cached upstream response with its size, and the times when it was stored and expires."""
+
     response: DnsResponse
     stored_s: float
     expires_s: float

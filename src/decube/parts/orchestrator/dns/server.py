@@ -206,7 +206,7 @@ class _ZoneUpdater:
         return True
 
     def _update_service_records(self, key: ObjectKey) -> bool:
-        """Compute the records of a Service again, and return whether they have changed."""
+        """Recompute a Service's DNS records, and return whether they have changed."""
         service = self._informers.services.objects.get(key)
         records: RecordsByName = {}
         subject = f"Service {key[0]}/{key[1]}"

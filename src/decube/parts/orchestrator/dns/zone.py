@@ -128,6 +128,8 @@ class ClusterDnsZone:
 
 
 class _ServiceEndpoint(NamedTuple):
+    """An endpoint's DNS name in wire format, IP and ports, and whether it has a `hostname`."""
+
     name: bytes
     ip: str
     has_hostname: bool

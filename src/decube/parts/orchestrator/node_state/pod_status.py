@@ -1,4 +1,4 @@
-"""The writes of a kubelet to its pods: status updates and the final deletion."""
+"""The kubelet's API calls for its pods: status patches and the final deletion."""
 
 from __future__ import annotations
 

@@ -89,14 +89,14 @@ class NodeProblemTracker:
             self.changed.set()
 
     def clear(self, problem: NodeProblem) -> None:
-        """Record that a problem is resolved."""
+        """Mark a problem as resolved, so that it no longer sets its node condition."""
         if self.messages.pop(problem, None) is not None:
             self.changed.set()
 
     def report_or_clear_problem(
         self, problem: NodeProblem, details: Mapping[str, str], remedy: str = ""
     ) -> None:
-        """Report a node problem with a message per affected object, or clear it without any."""
+        """Report a problem with one message per affected object; clear it if `details` is empty."""
         if not details:
             self.clear(problem)
             return

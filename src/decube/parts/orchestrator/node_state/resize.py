@@ -36,7 +36,7 @@ _IN_PROGRESS: Final = "PodResizeInProgress"
 
 
 class PodResourceAllocation(NamedTuple):
-    """A pod with its desired resources, and the requests that its node has allocated to it."""
+    """A pod, whose spec has the desired resources, and the requests the kubelet has allocated."""
 
     pod: Pod
     requests: Mapping[str, int]

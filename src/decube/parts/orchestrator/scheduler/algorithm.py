@@ -1,4 +1,4 @@
-"""The scheduling cycle for a pod or a pod group. It changes the cache, and writes nothing.
+"""The scheduling cycle for a pod or pod group. It updates the scheduler cache, not the API.
 
 A pod that gets a node is added to the cache at once, so that the next pod sees it. A preemptor is
 added on its nominated node, so that no other pod takes the room that its victims free.
@@ -37,7 +37,7 @@ class PodBinding(NamedTuple):
 
 
 class PodAwaitingVolumeBinding(NamedTuple):
-    """A pod that has a node, but cannot be bound to it before its claims are bound."""
+    """A pod with its chosen node, and the PVCs that must be bound before the pod is."""
 
     pod: QueuedPod
     node: str
@@ -76,7 +76,7 @@ class SchedulingAlgorithm:
         self._framework = Framework(cache)
 
     def schedule_one(self, pod: QueuedPod) -> SchedulingPlan:
-        """Choose a node for one pod, or try preemption. A nominated node gets no preference."""
+        """Choose a node for one pod, or try preemption. `nominatedNodeName` is not tried first."""
         cache = self._cache
         reservation = cache.remove_pod(pod.key)
         plan = self._find_node_or_try_preemption(pod, reservation)
@@ -144,7 +144,7 @@ class SchedulingAlgorithm:
     def _try_preemption(
         self, pod: QueuedPod, diagnosis: FilterDiagnosis, reservation: AssignedPod | None
     ) -> SchedulingFailure:
-        """Try preemption for a pod that fits on no node, unless its victims are terminating."""
+        """Try preemption for an unschedulable pod, unless its earlier victims still terminate."""
         cache, node_count = self._cache, self._cache.nodes.node_count
         message = diagnosis.failed_scheduling_message(node_count)
         if reservation is not None and any(

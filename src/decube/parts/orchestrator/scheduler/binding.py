@@ -1,4 +1,4 @@
-"""Writes a scheduling plan: binds pods and claims, reports failures, and deletes victims."""
+"""Persists scheduling decisions: binds pods and PVCs, reports failures, deletes preempted pods."""
 
 from __future__ import annotations
 
@@ -157,6 +157,8 @@ class Binder:
 
 
 def _new_pod_binding_update(binding: PodBinding, now: str) -> BatchUpdate:
+    """Return the storage update that sets a pod's `nodeName`, unless the binding conflicts."""
+
     def bind(pod: Pod) -> Pod | None:
         return (
             None

@@ -71,7 +71,7 @@ class SchedulerEventHandler:
     def handle_watch_event(
         self, kind: ResourceKind, store_key: bytes, row: KeyValue | None
     ) -> None:
-        """Apply a watch event to the scheduler's cache and queue. `row` is None for a deletion."""
+        """Update the cache and queue from a watch event. `row` is the stored object, or None."""
         key = kind.parse_key(store_key)
         try:
             if kind is PODS:
@@ -174,7 +174,7 @@ class SchedulerEventHandler:
 def _update_cached_object(
     objects: dict[KeyT, StructT], key: KeyT, row: KeyValue | None, struct: type[StructT]
 ) -> None:
-    """Decode a stored object into a map, or remove it from the map if it was deleted."""
+    """Decode a watch event's object into the dict `objects`, or remove it there if deleted."""
     if row is None or not row.value:
         objects.pop(key, None)
     else:

@@ -84,7 +84,7 @@ class FilterDiagnosis(NamedTuple):
 
 
 class ScheduleResult(NamedTuple):
-    """The best node for a pod, "" if it fits nowhere, and the outcome of the filters."""
+    """The best node for a pod ("" if none fits), and why the filters rejected other nodes."""
 
     node: str
     diagnosis: FilterDiagnosis

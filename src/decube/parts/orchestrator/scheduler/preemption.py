@@ -46,6 +46,8 @@ class PreemptionResult(NamedTuple):
 
 
 class _PreemptionCandidate(NamedTuple):
+    """A node, the pods to preempt on it, and the number of PDB violations that this causes."""
+
     node: str
     victims: Victims
     budget_violations: int

@@ -25,7 +25,7 @@ async def run_scheduler(
     clock: Clock,
     status: ControllerStatus | None = None,
 ) -> None:
-    """Run the scheduler on the leader, from when a node or pod exists until cancellation."""
+    """Wait until a Node or Pod exists, then run the scheduler until cancelled. Leader only."""
     async with asyncio.TaskGroup() as tasks:
         waiters = [
             tasks.create_task(_wait_until_cache_not_empty(caches.for_kind(kind).cache))

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 
 
 class _PartialObjectStruct(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    pass
+    """The base class of immutable structs that decode only some fields of an API type."""
 
 
 class OwnerReference(_PartialObjectStruct, frozen=True):

@@ -47,7 +47,7 @@ class NftablesChangeSet:
 
     @property
     def is_empty(self) -> bool:
-        """Whether nothing changes."""
+        """Whether there is no nftables change to commit."""
         return not (self.removed or self.added or self.removed_slots or self.added_slots)
 
     def update_service_frontend(
@@ -167,6 +167,7 @@ def _endpoint_map_elements(
 
 
 def _frontend_for_external_traffic(frontend: ServiceFrontend) -> ServiceFrontend | None:
+    """Return a copy with the endpoints for external clients, None if these are not separate."""
     if frontend.external_endpoints is None:
         return None
     return frontend._replace(endpoints=frontend.external_endpoints)

@@ -172,7 +172,7 @@ class DesiredProxyState:
                 changed[address] = None
 
     def _try_build_frontends(self, key: ObjectKey) -> tuple[dict[str, ServiceFrontend], set[str]]:
-        """Return a Service's endpoints by address, and local endpoint IPs; record any error."""
+        """Return a Service's frontends and local endpoint IPs, or none and store the error."""
         self.invalid.pop(key, None)
         service, slices = self._services.get(key), self._slices.slices_of_service(key)
         try:

@@ -35,7 +35,7 @@ _ADDRESS: Final = {
 
 
 class LocalNodeInfo(NamedTuple):
-    """The node on which the proxy runs, with its addresses and `podCIDRs` of one IP family."""
+    """The name, zone, addresses and `podCIDRs` of the proxy's node, for one IP family."""
 
     name: str
     family: IpFamily
@@ -132,7 +132,7 @@ def _affinity_timeout_s(spec: ServiceSpec) -> int:
 def _external_frontends(
     service: Service, port: ServicePort, frontend: ServiceFrontend, node: LocalNodeInfo
 ) -> Iterator[tuple[str, ServiceFrontend]]:
-    """Yield the endpoints behind a Service port's external IPs, node port and load balancer IPs."""
+    """Yield the address and frontend for a port's external IPs, node port and load balancer IPs."""
     spec = service["spec"]
     protocol = PROTOCOLS[port.get("protocol", "TCP")]
     suffix = f" . {protocol} . {port['port']}"

@@ -200,7 +200,7 @@ def _encode_table_message_header(family: IpFamily) -> bytes:
 def _split_set_elements_into_payloads(
     family: IpFamily, set_name: str, elements: Sequence[bytes]
 ) -> Iterator[bytes]:
-    """Split the encoded elements of a set into message payloads."""
+    """Split the encoded elements of an nftables set into payloads that each fit one message."""
     prefix = _encode_table_message_header(family) + encode_string_attribute(
         _NFTA_SET_NAME, set_name
     )

@@ -91,7 +91,7 @@ async def remove_service_proxy_rules() -> None:
 
 
 async def delete_tables_of_both_families(name: str) -> None:
-    """Delete the IPv4 and IPv6 tables of a name, if they exist. Raises `Unavailable`."""
+    """Delete the `ip` and `ip6` nftables tables with this name, if any. Raises `Unavailable`."""
     await commit_transaction([nft_delete_table_script(IPV4, name)])
     with suppress(Unavailable):  # A kernel without IPv6 has no such table.
         await commit_transaction([nft_delete_table_script(IPV6, name)])

@@ -89,7 +89,7 @@ class NftablesProxier:
             await self._clean_conntrack(desired.family)
 
     async def retry_rejected_rules(self, desired: DesiredProxyState) -> None:
-        """Dry-run the rejected rules; request a full sync on a new result. Raises `Unavailable`."""
+        """Dry-run rejected rules again; if the result differs, resync. Raises `Unavailable`."""
         if (self._missing_features or self._rejected) and self.errors_by_service_address(desired):
             await self._diagnose_rejected_rules(desired, self._rejected)
 
@@ -106,7 +106,7 @@ class NftablesProxier:
         return {address: errors[address] for address in errors if address in desired.frontends}
 
     def render_table_script(self, family: IpFamily) -> Iterator[str]:
-        """Snapshot the table; return a lazy `nft` script for it that any thread may iterate."""
+        """Return an `nft` script that recreates the table; safe to iterate in any thread."""
         frontends, sets = dict(self._frontends), dict(self._sets)
         empty_table = nft_script_for_empty_table(family, self._missing_features)
 
@@ -178,7 +178,7 @@ class NftablesProxier:
     def _diff_and_cache_nft_set(
         self, family: IpFamily, name: str, elements: Iterable[str]
     ) -> NftablesChangeSet:
-        """Return the changes that give an nftables set the given elements, and cache the set."""
+        """Diff an nftables set against its last synced elements, and remember the new ones."""
         delta = NftablesChangeSet(family, self._chains)
         old, self._sets[name] = self._sets.get(name, ()), frozenset(elements)
         delta.update_set(name, old, self._sets[name])
@@ -187,7 +187,7 @@ class NftablesProxier:
     def _diff_and_cache_frontends(
         self, addresses: Iterable[str], desired: DesiredProxyState
     ) -> NftablesChangeSet:
-        """Return the nftables changes for updated Service addresses, and cache their new state."""
+        """Diff Service addresses against their last synced endpoints, and remember the new ones."""
         delta = NftablesChangeSet(desired.family, self._chains)
         for address in addresses:
             old, new = self._frontends.get(address), desired.frontends.get(address)

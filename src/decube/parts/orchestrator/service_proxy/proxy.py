@@ -249,7 +249,7 @@ class _SingleStackProxy:
 
 
 def _filter_by_service_proxy_name_label(change: Change[ObjectT]) -> Change[ObjectT]:
-    """Treat an object with the `service-proxy-name` label as deleted."""
+    """Turn a watch event into a deletion if the `service-proxy-name` label names another proxy."""
     if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
         return Change(change.key, None)
     return change

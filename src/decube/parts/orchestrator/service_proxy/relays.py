@@ -44,7 +44,7 @@ class TcpRelay:
     def accept(
         self, connect: Connect, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
     ) -> None:
-        """Start relaying a client's connection to an endpoint, which `connect` dials."""
+        """Start relaying a client's connection to the endpoint that `connect()` dials."""
         client_ip = (writer.get_extra_info("peername") or ("",))[0]
         if reason := self._connection_limit_error(client_ip):
             self._on_rejection(reason)
@@ -68,6 +68,7 @@ class TcpRelay:
             task.cancel()
 
     def _connection_limit_error(self, client_ip: str) -> str:
+        """Return which limit a new connection from this client would exceed, or ""."""
         if (count := self._count_by_client[client_ip]) >= self.connections_max // 2:
             return f"{client_ip} has {count} connections, the limit for one client"
         if (count := len(self._connections)) >= self.connections_max:

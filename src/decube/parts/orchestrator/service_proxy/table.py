@@ -52,7 +52,7 @@ INITIAL_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM_CHAINS, _AFFINITY_
 
 
 class OptionalServiceFeature(StrEnum):
-    """An optional Service feature that a kernel or `nft` may not support."""
+    """A Service feature, such as session affinity, that the kernel or `nft` may not support."""
 
     AFFINITY = "session affinity"
     LOCAL_TRAFFIC = "externalTrafficPolicy Local"

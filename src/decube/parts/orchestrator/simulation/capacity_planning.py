@@ -1,4 +1,4 @@
-"""`decube simulate cluster`: applies objects to simulated nodes, and reports how the pods fit."""
+"""`decube simulate cluster`: creates workloads on simulated nodes, and reports if they fit."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Registers simulated nodes, renews their Leases, and starts their other tasks."""
+"""Registers simulated nodes, renews their Leases, and starts the tasks that simulate their pods."""
 
 from __future__ import annotations
 

@@ -54,7 +54,7 @@ _log = structlog.get_logger("decube.simulation")
 
 
 class SimulatedKubelet:
-    """Updates the status of the pods on simulated nodes. `nodes` maps node names to indexes."""
+    """Updates the pods' statuses on simulated nodes. `nodes` maps names to pod CIDR indexes."""
 
     def __init__(
         self,

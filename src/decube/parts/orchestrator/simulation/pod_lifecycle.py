@@ -149,7 +149,7 @@ def _transition_for_crash_looping_pod(
 
 
 def _pod_state_after_container_exit(pod: Pod, restarts: int, started_at: str) -> SimulatedPodState:
-    """Apply the pod's `restartPolicy` to its exited containers."""
+    """Return a pod's phase and container state after its containers exit, by `restartPolicy`."""
     exit_code = _container_exit_code(pod)
     policy = pod["spec"].get("restartPolicy", "Always")
     if policy == "Always" or (policy == "OnFailure" and exit_code):

@@ -1,4 +1,4 @@
-"""Allocates pod IPs on simulated nodes, which are identified by their index."""
+"""Allocates pod IPs on simulated nodes. A node's index determines its pod CIDR."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Resizes simulated pods at once. A pod's status is the only record of its allocation."""
+"""Simulates in-place pod resize, without delay. Allocations are stored only in pod statuses."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def resized_pod_status(pod: Pod, status: PodStatus, deferral: str, now: str) -> 
 
 
 def _may_have_pending_resize(pod: Pod) -> bool:
-    """Return whether a pod has an allocation, and its spec may have changed since."""
+    """Return whether a pod's status has allocated resources, and its spec was ever updated."""
     generation = pod["metadata"].get("generation", 0)
     return may_pod_have_been_resized(generation) and "resources" in pod.get("status", {})
 

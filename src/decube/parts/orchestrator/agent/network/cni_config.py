@@ -30,7 +30,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class CniPaths(NamedTuple):
-    """The directory of CNI configurations, and the data directory of the agent."""
+    """The CNI configuration directory, and the agent's data directory, which has IPAM's state."""
 
     config_directory: Path
     data_directory: Path
@@ -67,7 +67,7 @@ def build_cni_config(paths: CniPaths, pod_cidrs: Sequence[str], mtu: int) -> Con
 
 
 def _build_ipam_range(pod_cidr: str) -> dict[str, str]:
-    """Return a pod CIDR's `host-local` range, without the last IP: inter-node probes use that."""
+    """Return a pod CIDR's `host-local` range, without the last IP, kept for probing other nodes."""
     if ip_family_of(pod_cidr) == IPV4:
         return {"subnet": pod_cidr}
     return {"subnet": pod_cidr, "rangeEnd": str(ip_network(pod_cidr).broadcast_address - 1)}
@@ -97,7 +97,7 @@ def has_no_third_party_cni_config(directory: Path) -> bool:
 
 
 def _is_multus_delegating_to_agent(file: Path) -> bool:
-    """Return whether Multus takes the pods' primary network from our file, or from a copy of it."""
+    """Return whether Multus delegates the primary network to the agent's CNI file, or a copy."""
     try:
         config = json.loads(file.read_bytes())
         plugin = config.get("plugins", [config])[0]

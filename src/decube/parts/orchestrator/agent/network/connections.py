@@ -68,7 +68,7 @@ class NodeConnectivityManager:
         self._update_routes_and_firewall()
 
     def components(self) -> dict[NodeProblem, Callable[[], Awaitable[None]]]:
-        """Return the background tasks, keyed by the Node condition and reason to set on a crash."""
+        """Return the background tasks, each keyed by the Node condition that reports its crash."""
         return {
             NodeProblem(NETWORK_DEGRADED, "RoutesCrashed"): self._membership.run,
             NodeProblem(NETWORK_DEGRADED, "AddressesCrashed"): self._watch_node_ips_and_pod_cidrs,

@@ -1,4 +1,4 @@
-"""Data types for the desired and the observed state of a host's links, addresses and routes.
+"""Data types for the desired and observed state of a host's interfaces, addresses and routes.
 
 Objects refer to links by name. IPs and CIDRs of both families are strings in the canonical form of
 `ipaddress`, and MAC addresses are in lower case. `str()` of an object names it in error messages.
@@ -137,7 +137,7 @@ NetworkObject = Link | Address | Route | Neighbour | FdbEntry | Sysctl | ConfigF
 
 
 class DesiredNetwork(Struct, frozen=True, kw_only=True):
-    """The links, addresses, routes and other network state that one component needs and owns."""
+    """The interfaces, addresses, routes, sysctls and files that one agent component manages."""
 
     links: tuple[Link, ...] = ()
     addresses: tuple[Address, ...] = ()
@@ -154,7 +154,7 @@ class DesiredNetwork(Struct, frozen=True, kw_only=True):
 
 
 class ObservedNetwork(Struct, frozen=True, kw_only=True):
-    """What the kernel reports about all links of the host, also those of other programs."""
+    """The host's current interfaces, addresses, routes and neighbours, whoever created them."""
 
     links: dict[str, Link] = field(default_factory=dict)
     addresses: tuple[Address, ...] = ()

@@ -113,7 +113,7 @@ def _plan_address_or_neighbour_changes(
     owned_links: Collection[str],
     deleted_links: Collection[str],
 ) -> Iterator[NetworkChange]:
-    """Yield the changes to the addresses, neighbours or FDB entries of links."""
+    """Yield the changes to the IP addresses, ARP/NDP entries or FDB entries of interfaces."""
     present = [entry for entry in observed if entry.link not in deleted_links]
     unchanged = set(desired).intersection(present)
     for entry in present:

@@ -131,7 +131,7 @@ class HostPortController:
             self._problems.clear(_FAILED)
 
     async def _wait_until_running_pods_are_tracked(self) -> None:
-        """Wait until all running pods are tracked, so that a sync keeps their host ports."""
+        """Wait until `track_pod` was called for all running pods, lest a sync close their ports."""
         backoff = Backoff(_RELISTS, clock=self._clock)
         while True:
             with suppress(DecubeError):  # The node's status reports a broken runtime.
@@ -165,7 +165,7 @@ class HostPortController:
             self._recent_udp = udp
 
     async def _clean_conntrack(self, current: Collection[HostPortMapping]) -> None:
-        """Delete the UDP flows to host ports that lead to a former pod, or to none."""
+        """Delete the UDP conntrack entries of host ports that do not point to the current pod."""
         observed = await observe_network()
         local_ips = {address.cidr.partition("/")[0] for address in observed.addresses}
         local_ips -= {self._networks.api_address, self._networks.dns_address}

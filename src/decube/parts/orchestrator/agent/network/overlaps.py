@@ -35,7 +35,7 @@ _POD_CIDR_OVERLAPS: Final = NodeProblem(NETWORK_UNAVAILABLE, "PodCIDROverlaps")
 
 
 class LocalNetwork(NamedTuple):
-    """A network that a machine has an address in (`is_attached`), or a route to."""
+    """A subnet in which the host has an address (`is_attached`), or to which it has a route."""
 
     cidr: str
     link: str
@@ -46,7 +46,7 @@ class LocalNetwork(NamedTuple):
 
 
 def read_local_networks() -> list[LocalNetwork]:
-    """Return the networks of this machine; none in a sandbox that forbids netlink. Blocks."""
+    """Return the host's attached and routed subnets, or none if netlink is forbidden. Blocks."""
     try:
         return extract_local_networks(read_host_network())
     except OSError:
@@ -54,7 +54,7 @@ def read_local_networks() -> list[LocalNetwork]:
 
 
 def extract_local_networks(observed: ObservedNetwork) -> list[LocalNetwork]:
-    """Return the networks of a machine's addresses and routes, without those of an agent."""
+    """Return the subnets of the host's addresses and routes, except those that the agent added."""
     found = [
         LocalNetwork(str(ip_network(address.cidr, strict=False)), address.link)
         for address in observed.addresses
@@ -124,7 +124,7 @@ class NetworkOverlapDetector:
 
 
 def _is_non_agent_network(link: str, cidr: str) -> bool:
-    """Return whether a CIDR is not the agent's, loopback, link-local or a catch-all route."""
+    """Return whether a CIDR is the host's own: not the agent's, loopback, link-local, catch-all."""
     return (
         link not in ("", "lo")
         and not link.startswith(OWN_INTERFACE_PREFIX)

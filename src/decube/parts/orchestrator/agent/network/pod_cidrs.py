@@ -1,4 +1,4 @@
-"""Follows the pod CIDRs of this node, which change when it registers anew."""
+"""Watches this Node's `spec.podCIDRs`, which can change when the Node is registered again."""
 
 from __future__ import annotations
 

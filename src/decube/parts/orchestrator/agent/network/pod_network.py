@@ -54,7 +54,7 @@ _IGNORE_PODS_AS_ROUTERS: Final = Sysctl(f"net/ipv6/conf/{BRIDGE}/accept_ra", "0"
 
 
 class PodNetworkConfig(NamedTuple):
-    """What determines the pod bridge and the CNI configuration of a node."""
+    """The pod CIDRs, cluster networks, CNI paths and MTU for a node's bridge and CNI file."""
 
     pod_cidrs: tuple[str, ...]
     """The node's own, one for each IP family."""

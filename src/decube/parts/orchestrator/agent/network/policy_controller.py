@@ -103,7 +103,7 @@ class NetworkPolicyController:
         self._table_lock = asyncio.Lock()
 
     def track_pod(self, pod: Pod, ips: tuple[str, ...]) -> None:
-        """Record the IPs and labels of a pod on this node."""
+        """Store a local pod's IPs and labels, against which NetworkPolicies are matched."""
         new = PodLabelsAndIps(namespace_of(pod), labels_of(pod), ips)
         if self._pods.get(uid_of(pod)) != new:
             # An IP may be reused from a pod that has just terminated.

@@ -60,7 +60,7 @@ class Ipv6BlockingTable:
         self.error = ""
 
     async def sync(self) -> None:
-        """Load the table unless it is synced. A failure only sets `error`."""
+        """Load the nftables table unless it is loaded. On failure, set `error` without raising."""
         if self.is_synced:
             return
         try:
@@ -72,7 +72,7 @@ class Ipv6BlockingTable:
         self.is_synced = True
 
     def render_table_script(self) -> list[str]:
-        """Return the `nft` commands that replace the table, unless the kernel rejects them."""
+        """Return the `nft` commands that replace the table; none if the kernel rejects them."""
         return [_BLOCK_IPV6] if _IPV6_SYSCTLS.exists() and not self.error else []
 
 
@@ -173,7 +173,7 @@ class NetworkPolicyNftablesTable:
         return [expression for expression in chain.expressions if expression not in self.rejected]
 
     def _nft_update_commands(self, desired: PodChains) -> Iterator[str]:
-        """Yield `nft` commands that bring the table to the desired state, and cache that state."""
+        """Yield the `nft` commands that update the table to the desired state, assumed applied."""
         chains = {chain.name: chain for by_ip in desired.values() for chain in by_ip.values()}
         sets = {
             group.nftables_set_name: group for chain in chains.values() for group in chain.groups

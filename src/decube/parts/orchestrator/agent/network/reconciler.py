@@ -1,4 +1,4 @@
-"""Keeps the network of the host as the agent's components want it, whatever else changes it.
+"""Reconciles the host's interfaces, addresses and routes with the agent's desired state.
 
 It is level-triggered: each reconciliation reads the kernel's state, asks every component for its
 desired state, and applies the difference. Netlink notifications only say when to do that. Sysctls
@@ -80,16 +80,16 @@ class HostNetworkReconciler:
         self._links_with_neighbours: set[int] = set()
 
     def add(self, contribution: DesiredNetworkProvider) -> None:
-        """Register a provider of desired state, replacing any that has the same `problem`."""
+        """Register a provider of desired network state, replacing any with the same `problem`."""
         self._contributions[contribution.problem] = contribution
         self.request_sync()
 
     def add_observer(self, observer: Callable[[ObservedNetwork], None]) -> None:
-        """Call a function with the kernel's state after each reconciliation."""
+        """Register a callback that gets the observed host network after each reconciliation."""
         self._observers.append(observer)
 
     def request_sync(self) -> None:
-        """Reconcile soon. A component calls this when an input of its plan has changed."""
+        """Trigger a reconciliation soon, because a component's desired state may have changed."""
         self._is_requested.set()
 
     async def run(self) -> None:
@@ -125,6 +125,7 @@ class HostNetworkReconciler:
             )
 
     async def _finish_provider_sync(self, part: DesiredNetworkProvider, errors: list[str]) -> None:
+        """Run a provider's `configure` hook, then report its errors on the Node or clear them."""
         if part.configure is not None:
             try:
                 await part.configure(self.observed)
@@ -167,7 +168,7 @@ class HostNetworkReconciler:
 
 
 async def reconcile_host_network_once(*planners: NetworkPlanner) -> None:
-    """Reconcile the host's network once, without an agent. Raises `Unavailable`."""
+    """Reconcile the host's network once, outside the agent's loop. Raises `Unavailable`."""
     _, outcomes = await _apply_changes_until_converged(planners, apply_network_changes)
     if errors := [error for outcome in outcomes for error in outcome.errors]:
         raise Unavailable(_summarize_errors(errors))
@@ -183,7 +184,7 @@ async def observe_network() -> ObservedNetwork:
 
 
 async def apply_network_changes(changes: Iterable[NetworkChange]) -> dict[NetworkChange, str]:
-    """Apply all changes, even if some fail. Return the error messages of those."""
+    """Apply all changes to the host's network, and return an error message for each failed one."""
 
     def apply_all() -> dict[NetworkChange, str]:
         errors = {}
@@ -225,7 +226,7 @@ async def _apply_changes_until_converged(
     planners: Sequence[NetworkPlanner],
     apply: Callable[[Sequence[NetworkChange]], Awaitable[dict[NetworkChange, str]]],
 ) -> tuple[ObservedNetwork, list[_NetworkDiff]]:
-    """Plan and apply network changes until none remain or succeed. Raises `Unavailable`."""
+    """Diff and apply until no change remains or no progress is made. Raises `Unavailable`."""
     errors: dict[NetworkChange, str] = {}
     attempts: list[set[NetworkChange]] = []
     while True:

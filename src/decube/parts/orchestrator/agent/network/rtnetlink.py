@@ -137,7 +137,7 @@ def set_network_object(
 def delete_network_object(
     kernel: NetlinkClient, target: Link | Address | Route | Neighbour | FdbEntry
 ) -> None:
-    """Delete an object that `read_host_network` has returned."""
+    """Delete an interface, address, route, neighbour or FDB entry of the host."""
     if isinstance(target, Link):
         name = encode_string_attribute(_IFLA_IFNAME, target.name)
         kernel.request(_RTM_DELLINK, bytes(_LINK.size) + name)
@@ -215,7 +215,7 @@ def _read_routes(kernel: NetlinkClient, names: Mapping[int, str]) -> Iterator[Ro
 def _read_neighbours(
     kernel: NetlinkClient, family: int, names: Mapping[int, str]
 ) -> Iterator[tuple[str, str, str]]:
-    """Yield the link, IP and MAC of each permanent entry that has an IP."""
+    """Yield the interface, IP and MAC of each permanent ARP, NDP or FDB entry that has an IP."""
     for payload in kernel.dump(_RTM_GETNEIGH, _NEIGHBOUR.pack(family, 0, 0, 0)):
         _, index, state, _ = _NEIGHBOUR.unpack_from(payload)
         if state & _NUD_PERMANENT and index in names:

@@ -108,7 +108,7 @@ class SchedulerCache:
 
     @contextmanager
     def ignore_simulated_pod_changes(self) -> Iterator[None]:
-        """Let preemption remove pods and add them back without this counting as a cache change."""
+        """Restore the cache's change counters after a preemption dry run has moved pods."""
         versions = self.removals, self.pods_version
         try:
             yield
@@ -151,7 +151,7 @@ class NodeChangeLog:
 
     @property
     def end_position(self) -> int:
-        """The current end of the log of changed nodes, for `node_indexes_changed_since`."""
+        """The position after the log's last entry, to pass to `node_indexes_changed_since`."""
         return self.start + len(self._rows)
 
     def add(self, row: int) -> None:

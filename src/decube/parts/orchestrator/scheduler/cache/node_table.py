@@ -120,7 +120,7 @@ class NodeTable:
         return column
 
     def new_node_mask(self, *, value: bool) -> NodeMask:
-        """Return a boolean array that selects all nodes or no node."""
+        """Return a boolean array with one element per node, all set to `value`."""
         return (np.ones if value else np.zeros)(self.node_array_length, np.bool_)
 
     def mask_of_matching_nodes(self, predicate: Callable[[Node], bool]) -> NodeMask:
@@ -147,7 +147,7 @@ class NodeTable:
         return domains
 
     def sum_by_topology_domain(self, topology_key: str, counts: NodeValues) -> NodeValues:
-        """Return for each node the sum of `counts` in its topology domain, 0 without a domain."""
+        """Return for each node the sum of `counts` over its topology domain, 0 if it has none."""
         domains = self.topology_domain_ids(topology_key)
         sums = np.bincount(domains, counts)
         sums[0] = 0
@@ -158,7 +158,7 @@ class NodeTable:
         self._domains.clear()
 
     def _reclaim_or_grow_node_arrays(self) -> None:
-        """Free deleted nodes' slots in the per-node arrays, and double the arrays if half full."""
+        """Free the indexes of deleted nodes without pods; double the arrays if still half full."""
         has_no_pods = self.requested[:, self.columns[POD_COUNT]] == 0
         for row in np.flatnonzero(~self.exists & has_no_pods):
             del self.rows[self.names[row]]

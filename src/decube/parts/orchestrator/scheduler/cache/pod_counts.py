@@ -113,7 +113,7 @@ class MatchingPodCounter:
         return arrays
 
     def _drop_cached_pod_info(self, pod: PodInfo) -> None:
-        """Drop the cached results for a `PodInfo` once no node has a pod with that `PodInfo`."""
+        """Drop the cached selector and affinity matches of a `PodInfo` without assigned pods."""
         del self._rows_by_pod[pod]
         self._selector_counts_of.pop(pod, None)
         self._terms_selecting.pop(pod, None)

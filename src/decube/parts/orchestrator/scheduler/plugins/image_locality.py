@@ -34,7 +34,7 @@ class ImageLocalityPlugin:
         return self._scores.get_or_compute(pod, self._version) if self._scaled_sizes else None
 
     def _index_image_sizes(self) -> None:
-        """Index image sizes, scaled by the share of nodes with the image: `scaledImageScore`."""
+        """Index each image's size times the share of nodes with it, like `scaledImageScore`."""
         nodes = self._nodes
         self._scaled_sizes = {}
         for row in np.flatnonzero(nodes.exists):

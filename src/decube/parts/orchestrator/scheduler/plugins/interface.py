@@ -44,7 +44,7 @@ def normalize_scores(values: NodeValues, feasible: NodeMask) -> NodeValues:
 
 
 class PerPodResultCache(Generic[ValueT]):
-    """Caches a scheduler plugin's result for each pod, until the relevant cluster state changes."""
+    """Memoizes a plugin's result per `PodInfo`, until the caller passes a new cache version."""
 
     def __init__(self, compute: Callable[[PodInfo], ValueT]) -> None:
         self._compute = compute

@@ -32,7 +32,7 @@ _SINGLE_NODES_MAX: Final = 6
 
 @dataclass(slots=True)
 class _CachedResourceFit:
-    """The cached resource fit of a pod: the nodes that lack each resource, and all node scores."""
+    """A pod's cached filter and score results: the nodes short of each resource, and the scores."""
 
     nodes_version: int
     log_position: int

@@ -88,7 +88,7 @@ class VolumeBindingPlugin:
                 storage.version += 1
 
     def _find_matching_volumes_per_node(self, pod: PodInfo) -> dict[str, dict[str, NodeMask]]:
-        """Return for each unbound claim of a pod its volumes, and the nodes on which it gets each.
+        """Choose a PV for each unbound PVC on each node, as `{PVC: {PV: nodes that use it}}`.
 
         On one node, no two claims get the same volume. Like `findMatchingVolumes`.
         """
@@ -170,7 +170,7 @@ class VolumeBindingPlugin:
     def _nodes_that_can_provision_volume(
         self, claim: PersistentVolumeClaim
     ) -> tuple[NodeMask, NodeMask]:
-        """Return the nodes for which a volume can be provisioned, and the subset with capacity."""
+        """Return the nodes where a PVC can be provisioned, and those of them with capacity."""
         storage_class = self._storage.classes[claim.spec.storage_class_name]
         if storage_class.provisioner == NO_PROVISIONER:
             nowhere = self._nodes.new_node_mask(value=False)
@@ -205,7 +205,7 @@ class VolumeBindingPlugin:
     def _volumes_matching_claim(
         self, namespace: str, claim: PersistentVolumeClaim
     ) -> list[PersistentVolume]:
-        """Return the volumes reserved for a claim, or else the free ones, the smallest first."""
+        """Return the PVs pre-bound to a PVC, or else the suitable free ones, smallest first."""
         key = namespace, claim.metadata.name
         selector = None if claim.spec.selector is None else claim.spec.selector.selector()
         reserved, free = [], []

@@ -166,7 +166,7 @@ async def find_chains_blocking_pods(
 
 
 def describe_firewall_fix(chains: Iterable[DefaultDropChain]) -> str:
-    """Tell an administrator which firewalls drop pod traffic, and how to change that."""
+    """Return a message that names the firewalls that drop pod traffic, and the commands to run."""
     chains = list(chains)
     remedies = dict.fromkeys(
         f"{chain.firewall} drops pod traffic: run `{chain.command}`"

@@ -30,7 +30,7 @@ _OWN_RULE: Final = 'rule priority="4789" '
 
 
 class Zone(NamedTuple):
-    """The part of a firewalld zone's runtime configuration that concerns the agent."""
+    """A firewalld zone: whether it is active, its interfaces, and the agent's rich rules in it."""
 
     is_active: bool
     interfaces: list[str]
@@ -94,7 +94,7 @@ def plan_commands(
 
 
 def list_default_drop_chains(traffic: AllowedPodTraffic) -> list[DefaultDropChain]:
-    """Return the chains of firewalld, which always drop by default."""
+    """Return firewalld's input and forward chains, with the command that lets pod traffic pass."""
     links = " ".join(f"--add-interface={link}" for link in _LINKS)
     steps = (
         f"--permanent --zone={_TRUSTED} {links}",

@@ -185,7 +185,7 @@ def _chain_drops_by_default(table: FilterTable, chain: str) -> bool:
 
 
 def _rule_drops_all_packets(table: FilterTable, rule: str) -> bool:
-    """Return whether no packet gets past a rule. iptables rejects loops of chains."""
+    """Return whether a rule drops every packet, directly or in the chain that it jumps to."""
     if not (match := _UNCONDITIONAL.match(rule)):
         return False
     for inner in table.rules.get(match[1], ()):

@@ -43,7 +43,7 @@ _IPT_GET_ENTRIES: Final = struct.Struct("32sI0Q")
 
 
 class _IptablesLegacyKernelApi(NamedTuple):
-    """Where the kernel shows the tables of `iptables-legacy` in one IP family."""
+    """The /proc file and socket parameters for reading one IP family's `iptables-legacy` tables."""
 
     names: Path
     family: socket.AddressFamily
@@ -73,7 +73,7 @@ class FilterChain(NamedTuple):
 
 
 class HostFirewallState(NamedTuple):
-    """A snapshot of the host's firewalls. Two differ if a rule was added or removed meanwhile."""
+    """The host's nftables filter chains and legacy tables, with a digest to detect rule changes."""
 
     chains: tuple[FilterChain, ...] = ()
     legacy_families: tuple[IpFamily, ...] = ()
@@ -150,7 +150,7 @@ def _read_iptables_legacy_table(family: IpFamily) -> bytes:
 
 
 def _getsockopt_with_input(raw: socket.socket, level: int, option: int, request: bytes) -> bytes:
-    """Call getsockopt(2) with an input, which `socket.getsockopt` cannot pass."""
+    """Call getsockopt(2) with a prefilled buffer, which `socket.getsockopt` cannot pass."""
     buffer = ctypes.create_string_buffer(request, len(request))
     length = ctypes.byref(ctypes.c_uint(len(request)))
     check_libc_result(LIBC.getsockopt(raw.fileno(), level, option, buffer, length))

@@ -72,7 +72,7 @@ def find_chain_blocking_pods(
 
 
 def nft_command_for_messages() -> str:
-    """Return `nft` for use in messages, or the bundled binary's path if `PATH` has no `nft`."""
+    """Return how an administrator invokes `nft`: by name if in `PATH`, else by its bundled path."""
     release = running_release()
     if release is None or shutil.which("nft", path=user_environment().get("PATH")):
         return "nft"

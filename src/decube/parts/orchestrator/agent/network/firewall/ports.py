@@ -45,7 +45,7 @@ class ClosedPorts(NamedTuple):
 
 
 class _RuleSyntax(NamedTuple):
-    """Patterns for the parts of a rule, in the output of `iptables-save` or of `nft list`."""
+    """Regular expressions that parse a firewall rule printed by `iptables-save` or `nft list`."""
 
     ignored: str
     """Parts without an effect on the verdict."""
@@ -78,7 +78,7 @@ _Verdict = Literal["may accept", "drop", "return"]
 async def find_closed_ports(
     filters: HostFirewallState, ports: Sequence[Port], family: IpFamily
 ) -> list[ClosedPorts]:
-    """Return each firewall that closes some of the ports. Raises `Unavailable`."""
+    """Return the given ports that each host firewall blocks. Raises `Unavailable`."""
     found, nft_family = [], iptables.NFT_FAMILIES[family]
     programs = [program for program, of in iptables.find_iptables_programs(filters) if of == family]
     for program in programs:
@@ -111,7 +111,7 @@ async def find_closed_ports(
 
 
 class _ChainEvaluator:
-    """Follows a new connection through the chains of one table. The kernel rejects loops."""
+    """Simulates whether the chains of one firewall table accept a new inbound connection."""
 
     def __init__(self, rules: Mapping[str, Sequence[str]], syntax: _RuleSyntax) -> None:
         self._rules = rules

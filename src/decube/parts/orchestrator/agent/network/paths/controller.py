@@ -145,7 +145,7 @@ class InterNodeRouteController:
         return self._plan.network
 
     async def _finish_route_sync(self, observed: ObservedNetwork) -> None:
-        """Configure probes, pod MTU and WireGuard after the routes. Raises `Unavailable`."""
+        """Update probe targets, pod MTU and WireGuard once routes are set. Raises `Unavailable`."""
         if (plan := self._plan) is None:
             return
         self._prober.set_targets(plan.probe_targets)

@@ -68,7 +68,7 @@ class PeerNodeTracker:
         self._is_publication_due = asyncio.Event()
 
     def publish_public_key(self, key: bytes) -> None:
-        """Let the other nodes know this node's WireGuard key."""
+        """Have this node's WireGuard public key written to its Node's annotation."""
         if key != self._public_key:
             self._public_key = key
             self._is_publication_due.set()

@@ -1,4 +1,4 @@
-"""What an agent needs to know about a Node to reach its pods."""
+"""Extracts from a Node the IPs, pod CIDRs and tunnel annotations needed to reach its pods."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ WIREGUARD_KEY_BYTES: Final = 32
 
 
 class PeerNode(NamedTuple):
-    """A node of the pod network. IPs and CIDRs are in canonical form."""
+    """A Node's IPs, pod CIDRs and tunnel annotations. IPs and CIDRs are in canonical form."""
 
     name: str
     addresses: tuple[str, ...]

@@ -47,7 +47,7 @@ _LINK_LOCAL_PREFIX: Final = 0xFE80 << 112
 
 
 class LocalNode(NamedTuple):
-    """This node's addresses and settings, from which the routes to other nodes are planned."""
+    """This node's tunnel source IP, pod CIDRs, tunnel mode and MTU, and the cluster CIDRs."""
 
     address: str
     """The IP from which tunnel packets are sent."""
@@ -85,7 +85,7 @@ class WireGuardPeer(NamedTuple):
 
 
 class InterNodeRoutingPlan(NamedTuple):
-    """Everything that this node needs to reach the pods of its peers."""
+    """The routes, tunnel devices, WireGuard peers and probe targets for reaching other nodes."""
 
     network: DesiredNetwork
     probe_targets: dict[str, ProbeTarget]
@@ -101,7 +101,7 @@ def plan_routes_to_peers(
     is_direct_working: Mapping[str, bool],
     observed: ObservedNetwork,
 ) -> InterNodeRoutingPlan:
-    """Plan direct or tunnel routes to all peer nodes. Without a probe result, a route stays.
+    """Plan direct or tunnel routes to all peer nodes. A peer not yet probed keeps its route.
 
     Of two peers with overlapping pod CIDRs or the same WireGuard key, only the older gets a path.
     """
@@ -125,7 +125,7 @@ def tunnel_port(mode: TunnelMode) -> int:
 def _claim_peer_cidrs_and_key(
     local: LocalNode, peer: PeerNode, claims: PeerConflictResolver, uplink: UplinkConflictChecker
 ) -> str:
-    """Claim a peer node's pod CIDRs and key. Return why it gets no route, or ""."""
+    """Validate and reserve a peer's pod CIDRs and WireGuard key. Return an error message or ""."""
     for cidr in peer.pod_cidrs:
         # A node can register with any podCIDR, such as 0.0.0.0/0.
         if not _is_in_pod_network(cidr, local.cluster_cidrs):
@@ -317,7 +317,7 @@ def _vtep_mac(pod_cidrs: tuple[str, ...]) -> str:
 
 
 def _vtep_link_local_ip(mac: str) -> str:
-    """Return the link-local IP that stands for a VTEP as an IPv6 gateway. No device needs it."""
+    """Return the link-local IPv6 gateway for routes to a VTEP. No interface has this address."""
     return str(IPv6Address(_LINK_LOCAL_PREFIX | int(mac.replace(":", ""), 16)))
 
 

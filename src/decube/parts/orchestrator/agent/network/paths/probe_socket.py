@@ -49,7 +49,7 @@ class Probe(NamedTuple):
 
 
 class ProbeSocket:
-    """Passes each received probe with its source IP to a callback, until it is closed."""
+    """Raw sockets that send node reachability probes, and pass received ones to a callback."""
 
     def __init__(self, on_probe: Callable[[str, Probe], None]) -> None:
         self._on_probe = on_probe
@@ -57,7 +57,7 @@ class ProbeSocket:
         self._open = ExitStack()
 
     def send(self, route: ProbePacketAddresses, probe: Probe) -> None:
-        """Send a probe, and from now on receive in its family. Raises `OSError` without sockets."""
+        """Send a probe, opening its IP family's sockets first. Raises `OSError` if that fails."""
         family = socket_family_of(route.source)
         sender = self._senders.get(family) or self._open_sockets(family)
         with suppress(OSError):  # No route, or a firewall: the probe is lost like any other.

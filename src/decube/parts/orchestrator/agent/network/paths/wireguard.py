@@ -46,7 +46,7 @@ _WGALLOWEDIP_A_FAMILY, _WGALLOWEDIP_A_IPADDR, _WGALLOWEDIP_A_CIDR_MASK = 1, 2, 3
 
 
 class _DeviceState(NamedTuple):
-    """The WireGuard device's state in the kernel. The keys are empty until one is set."""
+    """The WireGuard device's keys (empty until set), port and peers, as read from the kernel."""
 
     private_key: bytes
     public_key: bytes
