@@ -100,7 +100,7 @@ async def _create_api_services(registry: Registry) -> None:
 
 
 async def _write_tunnel_mode_config_map(registry: Registry, mode: str) -> None:
-    """Write the setting `orchestrator.pod_tunnel` into the ConfigMap that all agents watch."""
+    """Publish the pod network's tunnel mode, such as VXLAN, in a ConfigMap for the node agents."""
     (namespace, name), data = TUNNEL_CONFIG_MAP, {TUNNEL_MODE_KEY: mode}
     metadata = {"namespace": namespace, "name": name}
     await _create_object_if_missing(registry, CONFIG_MAPS, {"metadata": metadata, "data": data})

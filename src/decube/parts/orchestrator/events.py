@@ -53,7 +53,7 @@ class InvolvedObject(NamedTuple):
 
 
 class EventRecord(NamedTuple):
-    """An event waiting to be written. Equal ones are aggregated into one Event."""
+    """An event in the recorder's queue. Equal ones are aggregated into one Event with a `count`."""
 
     involved_object: InvolvedObject
     reason: str
@@ -63,7 +63,7 @@ class EventRecord(NamedTuple):
 
 
 class EventSink(Protocol):
-    """Stores Events, like client-go's `record.EventSink`. The sink sets name and `source`."""
+    """Writes Events to the API, like `record.EventSink`, and sets their names and `source`."""
 
     batch_size_max: int
     """How many Events `create` accepts in one call."""
@@ -80,7 +80,7 @@ class EventSink(Protocol):
 
 
 class _CreatedEventCacheEntry(NamedTuple):
-    """An Event that this recorder created, at `created_s` on the monotonic clock."""
+    """The key, count and creation time of a written Event, for counting its repetitions."""
 
     key: ObjectKey
     total: int

@@ -85,10 +85,11 @@ class ControlPlaneHealthReporter(Collector):
 
 
 class ApiServerReadinessTracker:
-    """Tracks API readiness: RBAC, CRDs and APIServices are loaded, and system objects exist.
+    """Tracks whether the API server is ready: its caches are loaded, and system objects exist.
 
-    Waits for the default ServiceAccount and the Service `kubernetes`, which pods need. `server`
-    provides the store's health for `/healthz` and `/readyz`.
+    The caches are those of RBAC, CRDs and APIServices. The objects are the default ServiceAccount
+    and the Service `kubernetes`, which pods need. `server` provides the store's health for
+    `/healthz` and `/readyz`.
     """
 
     def __init__(

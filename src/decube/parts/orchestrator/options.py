@@ -1,4 +1,4 @@
-"""The options of a control plane that kube-apiserver and kube-controller-manager have as flags."""
+"""Control plane options that correspond to flags of kube-apiserver and kube-controller-manager."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class ControlPlaneOptions:
     """Whether there is the Service `kube-dns`, which agents serve."""
 
     def is_controller_enabled(self, name: str) -> bool:
-        """Return whether a controller, or the scheduler, runs."""
+        """Return whether `--controllers` enables the named controller, or the scheduler."""
         selected = self.controllers
         return f"-{name}" not in selected and (name in selected or ALL_CONTROLLERS in selected)
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 
 def is_built_in_api(api_service: APIService) -> bool:
-    """Return whether an APIService names a group version that no extension server can replace."""
+    """Return whether an APIService is for a built-in group version, which is never proxied."""
     spec = api_service["spec"]
     named = spec.get("group", ""), spec.get("version", "")
     return any(named == (kind.group, kind.version) for kind in (*built_in_kinds(), NODE_REPORTS))
@@ -61,7 +61,10 @@ class Aggregator:
 
     @property
     def servers(self) -> Mapping[str, ExtensionServer]:
-        """The extension API servers by `GROUP/VERSION`, except an unavailable metrics-server."""
+        """The extension API servers to which requests are proxied, by `GROUP/VERSION`.
+
+        Omits metrics-server while it is unavailable, so that the built-in metrics API responds.
+        """
         self._sync_servers_with_api_services()
         return self._serving
 
@@ -123,7 +126,7 @@ class Aggregator:
                 await cancel_and_wait(*map(pollers.pop, pollers.keys() - current))
 
     def close(self) -> None:
-        """End the watches and idle connections, whose tunnels would delay a shutdown."""
+        """End the proxied watches and idle connections to extension API servers, for shutdown."""
         self._is_closed = True
         for server in self._servers.values():
             server.client.close()

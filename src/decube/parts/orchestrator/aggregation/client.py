@@ -86,7 +86,10 @@ class ApiServiceBackend(NamedTuple):
 
 
 class ExtensionServerRequest(NamedTuple):
-    """A request on behalf of `user`. `path` is percent-encoded, and includes the query string."""
+    """An HTTP request to an extension API server, made on behalf of `user`.
+
+    `path` is percent-encoded, and includes the query string.
+    """
 
     user: User
     method: str
@@ -148,7 +151,7 @@ class ExtensionServerClient:
                 )
 
     def release(self, connection: Connection) -> None:
-        """Keep a connection for another request if its response was read, or else close it."""
+        """Return a connection to the pool if its response was read completely, or else close it."""
         address = self._busy.pop(connection)
         self._long_running.discard(connection)
         has_room = len(self._idle) < _IDLE_CONNECTIONS_MAX and not self._is_closed
@@ -166,7 +169,7 @@ class ExtensionServerClient:
                 connection.close()
 
     def close(self) -> None:
-        """End long-running requests, and keep no more connections. Other requests may finish."""
+        """Close idle connections and those of watches and upgrades. Other requests may finish."""
         self._is_closed = True
         self.close_idle_connections(0)
         for connection in self._long_running:
@@ -295,7 +298,7 @@ def _tls_context_for_api_service(target: ApiServiceBackend) -> ssl.SSLContext:
 async def _close_tunnel_when_connection_ends(
     writer: asyncio.StreamWriter, tunnel: AsyncExitStack
 ) -> None:
-    """Close a tunnel once the connection that runs through it has closed."""
+    """Wait until a connection to an extension API server closes, then release its node tunnel."""
     async with tunnel:
         with suppress(OSError):
             await writer.wait_closed()

@@ -24,7 +24,7 @@ _WITHOUT_BODY: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 @contextmanager
 def network_errors_as_unavailable() -> Iterator[None]:
-    """Raise the errors of sockets, TLS and HTTP framing as `Unavailable`."""
+    """Convert socket, TLS and HTTP framing errors in a `with` block to `Unavailable`."""
     try:
         yield
     except TimeoutError as error:
@@ -42,9 +42,9 @@ def network_errors_as_unavailable() -> Iterator[None]:
 
 
 class Connection:
-    """A connection that carries one request at a time. `status` and `headers` are the response's.
+    """An HTTP/1.1 connection to an extension API server, for one request at a time.
 
-    The names in `headers` are in lower case.
+    `status` and `headers` are those of the current response, with header names in lower case.
     """
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

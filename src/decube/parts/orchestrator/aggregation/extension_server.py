@@ -1,4 +1,4 @@
-"""One extension API server: its availability, discovery and OpenAPI, and calls by controllers.
+"""One extension API server: its availability, its discovery and OpenAPI, and a client for it.
 
 Discovery and OpenAPI are served from what a background task has last read, so that a server that
 hangs delays only the requests for its own resources.
@@ -153,7 +153,7 @@ class ExtensionServer:
         ]
 
     def path(self, *segments: str, **query: str) -> str:
-        """Return a URL below this group version. Empty segments and parameters are left out."""
+        """Return the URL path `/apis/GROUP/VERSION/SEGMENTS?QUERY`, leaving out empty values."""
         # Users choose these names, and Go reads `%2F` as the start of a subresource.
         if any(segment in (".", "..") or "/" in segment for segment in segments):
             raise StatusError("BadRequest", "a name may not be '.' or '..', or contain '/'")
@@ -169,9 +169,9 @@ class ExtensionServer:
     async def call(
         self, method: str, path: str, result: type[T], body: object = None, *, accept: str = _JSON
     ) -> T:
-        """Call the extension server as a controller; decode its response. Raises `StatusError`.
+        """Send a request as `system:kube-controller-manager`, and decode the JSON response.
 
-        The body of a PATCH is a JSON merge patch.
+        The body of a PATCH is a JSON merge patch. Raises `StatusError`.
         """
         media_type = "application/merge-patch+json" if method == "PATCH" else _JSON
         headers = [("accept", accept), ("content-type", media_type)]
@@ -184,7 +184,7 @@ class ExtensionServer:
             return msgspec.json.decode(await response.read_body(_BODY_BYTES_MAX), type=result)
 
     def watch(self, path: str, accept: str) -> AbstractAsyncContextManager[Connection]:
-        """Watch the extension server as a controller. Failures in `with` become `StatusError`."""
+        """Open a watch as `system:kube-controller-manager`. Failures raise `StatusError`."""
         headers = [("accept", accept)]
         return self._send_request_as_controller(
             ExtensionServerRequest(_CONTROLLERS, "GET", path, headers, is_long_running=True)

@@ -1,8 +1,8 @@
 """Runs CEL compilation and evaluation on the event loop if it is short, and else in a thread.
 
-How long an expression takes is not known in advance. But it has no side effects, so it can be
-started on the loop, aborted after a few milliseconds' worth of work (counted in *steps*, see
-`language/meter.py`), and repeated in a thread.
+An expression's duration is not known in advance, but it has no side effects. So it is started on
+the loop, aborted after a few milliseconds of work, and repeated in a thread. The CPU budget that
+approximates this time is separate from CEL's cost: see `language/meter.py`.
 """
 
 from __future__ import annotations
@@ -24,13 +24,14 @@ STEPS_MAX: Final = 50_000_000
 
 
 class _AttemptStepLimitExceeded(Exception):
-    """A CEL evaluation used up the work budget of one attempt, and is retried with a larger one."""
+    """A CEL evaluation used up the CPU budget of one attempt, and is redone with a larger one."""
 
 
 async def run_with_step_limit(work: Callable[[], T], *, is_large: bool = False) -> T:
-    """Run a CEL compilation or evaluation with a work budget; redo it in a thread if it is slow.
+    """Run a CEL compilation or evaluation on the event loop; redo it in a thread if it is slow.
 
-    With `is_large` it starts in a thread. Work beyond `STEPS_MAX` raises `CostLimitExceeded`.
+    With `is_large` it starts in a thread. Raises `CostLimitExceeded` after `STEPS_MAX` units of
+    work, each about 0.1 µs of CPU time.
     """
     attempts = ((0, _INLINE_STEPS), (LARGE, _LARGE_STEPS))
     for weight, steps in attempts[is_large:]:

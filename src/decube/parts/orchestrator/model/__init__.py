@@ -1,1 +1,1 @@
-"""The typed model of Kubernetes that all components share: kinds, objects and facts about them."""
+"""The Kubernetes types, kinds and object helper functions that all components share."""

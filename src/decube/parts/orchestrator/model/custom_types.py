@@ -1,6 +1,6 @@
 """The settings of one version of a CustomResourceDefinition, as plain data.
 
-`registry/custom` reads them from the definitions, and compiles the schema.
+`registry/custom` builds them from the stored CRDs, and compiles their schemas.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""How controllers, node agents and the CLI coordinate on local PersistentVolumes' directories.
+"""The annotations and states of the PersistentVolumes of the built-in local-path provisioner.
 
 An agent deletes a directory only if its PersistentVolume requests that, never because the object is
 absent. It reports the directory's state in the annotation `STATE`, and a finalizer keeps the object
@@ -55,7 +55,10 @@ class VolumeDirectoryState(StrEnum):
 
 
 class VolumeOwnershipRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A node's record of which claim (NAMESPACE/NAME) last used a local volume's directory."""
+    """What a node stores about a local volume's directory: its last claim, size and policy.
+
+    `claim` is `NAMESPACE/NAME`, and `policy` is the reclaim policy.
+    """
 
     generation: int = 0
     policy: str = "Delete"
@@ -88,13 +91,13 @@ def volume_directory_state(volume: PersistentVolume) -> str:
 
 
 def local_volume_generation(volume: PersistentVolume) -> int:
-    """Return the generation in a local PersistentVolume's annotations, or 0 if there is none."""
+    """Return the counter in a local PV's annotations that detects stale deletion requests."""
     generation = annotations_of(volume).get(GENERATION, "")
     return int(generation) if generation.isdecimal() else 0
 
 
 def ownership_record_of_volume(volume: PersistentVolume) -> VolumeOwnershipRecord:
-    """Return what a node records on disk about a local PersistentVolume and its claim."""
+    """Return a local PV's claim, size and reclaim policy, as its node stores them on disk."""
     spec = volume["spec"]
     reference = spec.get("claimRef") or {}
     return VolumeOwnershipRecord(

@@ -1,4 +1,4 @@
-"""What all objects have in common: their key, uid, labels, owner and deletion."""
+"""Accessors for the `ObjectMeta` of any object: name, uid, labels, owners and finalizers."""
 
 from __future__ import annotations
 

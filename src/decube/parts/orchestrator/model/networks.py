@@ -40,7 +40,7 @@ class ClusterIpOrNodePortRange(NamedTuple):
         return str(self.address_type(number) if self.address_type else number)
 
     def allocation_key(self, value: str | int) -> str:
-        """Return the key under which the allocation of an IP or port is stored."""
+        """Return the key `RANGE/VALUE` that marks a cluster IP or node port as allocated."""
         return f"{self.name}/{value}"
 
     def contains(self, value: str | int) -> bool:

@@ -1,4 +1,4 @@
-"""Facts about nodes: readiness, well-known labels, and whether a node is simulated."""
+"""Helpers for Nodes: readiness, well-known labels, and whether a node is simulated."""
 
 from __future__ import annotations
 
@@ -35,6 +35,6 @@ def node_owner_reference(node: Node) -> OwnerReference:
 
 
 def kubelet_port_of(node: Node) -> int:
-    """Return the port of a node's kubelet API, 0 if its agent predates that API."""
+    """Return the kubelet port in a node's `status.daemonEndpoints`, or 0 if it reports none."""
     endpoints = node.get("status", {}).get("daemonEndpoints", {})
     return endpoints.get("kubeletEndpoint", {}).get("Port", 0)

@@ -1,4 +1,4 @@
-"""Facts about pods: phase, readiness, the roles of containers, and the objects they reference."""
+"""Helpers for Pods, like `podutil`: phase, readiness, containers and referenced objects."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def has_critical_priority(pod: Pod) -> bool:
 
 
 def has_no_containers(pod: Pod) -> bool:
-    """Return whether a pod has no containers: DeCube's own REST API stores such pods as data."""
+    """Return whether a pod is a placeholder without containers, created by DeCube's REST API."""
     return not pod["spec"].get("containers")
 
 

@@ -37,7 +37,7 @@ Family = Literal["decimal", "binary", "exponent"]
 
 
 class Quantity(NamedTuple):
-    """A resource quantity in billionths of its unit, and the format (`family`) of its suffix."""
+    """A `resource.Quantity`: its value in billionths, and its format, such as binary or decimal."""
 
     nano: int
     family: Family = "decimal"

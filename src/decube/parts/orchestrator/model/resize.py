@@ -58,12 +58,12 @@ def pod_with_resources(pod: Pod, resources: PodResources) -> Pod:
 
 
 def may_pod_have_been_resized(generation: int) -> bool:
-    """Return whether the spec of a pod with this `metadata.generation` has ever changed."""
+    """Return whether a pod's `metadata.generation` is above 1, which any resize causes."""
     return generation > 1
 
 
 def max_of_spec_and_status_resources(pod: Pod) -> tuple[ResourceList, ResourceList]:
-    """Return the maximum of a pod's desired, allocated and actuated requests, and of its limits.
+    """Return a pod's requests and limits, each the maximum of the values in spec and status.
 
     A pod that shrinks frees nothing until its node has resized it. Like `UseStatusResources`.
     """

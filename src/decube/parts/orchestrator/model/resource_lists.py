@@ -84,8 +84,9 @@ def pod_requests(
 ) -> ResourceList:
     """Return the effective resource requests of a pod, like `resourcehelper.PodRequests`.
 
-    Uses `non_missing` for requests that a container omits. Also applies the API's default requests,
-    which pods stored by earlier releases lack.
+    `non_missing` has defaults for requests that a container omits, like
+    `NonMissingContainerRequests`. Also applies the API's default requests, which pods stored by
+    earlier releases lack.
     """
     defaults = non_missing or {}
     requests = _aggregate_container_resources(

@@ -1,4 +1,4 @@
-"""Facts about PersistentVolumes and their claims: classes, provisioning and CSI attachment."""
+"""Helpers for PersistentVolumes and claims: storage classes, provisioning and CSI attachment."""
 
 from __future__ import annotations
 

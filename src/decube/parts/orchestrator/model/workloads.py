@@ -1,4 +1,4 @@
-"""Facts about workloads that their strategies and controllers share."""
+"""Helpers for workloads, such as Jobs, that registry strategies and controllers share."""
 
 from __future__ import annotations
 

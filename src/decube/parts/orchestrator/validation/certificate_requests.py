@@ -70,7 +70,7 @@ def _csr_parse_error(pem: bytes) -> str:
 
 
 def parse_and_validate_client_csr(encoded: str) -> CertificateSigningRequest:
-    """Parse a CSR's `spec.request`. Raises `Invalid`, also if it asks for `system:masters`."""
+    """Parse a CSR's `spec.request`. Raises `Invalid` if malformed or for `system:masters`."""
     try:
         request = read_csr(base64.b64decode(encoded))
     except ValueError as error:

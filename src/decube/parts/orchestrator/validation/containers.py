@@ -225,7 +225,7 @@ def _validate_restart_policy(
 def _validate_ephemeral_containers(
     pod: ContainerValidationContext, names: set[str], path: str, errors: FieldErrorList
 ) -> None:
-    """Validate a pod's `ephemeralContainers`, whose names must not already be in `names`."""
+    """Validate a pod's `ephemeralContainers`. `names` are those of the pod's other containers."""
     targets = frozenset(names)
     for index, container in enumerate(pod.spec.get("ephemeralContainers", ())):
         container_path = f"{path}[{index}]"

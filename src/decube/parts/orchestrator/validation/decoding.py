@@ -30,10 +30,11 @@ def decode_with_unknown_fields(
     stored: Object | None = None,
     decode_custom: Callable[[Object, UnknownFieldCollector], Object] | None = None,
 ) -> tuple[Object, list[str]]:
-    """Decode an object; return it with a message for each unknown field. Raises `StatusError`.
+    """Decode a client's object; also return a message per unknown field. Raises `StatusError`.
 
-    Skips top-level fields that equal the `stored` object's. Decodes a custom resource in full with
-    `decode_custom`, because the CRD's schema may have changed.
+    In an update of a built-in kind, a top-level field such as `spec` that equals the `stored`
+    object's is copied instead of decoded again. For a custom resource, `decode_custom` is the
+    function that prunes and defaults the whole object by its CRD's schema.
     """
     given = (sent.get("apiVersion") or kind.api_version, sent.get("kind") or kind.kind)
     if given != (kind.api_version, kind.kind):

@@ -144,7 +144,7 @@ def domain_prefixed_path_error(value: str) -> str:
 
 
 def predicate_from_parser(parse: Callable[[str], object]) -> Callable[[str], bool]:
-    """Return a predicate that is true if `parse` accepts a string without a `ValueError`."""
+    """Turn a parser that raises `ValueError` into a function that says if a string is valid."""
 
     def check(text: str) -> bool:
         try:

@@ -75,7 +75,10 @@ def ensure_name_and_namespace_match_url(
 
 
 def init_system_metadata(metadata: dict[str, Any], uid: str, now: str) -> None:
-    """Set the system fields of a new object, and resolve `generateName`."""
+    """Set a new object's `uid` and `creationTimestamp`, and its name from `generateName`.
+
+    Drops the other server-managed fields of `metadata` that the client has sent.
+    """
     for name in _SYSTEM_FIELDS:
         metadata.pop(name, None)
     if not metadata.get("name") and metadata.get("generateName"):

@@ -135,7 +135,7 @@ def validate_pod_create(pod: Pod, errors: FieldErrorList) -> None:
 
 
 def add_default_tolerations(spec: PodSpec) -> None:
-    """Tolerate a not-ready or unreachable node for 300 seconds, like `DefaultTolerationSeconds`."""
+    """Add 300-second not-ready and unreachable tolerations, like `DefaultTolerationSeconds`."""
     tolerations = spec.get("tolerations", [])
     missing: list[Toleration] = [
         {
@@ -156,7 +156,7 @@ def add_default_tolerations(spec: PodSpec) -> None:
 
 
 def _set_default_pod_ips(status: PodStatus) -> None:
-    """Default `podIP` and `podIPs` from each other."""
+    """Make `status.podIP` and `status.podIPs[0]` agree. If they differ, `podIP` wins."""
     addresses = status.get("podIPs", [])
     if first := status.get("podIP"):
         if not addresses or addresses[0].get("ip") != first:

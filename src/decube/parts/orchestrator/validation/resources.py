@@ -143,7 +143,7 @@ def validate_resource_requirements(
 def _validate_request_against_limit(
     name: str, request: str, limit: str | None, path: str, errors: FieldErrorList
 ) -> None:
-    """Validate that a resource request is at most its limit, or equal if overcommit is banned."""
+    """Validate that a request is at most its limit, or equal to it for resources such as GPUs."""
     if limit is None:
         if not _is_overcommit_allowed(name):
             errors.required(f"{path}.limits", "Limit must be set for non overcommitable resources")

@@ -75,7 +75,10 @@ def validate_node_selector(selector: NodeSelector, path: str, errors: FieldError
 
 
 def validate_gated_node_affinity_update(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> None:
-    """Validate that a gated pod's node affinity only narrows: `validateNodeAffinityMutation`."""
+    """Validate that an update only narrows the node affinity of a pod with scheduling gates.
+
+    Like `validateNodeAffinityMutation`.
+    """
     terms, old_terms = (
         spec.get("affinity", {}).get("nodeAffinity", {}).get(REQUIRED, {}).get("nodeSelectorTerms")
         or []

@@ -57,7 +57,7 @@ def validate_pod_security_context(spec: PodSpec, path: str, errors: FieldErrorLi
 
 
 def validate_os_specific_fields(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
-    """Validate a pod with `spec.os`, like `validateLinux` and `validateWindows`."""
+    """Reject the fields that a pod's `spec.os` forbids, like `validateLinux`, `validateWindows`."""
     is_linux = spec["os"]["name"] == "linux"
     contexts: list[tuple[str, Mapping[str, Any]]] = [(path, spec.get("securityContext", {}))]
     for field in ("initContainers", "containers"):

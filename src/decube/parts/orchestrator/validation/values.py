@@ -167,7 +167,7 @@ def validate_cidr(cidr: str, path: str, errors: FieldErrorList) -> None:
 def validate_one_per_ip_family(
     addresses: Sequence[str], noun: str, path: str, errors: FieldErrorList
 ) -> None:
-    """Validate that a list has at most one IP or CIDR per family. `noun` is for the message."""
+    """Validate that a list has at most one IPv4 and one IPv6 entry. `noun` names them in errors."""
     if len(addresses) > 1 and len(set(map(ip_family_of, addresses))) < len(addresses):
         errors.invalid(path, addresses, f"may specify no more than one {noun} for each IP family")
 

@@ -32,7 +32,7 @@ _ESTIMATED_PATTERN_COST: Final = 32
 
 @dataclass(frozen=True, slots=True, eq=False)
 class NamedFormat(OpaqueValue):
-    """A format of CEL's `format` library. `pattern_length` is the regex size used for its cost."""
+    """A string format in CEL, such as `format.dns1123Label()`: its validator and its regex size."""
 
     cel_type = FORMAT
     find_error: Callable[[str], str]

@@ -59,7 +59,7 @@ def declare_string_parsing_functions(
 def declare_comparison_functions(
     compared: Type, sort_key: Callable[[Value], Value]
 ) -> Iterator[FunctionOverload]:
-    """Yield `compareTo`, `isGreaterThan` and `isLessThan` for a type."""
+    """Yield the CEL methods `compareTo`, `isGreaterThan` and `isLessThan` for an ordered type."""
 
     def compare(left: Value, right: Value) -> int:
         first, second = sort_key(left), sort_key(right)

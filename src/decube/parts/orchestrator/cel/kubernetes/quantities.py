@@ -33,7 +33,7 @@ _SCALE_MIN: Final = -9
 
 @dataclass(frozen=True, slots=True)
 class QuantityValue(OpaqueValue):
-    """A resource quantity as a CEL value, stored in billionths.
+    """A `resource.Quantity` as a CEL value, stored in billionths of its unit.
 
     `scale` is the exponent of Go's `int64Amount`, or None where Go uses an `inf.Dec`. As in Go,
     `isInteger()` requires a scale of 0 or more, so it is false for `1.0`.

@@ -161,7 +161,7 @@ class CelSchemaNode:
         return REQUEST_BYTES_MAX - 2
 
     def min_serialized_size(self) -> int:
-        """Return the length of the shortest JSON for this schema: `MinSerializedSize`."""
+        """Return the length of the shortest valid JSON value, like `MinSerializedSize`."""
         if self.type == types.DYN:
             return 1
         if self._scalar is not None:
@@ -177,7 +177,10 @@ class CelSchemaNode:
 
 
 def _with_type_and_object_meta(properties: Object) -> Object:
-    """Add `apiVersion`, `kind` and the names in `metadata`, like `WithTypeAndObjectMeta`."""
+    """Add `apiVersion`, `kind`, `metadata.name` and `metadata.generateName` to an object's schema.
+
+    Like `WithTypeAndObjectMeta`.
+    """
     declared = properties.get("metadata", {}).get("properties") or {}
     if {"apiVersion", "kind"} <= properties.keys() and {"name", "generateName"} <= declared.keys():
         return properties

@@ -182,7 +182,7 @@ class _ObjectValue(MapWithCustomOperators):
         return self._shows_unknown and bool(keeps_unknown)
 
     def field(self, name: str) -> Value:
-        """Return the value of a field by its name in JSON, or `MISSING`."""
+        """Return the CEL value of a property by its unescaped name, or `MISSING` if absent."""
         value = self.json.get(name)
         if value is None:
             return MISSING
@@ -191,7 +191,7 @@ class _ObjectValue(MapWithCustomOperators):
         return value if self._exposes_unknown_fields else MISSING
 
     def equals(self, other: dict[Value, Value]) -> bool:
-        """Compare the known fields as CEL values, and the unknown ones as JSON."""
+        """Compare two objects: fields in the schema as CEL values, and all others as raw JSON."""
         if not isinstance(other, _ObjectValue):
             return super().equals(other)
         charge_evaluation_steps(_STEPS_PER_VALUE * len(self))
@@ -209,13 +209,13 @@ class _ListTypeSetValue(ListWithCustomOperators):
     __slots__ = ()
 
     def equals(self, other: list[Value]) -> bool:
-        """Compare the items in any order."""
+        """Return whether both lists have the same items, in any order."""
         if _are_all_items_hashable(self, other):
             return set(self) == set(other)
         return all(list_contains(other, item) for item in self)
 
     def concatenate(self, other: list[Value]) -> list[Value]:
-        """Append the items that this list does not have."""
+        """Return the union: this list, followed by the items of the other list that it lacks."""
         if _are_all_items_hashable(self, other):
             return _ListTypeSetValue(dict.fromkeys([*self, *other]))
         union = _ListTypeSetValue(self)
@@ -246,12 +246,12 @@ class _ListTypeMapValue(ListWithCustomOperators):
         }
 
     def equals(self, other: list[Value]) -> bool:
-        """Compare the items that have the same keys."""
+        """Return whether both lists have equal items, matched by `x-kubernetes-list-map-keys`."""
         own, others = self._index_items_by_map_keys(self), self._index_items_by_map_keys(other)
         return own.keys() == others.keys() and all(equals(own[key], others[key]) for key in own)
 
     def concatenate(self, other: list[Value]) -> list[Value]:
-        """Merge the lists by their keys."""
+        """Merge two lists by `x-kubernetes-list-map-keys`. For equal keys, the other list wins."""
         return _ListTypeMapValue(
             list(self._index_items_by_map_keys([*self, *other]).values()), self._keys
         )

@@ -62,7 +62,10 @@ def _parse_url(text: str) -> UrlValue:
 
 
 def _split_url(text: str, *, may_omit_scheme: bool = False) -> UrlValue:
-    """Parse an absolute URL or path. With `may_omit_scheme`, `//a/b` is host `a`, path `/b`."""
+    """Split an absolute URL or path into scheme, host, path and query. Raises `ValueError`.
+
+    With `may_omit_scheme`, `//a/b` has the host `a` and the path `/b`.
+    """
     if _CONTROL_CHARACTER.search(text):
         raise ValueError("net/url: invalid control character in URL")
     if not text or text.startswith(":"):

@@ -60,7 +60,7 @@ def _normalize_semver(text: str) -> str:
 
 
 def _trim_leading_zeros(part: str) -> str:
-    """Strip leading zeros from a version part, keeping one if no digit follows: `00` is `0`."""
+    """Strip the leading zeros of a major, minor or patch number: `02` is `2`, and `00` is `0`."""
     if len(part.encode()) <= 1:
         return part
     trimmed = part.lstrip("0")

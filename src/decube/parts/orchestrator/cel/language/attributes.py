@@ -57,7 +57,7 @@ def compile_cel_bind_variable_lookup(
 def compile_index_access(
     operand: CompiledExpression, index: CompiledExpression
 ) -> CompiledExpression:
-    """Compile `operand[index]`, or `operand.field` as an index with a constant string."""
+    """Compile `operand[index]`, and `operand.field`, which is treated as `operand["field"]`."""
     operand = _add_attribute_access_cost(operand)
     run_operand, run_index, name = operand.run, index.run, index.constant
 
@@ -82,7 +82,7 @@ def compile_index_access(
 def compile_optional_index_access(
     operand: CompiledExpression, index: CompiledExpression
 ) -> CompiledExpression:
-    """Compile `operand[?index]`, or any index on an optional. A missing value adds no cost."""
+    """Compile `operand[?index]` or `operand.?field`, which is `optional.none()` if it is absent."""
     operand = _add_attribute_access_cost(operand)
     run_operand, run_index, index_cost = operand.run, index.run, index.cost_as_index_or_branch
 

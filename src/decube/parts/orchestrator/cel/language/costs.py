@@ -1,7 +1,8 @@
-"""The units in which functions declare their cost, with cel-go's factors and rounding.
+"""Helpers to compute the CEL cost of function calls, with cel-go's factors and rounding.
 
-A function has an *actual* cost for given values, and an *estimate* for the largest values that a
-schema allows. Only the upper end of an estimate decides anything, so it is a single number.
+A function has a runtime cost for given values, and a static estimate for the largest values that a
+schema allows. cel-go's estimate is a range; Kubernetes uses only its maximum, so only that is
+computed.
 """
 
 from __future__ import annotations
@@ -68,7 +69,7 @@ class OperandSizeInfo(NamedTuple):
 
 
 class CallCostEstimate(NamedTuple):
-    """A call's worst-case cost, excluding its arguments, and its result's size if known."""
+    """The estimated worst-case cost of a function call itself, and the size of its result."""
 
     cost: int
     size: SizeRange | None = None

@@ -22,8 +22,9 @@ def _unreachable_implementation(*_: Value) -> Value:
 class FunctionOverload:
     """One signature of a global function or an operator, with its implementation and cost.
 
-    The implementation gets values of the declared types, but must check the items of lists. It
-    raises `EvaluationError`, and calls `charge_evaluation_steps` for work beyond its CEL cost.
+    The implementation gets values of the declared types, but must check the item types of lists. It
+    reports failures as `EvaluationError`. If its CEL cost understates its CPU time, it also calls
+    `charge_evaluation_steps`.
     """
 
     is_member: ClassVar[bool] = False
@@ -80,5 +81,5 @@ class Environment:
         return replace(self, variables={**self.variables, **variables})
 
     def candidate_overloads_for_call(self, call: Call) -> list[FunctionOverload]:
-        """Return the overloads that match a call according to the type checker."""
+        """Return the overloads that the type checker found to match a call's argument types."""
         return [self.functions[call.function][position] for position in call.candidates]

@@ -50,10 +50,11 @@ def estimate_cost(root: Node, environment: Environment, size_of_path: SizeOfPath
 
 
 class _FieldPath(NamedTuple):
-    """A field path that emulates a Go slice: the first `length` names of a shared array.
+    """The path of a value in the schema, such as `self.ports`, for looking up its maximum size.
 
-    cel-go extends paths with `append`, so sibling paths overwrite each other when the array has
-    room. In `x.a.all(y, y == x.b)`, the loop can thus be estimated with the size of `x.b`.
+    It emulates a Go slice, the first `length` names of a shared array, to reproduce a quirk of
+    cel-go: paths are extended with `append`, so sibling paths overwrite each other when the array
+    has room. In `x.a.all(y, y == x.b)`, the loop can thus be estimated with the size of `x.b`.
     """
 
     array: list[str]
@@ -238,7 +239,7 @@ class _CostEstimator:
         return self._paths.get(node, _NO_PATH)
 
     def _estimate_value_size(self, node: Node) -> SizeRange | None:
-        """Return the size of a value if it is known, like `computeSize`."""
+        """Return the size range of a node's value, or None if unknown. Like `computeSize`."""
         if (size := self._sizes.get(node)) is not None:
             return size
         if isinstance(node, Constant):

@@ -41,7 +41,7 @@ _SURROGATES: Final = range(0xD800, 0xE000)
 
 
 class Token(NamedTuple):
-    """A token. The `kind` of a keyword or symbol is its text."""
+    """A lexical token of a CEL expression. For a keyword or symbol, `kind` is the text itself."""
 
     kind: str
     text: str
@@ -49,7 +49,7 @@ class Token(NamedTuple):
 
 
 def tokenize(source: str) -> list[Token]:
-    """Return the tokens of an expression, and then `END`. Raises `CompileError`."""
+    """Return the tokens of a CEL expression, followed by an `END` token. Raises `CompileError`."""
     tokens = []
     for match in _TOKEN.finditer(source):
         kind, text = match.lastgroup or "", match[0]

@@ -32,7 +32,10 @@ _TRUE: Final = compile_constant(value=True)
 
 
 class CompiledComprehension(NamedTuple):
-    """A comprehension's compiled subexpressions. `slots` index its variables among the locals."""
+    """The compiled parts of a CEL loop such as `all` or `map`: collection, predicate, transform.
+
+    `slots` are the indexes of its loop variables in `EvaluationState.locals`.
+    """
 
     kind: LoopKind
     range: CompiledExpression
@@ -68,7 +71,10 @@ def compile_comprehension_loop(loop: CompiledComprehension) -> CompiledExpressio
 
 
 def _all_or_exists_evaluator(loop: CompiledComprehension) -> Callable[[EvaluationState], bool]:
-    """Return the evaluator of `all` or `exists`. Short-circuiting discards earlier errors."""
+    """Return a closure that runs an `all` or `exists` loop.
+
+    As in CEL's `&&` and `||`, an item that decides the result overrides the errors of other items.
+    """
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
     decisive = loop.kind == "exists"
     neutral, condition_cost = not decisive, 3 if decisive else 2
@@ -102,7 +108,7 @@ def _all_or_exists_evaluator(loop: CompiledComprehension) -> Callable[[Evaluatio
 def _filter_and_map_evaluator(
     loop: CompiledComprehension, transform: CompiledExpression, step_cost: int
 ) -> Callable[[EvaluationState], list[Value]]:
-    """Return an evaluator that filters items by the loop's predicate and transforms them."""
+    """Return a closure that filters a loop's items by its predicate, and transforms the rest."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
     run_predicate, predicate_cost = predicate.run, predicate.cost
     run_transform, transform_cost = transform.run, step_cost + transform.cost
@@ -132,7 +138,7 @@ def _filter_and_map_evaluator(
 
 
 def _iterate_loop_range(loop: CompiledComprehension, frame: EvaluationState) -> Iterable[Value]:
-    """Iterate over a loop's list or map; with two loop variables, also bind each index or key."""
+    """Iterate over a loop's list or map. With two loop variables, set the first to index or key."""
     container = loop.range.run(frame)
     if not isinstance(container, (list, dict)):
         raise EvaluationError(f"got '{type_of(container).name}', expected iterable type")
@@ -155,7 +161,7 @@ def _iterate_values_and_bind_keys(
 
 
 def _iterate_with_step_limit(items: Iterable[Value], steps_per_item: int) -> Iterator[Value]:
-    """Yield items, charging the CEL work budget batch by batch, as the loop may end early."""
+    """Yield a loop's items, charging the evaluation's CPU budget before each batch of them."""
     iterator, batch_size = iter(items), 1 + _STEPS_PER_BATCH // steps_per_item
     for first in iterator:
         charge_evaluation_steps(batch_size * steps_per_item)

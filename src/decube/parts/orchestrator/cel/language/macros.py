@@ -40,7 +40,7 @@ _NOT_A_NAME: Final = "argument must be a simple name"
 
 
 class MacroError(Exception):
-    """A macro has an argument of the wrong form."""
+    """A macro call is malformed, such as `has(1)`, whose argument is not a field selection."""
 
     def __init__(self, argument: Node, message: str) -> None:
         super().__init__(message)

@@ -1,4 +1,4 @@
-"""Limits the work of compiling and evaluating expressions, in steps of roughly 0.1 microseconds.
+"""A CPU budget for compiling and evaluating CEL, counted in "steps" of about 0.1 microseconds.
 
 CEL's *cost* decides what Kubernetes accepts, but it does not limit time or memory: adding two lists
 costs 1, and comparing two objects costs the same however deep they are. So whatever does work in
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class CostLimitExceeded(Exception):
-    """A CEL expression exceeded its cost limit or work budget. `||` and `&&` never suppress it."""
+    """A CEL expression exceeded its cost limit or CPU budget. `||` and `&&` never suppress this."""
 
     def __str__(self) -> str:
         return "operation cancelled: actual cost limit exceeded"
@@ -33,7 +33,7 @@ METER: Final = _ThreadStepBudget()
 
 
 def charge_evaluation_steps(steps: int) -> None:
-    """Deduct from this thread's CEL work budget (a step is about 0.1 µs); raise if it runs out."""
+    """Deduct `steps`, each about 0.1 µs, from this thread's CPU budget for CEL; raise if spent."""
     METER.steps_left = steps_left = METER.steps_left - steps
     if steps_left < 0:
         raise METER.error
@@ -43,7 +43,7 @@ def charge_evaluation_steps(steps: int) -> None:
 def limit_evaluation_steps(
     steps: int, error: type[Exception] = CostLimitExceeded
 ) -> Iterator[None]:
-    """Limit this thread's CEL work in a `with` block. More work raises `error`."""
+    """Limit CEL to `steps` (0.1 µs of CPU each) in a `with` block; beyond that, raise `error`."""
     previous = METER.steps_left, METER.error
     METER.steps_left, METER.error = steps, error
     try:

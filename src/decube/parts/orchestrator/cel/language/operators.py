@@ -31,7 +31,10 @@ _FIXED_SIZE_CLASSES: Final = (int, bool, float)
 def compile_logical_and_or(
     operands: Sequence[CompiledExpression], *, decisive: bool
 ) -> CompiledExpression:
-    """Compile `||` (`decisive` is true) or `&&`. Short-circuiting discards earlier errors."""
+    """Compile `a || b` if `decisive` is true, and else `a && b`.
+
+    An operand that decides the result overrides the errors of others: `error || true` is true.
+    """
     terms = [(operand.run, operand.cost) for operand in operands]
     neutral = not decisive
 
@@ -100,7 +103,7 @@ def compile_equality_operator(
 def compile_in_constant_list(
     item: CompiledExpression, constants: list[Value]
 ) -> CompiledExpression | None:
-    """Compile `item in [constants]` to a zero-cost set lookup; None unless all are primitives."""
+    """Compile `x in [1, 2]` to a set lookup. Return None if a constant is not a valid map key."""
     if not constants:
         return compile_constant(value=False)
     if any(type(constant) not in KEY_CLASSES for constant in constants):
@@ -118,7 +121,7 @@ def compile_in_constant_list(
 def compile_optional_or_default(
     optional: CompiledExpression, default: CompiledExpression, *, unwraps: bool
 ) -> CompiledExpression:
-    """Compile `optional.orValue(default)` (`unwraps` is true) or `optional.or(default)`."""
+    """Compile `optional.orValue(default)` if `unwraps` is true, and else `optional.or(default)`."""
 
     def run(frame: EvaluationState) -> Value:
         value = optional.run(frame)

@@ -72,7 +72,7 @@ class ExpressionCompiler:
         """The variables of the environment that the expression reads."""
 
     def plan(self, node: Node) -> CompiledExpression:
-        """Compile a syntax node. Raises `EvaluationError` if constant folding fails."""
+        """Compile a node to a closure. Raises `EvaluationError` if constant folding fails."""
         self.node_count += 1
         if node.reference:
             return self._compile_identifier(node.reference)

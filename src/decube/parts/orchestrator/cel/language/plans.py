@@ -49,7 +49,7 @@ class CompiledExpression(NamedTuple):
 
     @property
     def cost_as_index_or_branch(self) -> int:
-        """The expression's fixed cost when it is used as an index or as a branch of `?:`."""
+        """The fixed cost as an index or `?:` branch, where cel-go's variable reads are free."""
         return self.cost - (self.root_cost or 0)
 
 

@@ -54,7 +54,7 @@ class TypeCheckedExpression(NamedTuple):
 
 
 def parse_and_type_check(source: str, environment: Environment) -> TypeCheckedExpression:
-    """Parse and type-check an expression, charging the CEL work budget. Raises `CompileError`."""
+    """Parse and type-check a CEL expression, like `Env.Compile`. Raises `CompileError`."""
     charge_evaluation_steps(len(source) * _COMPILE_STEPS_PER_CHARACTER)
     try:
         root = parse(source)
@@ -89,7 +89,10 @@ class EvaluationResult(NamedTuple):
 
 
 class Program:
-    """A compiled expression. Raises `EvaluationError` if a constant part fails, like `int('a')`."""
+    """A compiled CEL expression that is ready to evaluate, like `cel.Program`.
+
+    The constructor folds constants, and raises `EvaluationError` if one fails, such as `int('a')`.
+    """
 
     __slots__ = ("_local_count", "_plan", "_steps", "result_type", "variables")
 
@@ -102,7 +105,10 @@ class Program:
         self.variables = frozenset(planner.variables)
 
     def evaluate(self, variables: Mapping[str, Value], cost_limit: int) -> EvaluationResult:
-        """Return the value or error, and the cost. Raises only if the caller's work budget ends."""
+        """Evaluate the expression, and return its value or error together with its cost.
+
+        Raises only if the CPU budget of an enclosing `limit_evaluation_steps` block runs out.
+        """
         frame = EvaluationState(variables, self._local_count, cost_limit)
         withheld_steps = max(0, METER.steps_left - cost_limit * _STEPS_PER_COST)
         METER.steps_left -= withheld_steps

@@ -58,14 +58,14 @@ class Constant(Node):
 
 @dataclass(slots=True, eq=False)
 class Identifier(Node):
-    """An identifier."""
+    """A name in a CEL expression, such as the variable `self` or the type `int`."""
 
     name: str
 
 
 @dataclass(slots=True, eq=False)
 class FieldSelection(Node):
-    """`operand.field`, or `has(operand.field)`."""
+    """The syntax node of `operand.field`, or of the presence test `has(operand.field)`."""
 
     operand: Node
     field: str
@@ -114,7 +114,7 @@ class CollectionLiteral(Node):
 
 @dataclass(slots=True, eq=False)
 class VariableBinding(Node):
-    """`cel.bind(name, value, body)`. The value is evaluated when the body first needs it."""
+    """The syntax node of `cel.bind(name, value, body)`, which defines a lazy local variable."""
 
     name: str
     value: Node
@@ -170,7 +170,7 @@ class CompileIssue(NamedTuple):
 
 
 class CompileError(Exception):
-    """An expression has syntax or type errors. The text has cel-go's form, with the source."""
+    """An expression has syntax or type errors. As in cel-go, the message quotes the source."""
 
     def __init__(self, source: str, *issues: CompileIssue) -> None:
         reported = sorted(issues[:_ISSUES_MAX], key=lambda issue: issue.offset)
@@ -181,7 +181,7 @@ class CompileError(Exception):
 
 
 def _format_error_with_source_line(source: str, issue: CompileIssue) -> str:
-    """Return an error with its line and a marker below it, like `Error.ToDisplayString`."""
+    """Format an error with its source line and a `^` below it, like `Error.ToDisplayString`."""
     if issue.offset < 0:
         return f"ERROR: <input>:-1:0: {issue.message}"
     start = source.rfind("\n", 0, issue.offset) + 1

@@ -19,7 +19,7 @@ _SHORT_NAMES: Final = {
 
 
 class TypeTooLarge(Exception):
-    """An inferred type is too large. Each `.map(x, {x: x})` in a chain doubles its size."""
+    """An inferred type exceeds the size limit, as after a long chain of `.map(x, {x: x})`."""
 
 
 class Type:

@@ -28,7 +28,11 @@ class TypeUnifier:
         return Type("variable", f"_var{self._variable_count - 1}")
 
     def instantiate_type_parameters(self, declared: Type, variables: dict[str, Type]) -> Type:
-        """Replace a declaration's type parameters with type variables, cached in `variables`."""
+        """Replace type parameters, such as `T` in `list(T)`, with fresh type variables.
+
+        `variables` remembers them by name, so that each `T` of one signature gets the same
+        variable.
+        """
         if not declared.has_variables:
             return declared
         if declared.kind != "variable":
@@ -84,7 +88,7 @@ class TypeUnifier:
         )
 
     def _bind_type_variable(self, variable: Type, value: Type) -> bool:
-        """Bind a variable, or generalize its binding, like `isValidTypeSubstitution`."""
+        """Bind a type variable to a type, or widen its binding, like `isValidTypeSubstitution`."""
         charge_evaluation_steps(_STEPS_PER_BINDING)
         bound = self._bindings.get(variable.name)
         if value in (variable, bound):

@@ -1,4 +1,4 @@
-"""The values of CEL, and what all of them support: a type, a size, and equality.
+"""CEL's runtime values, and the operations on all of them: type, size and equality.
 
 `bool`, `int`, `float`, `str`, `bytes`, `None`, `list` and `dict` stand for themselves, so JSON
 needs no conversion. Values never change. A map may compute its entries on demand

@@ -58,7 +58,7 @@ _PRINTABLE: Final = (*types.ORDERED, types.LIST, types.MAP, types.TYPE, types.NU
 
 
 class _FormatVerb(NamedTuple):
-    """A format verb such as `%d`: its accepted types, its type error, and its formatter."""
+    """A verb of `format`, such as `%d`: its accepted types, its formatter and its error text."""
 
     types: tuple[Type, ...]
     problem: str

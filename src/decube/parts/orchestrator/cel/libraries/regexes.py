@@ -53,7 +53,7 @@ def _compile_regex_or_error_message(pattern: str) -> Pattern | str:
 
 
 def _compile_regex_or_raise(pattern: str, text: str = "", error_prefix: str = "") -> Pattern:
-    """Compile a regex; charge the work budget for searching `text`. Raises `EvaluationError`."""
+    """Compile a regex, and charge the CPU budget for searching `text`. Raises `EvaluationError`."""
     compiled = _compile_regex_or_error_message(pattern)
     if isinstance(compiled, str):
         raise EvaluationError(error_prefix + compiled)

@@ -30,7 +30,7 @@ _UNCHANGED_TYPES: Final[dict[str, type]] = {"string": str, "bool": bool}
 
 
 class UnknownFieldCollector(list[list[str]]):
-    """Collects the first 100 unknown fields of a decoded object, as reversed path segments."""
+    """Collects the paths of the first 100 unknown fields of an object, innermost name first."""
 
     def append(self, parts: list[str]) -> None:
         """Add an unknown field, unless the limit is reached."""
@@ -48,7 +48,7 @@ class UnknownFieldCollector(list[list[str]]):
         ]
 
     def prefix_paths_with_parent(self, start: int, name: str) -> None:
-        """Prefix the paths of the unknown fields from index `start` on with their parent field."""
+        """Add the parent field `name` to the collected paths, from the one at index `start` on."""
         for parts in self[start:]:
             parts.append(name)
 

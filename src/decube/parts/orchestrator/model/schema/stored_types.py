@@ -77,7 +77,7 @@ _REQUIRED: Final = {
 
 
 class _SyntaxCheckedLabelSelector(msgspec.Struct, rename="camel"):
-    """A stored webhook's or admission policy's label selector; decoding fails if it is invalid."""
+    """The label selector of a stored webhook or admission policy. Decoding validates its syntax."""
 
     match_labels: dict[str, str] = {}
     match_expressions: list[dict[str, Any]] = []
@@ -93,7 +93,7 @@ class _SyntaxCheckedLabelSelector(msgspec.Struct, rename="camel"):
 def msgspec_type_for_struct(struct: str, list_key: str = "") -> type[msgspec.Struct]:
     """Return the msgspec type that checks the stored JSON of a Kubernetes API struct.
 
-    For an item of a list, `list_key` names the list's merge key field.
+    If the struct is a list item, `list_key` is the list's `patchMergeKey`, such as `name`.
     """
     fields: list[Any] = []
     for name, field in json_fields_of_struct(struct).items():

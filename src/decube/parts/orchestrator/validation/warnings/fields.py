@@ -102,7 +102,7 @@ def node_selector_term_warnings(term: NodeSelectorTerm, path: str) -> Iterator[s
 
 
 def fractional_byte_warnings(quantities: Mapping[str, str], path: str) -> Iterator[str]:
-    """Warn about sizes such as `100m`, which is a tenth of a byte."""
+    """Warn about a quantity of bytes that is not an integer, such as `100m` instead of `100M`."""
     for name in _BYTE_RESOURCES:
         if name in quantities and parse_quantity(quantities[name]).milli_value % 1000:
             yield (

@@ -19,7 +19,7 @@ _PEM_BLOCK: Final = re.compile(
 
 
 def tls_key_pair_warnings(certificate_pem: bytes, key_pem: bytes) -> Iterator[str]:
-    """Warn unless a key belongs to the first certificate, like Go's `tls.X509KeyPair`."""
+    """Warn if a TLS Secret's private key does not match its certificate, like `tls.X509KeyPair`."""
     for name, pem in (("certificate", certificate_pem), ("key", key_pem)):
         if not _PEM_BLOCK.search(pem):
             yield f"tls: failed to find any PEM data in {name} input"

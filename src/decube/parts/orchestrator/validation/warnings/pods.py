@@ -229,7 +229,7 @@ def _file_paths_of_volume_source(source: Mapping[str, Any]) -> Iterator[tuple[st
 def _find_overlapping_file_paths(
     files: Iterator[tuple[str, str]],
 ) -> Iterator[tuple[tuple[str, str], tuple[str, str]]]:
-    """Yield each volume file with the earlier files whose path is equal, a parent or a child."""
+    """Yield each file of a volume with the earlier files that have the same or a nested path."""
     compared = [(path.rstrip("/"), source) for path, source in islice(files, _COMPARED_MAX)]
     directories = [f"{path}/" for path, _ in compared]
     for index, directory in enumerate(directories):
