@@ -82,7 +82,7 @@ class KubernetesApi:
         self.streams = OpenStreams(_CLOCK)
 
     def register_and_serve_metrics(self, registry: CollectorRegistry) -> None:
-        """Register the API request metrics in the server's registry, and serve it at `/metrics`."""
+        """Add the request metrics to a Prometheus registry, and serve that one at `/metrics`."""
         self._metrics.register_with(registry)
         self._router.prometheus.registry = registry
 
@@ -228,7 +228,7 @@ async def _try_send_chunks(chunks: AsyncGenerator[bytes], scope: Scope, send: Se
 
 
 def _to_status_error(error: DecubeError) -> StatusError:
-    """Convert an error of the store to a `StatusError`."""
+    """Convert a `DecubeError`, such as a storage failure, to a Kubernetes `StatusError`."""
     if isinstance(error, Invalid):
         return StatusError("BadRequest", error.message)
     if error.details.get("reason") == QUOTA:
@@ -243,7 +243,7 @@ def _to_status_error(error: DecubeError) -> StatusError:
 
 
 def _access_revoked_error(reason: DecubeError) -> StatusError:
-    """Return the error that ends a watch whose access was revoked."""
+    """Return the error that ends a watch once its user is no longer authenticated or authorized."""
     if isinstance(reason, Unauthenticated):
         return StatusError("Unauthorized", reason.message)
     if isinstance(reason, Denied):

@@ -49,7 +49,7 @@ class Auditor:
 
 
 class RequestAuditContext:
-    """The audit context of one request. `reason` says why the request failed or was aborted."""
+    """Collects and writes one request's audit events. `reason` says why the request failed."""
 
     __slots__ = ("_body", "_id", "_log", "_request", "_started_s", "_status", "reason")
 
@@ -140,7 +140,7 @@ def _audited_request_info(request: ApiRequest) -> RequestInfo:
 
 
 def _audited_request_attributes(request: ApiRequest, info: RequestInfo) -> Attributes:
-    """Return the verb, resource and name of a request, whether or not it was allowed."""
+    """Return the verb, resource, namespace and name (or URL path) for a request's audit event."""
     options = request.write_options
     name = info.name or request.object_name or (options.created_name if options else "")
     name = (name or name_from_field_selector(info.verb, request.query))[:_NAME_LENGTH_MAX]

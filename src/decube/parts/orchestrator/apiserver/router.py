@@ -201,7 +201,7 @@ class Router:
     async def _route_local_request(
         self, user: User, request: ApiRequest
     ) -> Response | ChunkedResponse | HijackedResponse:
-        """Authorize and handle a request that no extension server serves."""
+        """Authorize and handle a request that is not proxied to an aggregated API server."""
         target = resolve_resource_request(
             self._catalogue, request.method, request.path, request.query
         )
@@ -253,7 +253,7 @@ class Router:
     def _build_write_options(
         self, target: ResourceRequest, request: ApiRequest, user: User
     ) -> WriteOptions:
-        """Return a write's options, including the authorization checks on the request body."""
+        """Parse a write's options, and attach callbacks such as the RBAC escalation check."""
         options = parse_write_options(target, request.query, request.header(b"user-agent"))
         options.user = user
         request.write_options = options
@@ -341,7 +341,7 @@ class Router:
         return response
 
     async def _serve_version(self, request: ApiRequest) -> Response:
-        """Serve `/version` without authorization. Credentials only select the FlowSchema."""
+        """Serve `/version` to anyone. The user is authenticated only to pick a FlowSchema."""
         with suppress(StatusError, DecubeError):
             await self.access.authenticate_request(request)
         await self._flow_control.admit(request, request.user or ANONYMOUS)

@@ -48,7 +48,7 @@ _ATTEMPTS_MAX: Final = 8
 
 
 class BatchUpdate(NamedTuple, Generic[ObjectT]):
-    """One update in a batch: the stored object, and a function that returns the new one or None.
+    """A stored object, and a function that returns its updated version, or None to skip it.
 
     A terminating object is removed if the update drops its last finalizer.
     """

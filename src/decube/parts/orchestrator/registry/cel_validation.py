@@ -43,7 +43,7 @@ _compilers: WeakKeyDictionary[CustomResourceVersion, RuleCompiler] = WeakKeyDict
 async def finish_validation_with_cel(
     attributes: AdmissionAttributes, errors: FieldErrorList
 ) -> None:
-    """Run CEL validation, and raise `StatusError` if it or the earlier validation found errors."""
+    """Add CEL validation errors to `errors`, then raise a 422 `StatusError` if there are any."""
     kind, new, old = attributes.kind, attributes.new or {}, attributes.old
     if kind.custom is not None:
         await _evaluate_crd_validation_rules(kind.custom, attributes, errors)

@@ -55,7 +55,7 @@ _ATTEMPTS_MAX: Final = 8
 
 
 class DeleteAdmissionCallback(Protocol):
-    """A callback that runs admission for a DELETE. An undecodable object is passed as a stub."""
+    """Runs admission for a DELETE. For an undecodable object, `item` has only metadata."""
 
     async def __call__(self, item: Object, *, is_readable: bool = True) -> None:
         """Raise `StatusError` to reject the deletion."""
@@ -209,7 +209,7 @@ def _stub_for_undecodable_object(
 def _deletion_deadline_and_grace_s(
     metadata: Object, grace_s: int, now: datetime
 ) -> tuple[datetime, int]:
-    """Return the deadline and grace period, counted from the first DELETE, like `BeforeDelete`."""
+    """Return the new `deletionTimestamp` and `deletionGracePeriodSeconds`, like `BeforeDelete`."""
     old_grace_s = metadata.get("deletionGracePeriodSeconds")
     if old_grace_s is None or not metadata.get("deletionTimestamp"):
         return now + timedelta(seconds=grace_s), grace_s

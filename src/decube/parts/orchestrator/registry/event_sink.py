@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class RegistryEventSink:
-    """The `EventSink` of a control plane component. It writes directly to the registry."""
+    """Stores a controller's or the scheduler's Events in-process, like client-go's `EventSink`."""
 
     batch_size_max = 100
     aggregation_s = 3600.0

@@ -96,7 +96,7 @@ def _built_in_merge_schema(kind: ResourceKind) -> ObjectMergeSchema:
 
 
 def field_manager_of(kind: ResourceKind, options: WriteOptions, now: str) -> FieldManager:
-    """Return the field manager of a write request."""
+    """Return the `FieldManager` that records a write request's changes in `managedFields`."""
     return FieldManager(
         manager=options.manager,
         api_version=kind.api_version,

@@ -44,7 +44,10 @@ def is_store_full_error(error: Exhausted) -> bool:
 
 
 def is_update_needed_for_deletion(attributes: AdmissionAttributes, growth_bytes: int) -> bool:
-    """Return whether an update helps to delete an object, so that even a full store accepts it."""
+    """Return whether an update advances a deletion, such as by removing a finalizer.
+
+    Such an update is allowed to exceed the store's size quota.
+    """
     old, new = (attributes.old or {})["metadata"], (attributes.new or {})["metadata"]
     if growth_bytes > _GROWTH_BYTES_MAX:
         return False
@@ -80,7 +83,7 @@ def _count_finalizers_and_owners(metadata: dict[str, Any]) -> int:
 
 
 def require_no_blocking_finalizer(kind: ResourceKind, item: Object) -> None:
-    """Raise `StatusError` if an object has a finalizer that a full store may not skip."""
+    """Raise `StatusError` if a finalizer forbids removing an object at once from a full store."""
     metadata = item["metadata"]
     finalizers = [
         name for name in metadata.get("finalizers", ()) if name not in _SKIPPABLE_FINALIZERS

@@ -18,7 +18,7 @@ WARNINGS_MAX: Final = 80
 
 
 class WriteOptions(msgspec.Struct, kw_only=True):
-    """The options and context of one write, like `CreateOptions` and `PatchOptions`."""
+    """A write's user, subresource and `CreateOptions`, `UpdateOptions` or `PatchOptions`."""
 
     user: User | None = None
     """The authenticated user; None for the writes of controllers in this server."""

@@ -110,7 +110,7 @@ def _drop_preexisting_errors(
 
 
 def _error_key_without_list_indexes(error: FieldError) -> tuple[str, str]:
-    """Return an error's field path without list indexes and its message, to compare errors."""
+    """Return the key for comparing errors: the field path without list indexes, and the message."""
     return re.sub(r"\[\d+\]", "", error.field), error.message
 
 

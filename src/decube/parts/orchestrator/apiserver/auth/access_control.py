@@ -138,7 +138,7 @@ class AccessControl:
             raise forbidden(kind, name, denial_message(user.name, action)) from error
 
     def authorize_issuing_node_credentials(self, user: User) -> None:
-        """Require cluster-admin for issuing the credentials of nodes. Raises `StatusError`."""
+        """Require cluster-admin to issue join tokens or node certificates. Raises `StatusError`."""
         try:
             self._guard.check(user, _EVERYTHING)
         except (Denied, Unauthenticated) as error:
@@ -151,7 +151,7 @@ class AccessControl:
     async def authorize_join_token_secret_write(
         self, user: User, secret: Object, _: Object | None
     ) -> None:
-        """Require cluster-admin for writing a Secret that is a join token. Raises `StatusError`."""
+        """Require cluster-admin to write a join (bootstrap) token Secret. Raises `StatusError`."""
         if is_join_token_secret(secret):
             self.authorize_issuing_node_credentials(user)
 
@@ -177,7 +177,7 @@ class AccessControl:
 
 
 def _request_credential(request: ApiRequest) -> RequestCredentials | None:
-    """Return a request's credential; None on the server owner's Unix socket, which needs none."""
+    """Return a request's credentials; None on the local admin Unix socket, which needs none."""
     authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
     if is_owner(scope):
         return None

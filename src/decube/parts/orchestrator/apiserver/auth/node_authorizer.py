@@ -124,7 +124,10 @@ class NodeAuthorizer:
         return 0 if entry is None else entry.row.create_revision
 
     def node_and_pods_fingerprint(self, user: User) -> int:
-        """Hash a node agent's Node and pods, to detect when to authorize its watches again."""
+        """Hash the creation revisions of a kubelet's Node and pods.
+
+        When the hash changes, the kubelet's open watches must be authorized again.
+        """
         if not (node := node_name_of_user(user)):
             return 0
         pods = self._watch_caches.for_kind(PODS).cache.select("node", node)

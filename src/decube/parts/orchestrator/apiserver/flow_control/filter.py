@@ -40,7 +40,7 @@ _METRIC: Final = "apiserver_flowcontrol_"
 
 
 class FlowSchemaWithPriorityLevel(NamedTuple):
-    """A FlowSchema with its priority level, and the response headers that name both."""
+    """A FlowSchema, its priority level, and their `X-Kubernetes-PF-*` response headers."""
 
     schema_name: str
     spec: FlowSchemaSpec

@@ -49,7 +49,10 @@ class PriorityLevel:
         """The flow whose turn is next comes first."""
 
     def configure(self, spec: PriorityLevelConfigurationSpec, shares_total: int) -> None:
-        """Set the limits from a spec, given the sum of all levels' shares."""
+        """Compute the seat and queue limits from a PriorityLevelConfiguration's spec.
+
+        `shares_total` is the sum of all levels' `nominalConcurrencyShares`.
+        """
         limited = spec.get("limited", {})
         self.is_exempt = spec.get("type") == "Exempt"
         self.nominal_seats = seats = math.ceil(
@@ -64,7 +67,7 @@ class PriorityLevel:
         self.waiting_per_flow_max = queuing.get("handSize", 0) * queuing.get("queueLengthLimit", 0)
 
     def remove_from_queue(self, flow: Flow, waiter: asyncio.Future[None]) -> None:
-        """Remove a waiting request."""
+        """Remove a request that is waiting for a seat from its flow's queue."""
         self.waiting -= 1
         self.queues[flow].remove(waiter)
         if not self.queues[flow]:
@@ -89,7 +92,7 @@ class SeatAllocator:
         self._waiting = 0
 
     def configure(self, specs: Mapping[str, PriorityLevelConfigurationSpec]) -> None:
-        """Replace the priority levels. Waiting requests of a removed one run at once."""
+        """Replace the priority levels. Requests queued at a removed level run at once."""
         shares_total, defaults = (
             sum(map(_nominal_concurrency_shares, specs.values())),
             default_priority_levels(),
@@ -168,7 +171,7 @@ class SeatAllocator:
         return borrowed < level.borrowed_seats_max and self._count_borrowable_seats() > 0
 
     def _count_borrowable_seats(self) -> int:
-        """Return the idle lendable seats of all levels, less those that are borrowed."""
+        """Count the seats left to borrow: all levels' idle lendable ones, minus those on loan."""
         return sum(
             min(level.lendable_seats, level.nominal_seats - level.executing)
             for level in self.levels.values()

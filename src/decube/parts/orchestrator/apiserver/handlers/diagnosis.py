@@ -33,7 +33,7 @@ WHY_PATH: Final = "/decube/v1/why/"
 
 
 class DiagnosisHandler:
-    """Diagnoses unhealthy objects and their causes, using only what the user may read."""
+    """Explains why an object is unhealthy, using only the objects that the user may read."""
 
     def __init__(
         self, watch_caches: WatchCacheManager, access: AccessControl, clock: Clock

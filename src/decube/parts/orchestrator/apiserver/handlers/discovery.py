@@ -76,7 +76,7 @@ class DiscoveryHandler:
         return self._resource_list_response(*segments) if len(segments) == _SEGMENTS_MAX else None
 
     def _versions_by_api_group(self) -> dict[str, list[str]]:
-        """Return the versions of each group, both in the order of their priorities."""
+        """Map each API group to its versions. Groups and versions are sorted by priority."""
         servers, groups = self._aggregator.servers.values(), self._catalogue.groups()
         if not servers:
             return {name: list(group.by_version) for name, group in groups.items()}
@@ -170,7 +170,10 @@ def _api_group_document(name: str, versions: list[str]) -> dict[str, Any]:
 
 
 def _extension_server_discovery_entries(server: ExtensionServer) -> list[dict[str, Any]]:
-    """Convert a server's `APIResourceList`, like `ConvertGroupVersionIntoToDiscovery`."""
+    """Convert an extension API server's `APIResourceList` to aggregated discovery entries.
+
+    Follows `ConvertGroupVersionIntoToDiscovery`.
+    """
 
     def kind_and_verbs(resource: ApiResource) -> dict[str, Any]:
         group = resource.group if resource.version else server.group

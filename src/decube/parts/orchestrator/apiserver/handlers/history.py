@@ -129,7 +129,7 @@ class HistoryHandler:
         return msgspec.structs.replace(timeline, forbidden_resources=sorted(forbidden))
 
     def _namespace_timeline_sources(self, namespace: str) -> list[TimelineSource]:
-        """Return the kinds in a namespace's history: one version each, without Events or Leases."""
+        """Return the kinds whose changes a namespace's history shows: not Events or Leases."""
         catalogue = self._watch_caches.catalogue
         return [
             TimelineSource(kind, namespace)
@@ -143,7 +143,7 @@ class HistoryHandler:
     def _history_authorization_error(
         self, user: User, source: TimelineSource
     ) -> StatusError | None:
-        """Return the error if a user may not read the history of these objects, or else None."""
+        """Return the Forbidden error if a user may not `watch` these objects, else None."""
         try:
             self._access.authorize(
                 user, ResourceRequest(source.kind, "watch", source.namespace, source.name)

@@ -22,7 +22,7 @@ _OK: Final = 200
 
 
 class MetricsHandler:
-    """Serves Prometheus metrics: those in `registry`, and kube-apiserver's standard ones."""
+    """Serves `/metrics` (the server's Prometheus registry and APF metrics) and `/metrics/slis`."""
 
     def __init__(
         self, readiness: ApiServerReadinessTracker, flow_control: FlowControlFilter
@@ -32,7 +32,7 @@ class MetricsHandler:
         self._flow_control = flow_control
 
     def handle(self, path: str) -> Response:
-        """Return one of the `METRICS_PATHS` in Prometheus' text format."""
+        """Serve `/metrics` or `/metrics/slis` in Prometheus' text format."""
         body = self._render_metrics() if path == "/metrics" else self._render_health_check_metrics()
         return Response(_OK, body, MEDIA_TYPE.encode())
 

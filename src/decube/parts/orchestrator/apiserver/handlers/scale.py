@@ -113,12 +113,12 @@ class ScaleHandler:
 
 
 def _scale_response(scale: Object) -> Response:
-    """Return a `Scale`, in which Kubernetes omits zero replicas."""
+    """Return a `Scale` as a JSON response, omitting `spec.replicas` if 0, as upstream does."""
     return json_response(scale if scale["spec"]["replicas"] else {**scale, "spec": {}})
 
 
 def _scale_subresource_kind(parent: ResourceKind) -> ResourceKind:
-    """Return the kind `Scale` as the subresource of a kind."""
+    """Return the `autoscaling/v1` Scale kind under the resource name and scope of `parent`."""
     return ResourceKind("autoscaling", "v1", parent.resource, "Scale", parent.is_namespaced, ())
 
 

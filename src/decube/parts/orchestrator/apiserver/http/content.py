@@ -32,7 +32,7 @@ _ACCEPTED_JSON: Final = frozenset({"application/json", "application/*", "*/*", "
 
 
 class DecodedRequestBody:
-    """A decoded request body, with its duplicate fields in `strict_errors`.
+    """A parsed request body (`value`), and its duplicate-field errors (`strict_errors`).
 
     `weight` is the estimated CPU cost of applying the body as a patch; see `kit.offload`.
     """
@@ -137,7 +137,10 @@ def prefers_protobuf(accept: str) -> bool:
 
 @lru_cache(_ACCEPT_HEADERS_MAX)
 def representation_from_accept_header(accept: str) -> Representation:
-    """Choose from `Accept` between full objects, `Table` and metadata. Raises `StatusError`."""
+    """Return what `Accept` asks for: objects, a `Table`, or `PartialObjectMetadata`.
+
+    Raises a 406 `StatusError` if no media type is supported.
+    """
     for media_range in accept.split(","):
         media_type, *parameters = (field.strip() for field in media_range.split(";"))
         if media_type.lower() not in _ACCEPTED_JSON:

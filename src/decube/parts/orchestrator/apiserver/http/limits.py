@@ -28,7 +28,7 @@ DEFAULT_LIMITS: Final = InFlightLimits()
 
 
 class InFlightLimiter:
-    """Limits concurrent requests of one type. Errors name the type by `label`, such as "lists"."""
+    """Limits concurrent lists or watches, in total and per user. Its 429 errors quote `label`."""
 
     def __init__(self, label: str, running_max: int, per_user_max: int) -> None:
         self._label = label

@@ -86,7 +86,7 @@ class ApiRequest:
 
     @property
     def original_path(self) -> str:
-        """The path as the client sent it, with the prefix `/kubernetes` on DeCube's REST port."""
+        """The URL path before any mount prefix, such as `/kubernetes`, was stripped."""
         return f"{self.scope.get('root_path', '')}{self.path}"
 
     @property

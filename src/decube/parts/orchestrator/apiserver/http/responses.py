@@ -53,7 +53,7 @@ class ChunkedResponse(NamedTuple):
 
 
 class HijackedResponse(NamedTuple):
-    """A response that takes over the connection: `run` gets the ASGI scope and `send`."""
+    """A response whose `run` callback takes over the connection, like Go's `http.Hijacker`."""
 
     run: Callable[[dict[str, Any], Callable[[dict[str, Any]], Awaitable[None]]], Awaitable[None]]
 

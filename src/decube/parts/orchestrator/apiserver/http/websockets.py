@@ -85,7 +85,10 @@ def select_log_subprotocol(request: ApiRequest) -> bytes | None:
 
 
 def _offered_subprotocols(request: ApiRequest) -> list[bytes]:
-    """Return the client's WebSocket subprotocols, or [] if this module need not send frames."""
+    """Return the WebSocket subprotocols that the client offers; [] for plain HTTP.
+
+    Also [] for DeCube's web UI, whose streams the REST server wraps in WebSocket frames itself.
+    """
     offered = offered_subprotocols(_subprotocol_header(request)) if request.is_websocket else []
     # The REST port frames the web page's streams itself.
     return [] if PROTOCOL in offered else offered

@@ -39,7 +39,7 @@ def _built_in_document_hashes() -> dict[str, str]:
 def openapi_response(
     path: str, encoding: str, catalogue: KindCatalogue, aggregated: Mapping[str, str]
 ) -> Response | None:
-    """Return the OpenAPI document at a path, or None if there is none.
+    """Serve the `/openapi/v3` index or a group version's document; None for any other path.
 
     `aggregated` has the hashes of the documents that extension servers serve, for the index.
     """

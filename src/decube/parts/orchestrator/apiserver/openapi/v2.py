@@ -51,7 +51,7 @@ _Fragment = tuple[bytes, ...]
 
 
 class _DocumentWireFormat(NamedTuple):
-    """An OpenAPI v2 encoding (JSON or protobuf), whose parts are encoded separately and joined."""
+    """The content type and encoder functions of one `/openapi/v2` format: JSON or protobuf."""
 
     content_type: bytes
     encode_section_entries: Callable[[str, Mapping[str, Any]], bytes]
@@ -88,7 +88,7 @@ _custom_fragments: Final[
 async def openapi_v2_response(
     request: ApiRequest, kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...] = ()
 ) -> Response:
-    """Return the document as JSON or protobuf, or 304 if the client has it.
+    """Serve `/openapi/v2` as JSON or protobuf, or 304 if `If-None-Match` has its ETag.
 
     `aggregated` has the documents of extension API servers, in JSON.
     """

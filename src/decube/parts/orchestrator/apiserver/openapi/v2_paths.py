@@ -76,7 +76,7 @@ _WATCH_LIST: Final = _OperationTemplate("get", "watchlist", "watch", _LIST)
 
 
 class _ResourceRoute(NamedTuple):
-    """An operation on a path below the group version. `subject` is the `operationId` suffix."""
+    """A URL path of a resource with one operation on it. `subject` ends the `operationId`."""
 
     path: str
     action: _OperationTemplate

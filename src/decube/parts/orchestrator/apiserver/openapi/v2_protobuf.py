@@ -28,7 +28,10 @@ def encode_section_entries(section: str, members: Mapping[str, Any]) -> bytes:
 
 
 def encode_document(head: Mapping[str, Any], sections: Mapping[str, Sequence[bytes]]) -> bytes:
-    """Assemble a protobuf Swagger document from its `head` fields and already encoded sections."""
+    """Join encoded `paths`, `definitions` and `parameters` into a protobuf Swagger document.
+
+    `head` has the remaining top-level fields, not yet encoded.
+    """
     fields = (
         _length_delimited_field_encoder(_SECTIONS[name][0], b"".join)(members)
         for name, members in sections.items()
@@ -79,7 +82,10 @@ def _name_value_pairs_encoder(number: int, encode: _Encoder) -> _Encoder:
 
 
 def _message_encoder(fields: Mapping[str, _Encoder], extensions: int) -> _Encoder:
-    """Return a protobuf encoder for a JSON object. `extensions` is the field for `x-` keys."""
+    """Return a function that encodes a JSON object as a protobuf message.
+
+    `extensions` is the protobuf field number for the vendor extensions (`x-` keys).
+    """
     extension = _name_value_pairs_encoder(extensions, _ANY)
 
     def encode_message(members: Mapping[str, Any]) -> bytes:
@@ -93,7 +99,7 @@ def _message_encoder(fields: Mapping[str, _Encoder], extensions: int) -> _Encode
 
 
 def _encode_schema(schema: object) -> bytes:
-    """Encode a schema as protobuf. Wraps `_SCHEMA`, so that its definition can be recursive."""
+    """Encode an OpenAPI schema as protobuf. This indirection lets `_SCHEMA` refer to itself."""
     return _SCHEMA(schema)
 
 

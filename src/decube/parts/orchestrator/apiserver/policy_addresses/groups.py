@@ -51,7 +51,7 @@ class NetworkPolicyPeerIpSubscription:
         self._pending: defaultdict[str, dict[str, bool]] = defaultdict(dict)
 
     def queue_ip_changes(self, group_id: str, elements: Mapping[str, bool]) -> None:
-        """Queue for the agent the IPs that joined (True) or left (False) a NetworkPolicy peer."""
+        """Queue the IPs that a NetworkPolicy peer now selects (True) or no longer does (False)."""
         self._pending[group_id].update(elements)
         self.has_update.set()
 
@@ -89,7 +89,7 @@ class PolicyPeerIndex:
     def set_pod(
         self, key: ObjectKey, pod: NetworkPolicyPeerPod | None
     ) -> NetworkPolicyPeerPod | None:
-        """Update a pod in the index, or delete it with None. Return its previous state."""
+        """Add or update a pod in the index, or remove it if `pod` is None. Return the old pod."""
         namespace, name = key
         pods = self._pods.setdefault(namespace, {})
         old = pods.pop(name, None)
@@ -166,7 +166,7 @@ class _PolicyPeerIpSet:
     def set_pod(
         self, key: ObjectKey, pod: NetworkPolicyPeerPod | None, namespace_labels: Mapping[str, str]
     ) -> None:
-        """Update a pod, or delete it with None, and notify subscribed agents of changed IPs."""
+        """Match a changed pod (None: deleted) against the peer; queue IP changes for the agents."""
         new = () if pod is None else tuple(self._nftables_elements_for_pod(pod, namespace_labels))
         old = self._elements_by_pod.pop(key, ())
         if new:

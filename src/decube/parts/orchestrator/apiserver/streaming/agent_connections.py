@@ -126,7 +126,10 @@ class AgentConnectionBroker:
         self._pending: dict[str, asyncio.Future[AgentConnection]] = {}
 
     async def stream_connection_requests(self, node: str) -> AsyncGenerator[bytes]:
-        """Stream JSON lines that ask a node's agent to open connections, with keepalives."""
+        """Stream requests to a node agent (kubelet) to connect back to this API server.
+
+        Each is a JSON line for one `exec`, log, port-forward or tunnel. Empty lines are keepalives.
+        """
         queue: asyncio.Queue[bytes] = asyncio.Queue(_TASKS_MAX)
         self._agents[node].append(queue)
         try:
@@ -235,5 +238,5 @@ async def _relay_agent_bytes_to_client(link: AgentConnection, send: Send) -> Non
 
 
 def pod_identity_fields(pod: Pod) -> dict[str, str]:
-    """Return the fields that identify a pod in a request to its node's agent."""
+    """Return a pod's namespace, name and UID, as sent in a request to its node agent."""
     return {"namespace": namespace_of(pod), "name": name_of(pod), "uid": uid_of(pod)}

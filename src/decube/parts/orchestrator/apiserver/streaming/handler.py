@@ -123,7 +123,7 @@ class PodStreamHandler:
         return HijackedResponse(partial(relay_agent_response_to_client, link))
 
     async def _reject_pod_on_simulated_node(self, name: str, target: ResourceRequest) -> None:
-        """Raise `StatusError` if a node is simulated, because it runs no containers."""
+        """Raise a 503 `StatusError` if the pod's node is simulated, like a KWOK node."""
         try:
             node = await self._registry.get(NODES, "", name)
         except StatusError:

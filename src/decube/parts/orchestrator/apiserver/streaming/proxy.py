@@ -180,7 +180,7 @@ class ProxyHandler:
 
 
 def path_after_proxy_subresource(target: ResourceRequest, request: ApiRequest) -> str:
-    """Return the `/PATH` of `/api/v1/[namespaces/NAMESPACE/]KIND/NAME/proxy/PATH`, or ""."""
+    """Return the URL path to request from the backend: whatever follows `/proxy`, or ""."""
     slashes = 8 if target.namespace else 6
     return "".join(f"/{path}" for path in request.path.split("/", slashes)[slashes:])
 

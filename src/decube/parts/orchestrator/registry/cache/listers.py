@@ -65,7 +65,7 @@ class ObjectLister:
         return kind.key(namespace, name) in self._watch_caches.for_kind(kind).cache.unreadable
 
     def other_api_versions_of_kind(self, kind: ResourceKind) -> list[ResourceKind]:
-        """Return a kind in each served API version except the given one."""
+        """Return the other served versions of the same resource, such as `v1` for a `v2` HPA."""
         return [
             served
             for served in self._watch_caches.catalogue

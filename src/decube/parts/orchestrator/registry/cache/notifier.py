@@ -69,7 +69,7 @@ class WatcherNotifier:
         return was_notified
 
     def _set_timer(self, loop: asyncio.AbstractEventLoop, deadline_s: float) -> None:
-        """Set the timer that ends a `wait` at a deadline, unless a timer is due sooner."""
+        """Schedule the timeout of `wait` for `deadline_s`, unless an earlier timer is set."""
         if self._timer is None or self._timer_s > deadline_s:
             self._stop_timer()
             self._timer, self._timer_s = loop.call_at(deadline_s, self._wake_on_timeout), deadline_s

@@ -44,7 +44,10 @@ class OwnerEdge(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class GraphNode(msgspec.Struct, frozen=True):
-    """An object's metadata in the owner graph. An undecodable object has only its `namespace`."""
+    """An object's UID, owners, finalizers and deletion state, like the garbage collector's `node`.
+
+    For an undecodable object, only the `namespace` is known.
+    """
 
     uid: str = ""
     namespace: str = ""
@@ -190,13 +193,13 @@ class OwnerGraph:
         yield from self.aggregated.select("owner", uid)
 
     def dependents_by_owner_kind(self, kind: str) -> Iterator[Entry[GraphNode]]:
-        """Yield the objects that have an owner of a kind, in any group, scanning all objects."""
+        """Yield the objects with an `ownerReference` of this `kind`, in any group. A full scan."""
         for entry in chain(*(cache.entries() for cache in self.caches), self.aggregated):
             if any(owner.kind == kind for owner in entry.view.owners):
                 yield entry
 
     def dependents_by_owner_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
-        """Yield an owner's dependents by its storage key, not its uid, scanning all objects."""
+        """Yield the dependents of the owner at a storage key, ignoring UIDs. A full scan."""
         name = key.rpartition(b"/")[2].decode(errors="replace")
         for cache in self.caches:
             for entry in cache.entries():

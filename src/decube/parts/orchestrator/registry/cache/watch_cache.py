@@ -251,7 +251,10 @@ class WatchCache:
     def read_event_history_page(
         self, revision: int, scope: Scope
     ) -> tuple[list[WatchEvent], int | None]:
-        """Return a batch of past events, and the revision to continue after. Raises `Compacted`."""
+        """Return a batch of the events after a revision, and where to resume (None at the end).
+
+        Raises `Compacted` if the cache's history no longer reaches back to the revision.
+        """
         events: list[WatchEvent] = []
         size = 0
         for cached in self.cache.changes_between(Revision(revision), self.revision):

@@ -67,7 +67,7 @@ class QuotaEnforcer:
     def charge(
         self, kind: ResourceKind, item: Object, old: Object | None = None
     ) -> AbstractAsyncContextManager[ExtraTxnOperations]:
-        """Return a context manager that yields the ResourceQuota updates for an object's usage.
+        """Check a write against the ResourceQuotas; `async with` yields their `status.used` writes.
 
         Raises a 403 `StatusError` if a quota would be exceeded.
         """
@@ -176,7 +176,10 @@ def _check_quota_and_add_usage(
 
 
 def _describe_missing_requests_and_limits(spec: PodSpec, names: list[str]) -> str:
-    """Name the containers without a request or limit that the quota tracks, like `Constraints`."""
+    """List the containers that lack a CPU or memory request or limit that a quota requires.
+
+    Follows the pod evaluator's `Constraints`. Returns "" if there are none.
+    """
     if spec.get("resources"):
         return ""
     missing: list[str] = []

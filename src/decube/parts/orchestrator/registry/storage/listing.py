@@ -39,7 +39,7 @@ _CONTINUE_EXPIRED: Final = (
 
 
 class ListParameters(msgspec.Struct, frozen=True, kw_only=True):
-    """The parameters of a LIST, like `ListOptions`. `token` is `continue`; namespace "" is all."""
+    """The namespace ("" for all), selectors, limit, `continue` token and revision of a LIST."""
 
     namespace: str = ""
     selection: SelectionPredicate

@@ -132,7 +132,7 @@ def decode_stored_object(
 
 
 def with_crd_status_defaults(kind: ResourceKind, item: Object) -> Object:
-    """Apply the CRD's default for `status` to a just created custom resource, as a read would."""
+    """Return a new custom resource with the CRD's default `status`, if it has no `status`."""
     if kind.custom is None or "status" in item:
         return item
     schema = get_compiled_schema(kind.custom)

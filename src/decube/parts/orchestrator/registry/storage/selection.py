@@ -125,7 +125,7 @@ class IndexedFields(msgspec.Struct, frozen=True, gc=False):
 
 
 class _IndexedFieldsWithoutSpec(msgspec.Struct):
-    """An object of which only `metadata` is decoded: a custom resource's `spec` can be anything."""
+    """Decodes only the indexed `metadata` fields, since a custom resource's `spec` is arbitrary."""
 
     metadata: _IndexedMetadataFields = _IndexedMetadataFields()
 

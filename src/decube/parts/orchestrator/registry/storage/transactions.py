@@ -55,7 +55,7 @@ async def compare_and_swap(
     *,
     frees_space: bool = False,
 ) -> int | KeyValue | None:
-    """Compare-and-swap a key. Return the new revision or, on a conflict, the stored key-value.
+    """Write a key if unchanged. Return the new revision, or on conflict the current key-value.
 
     Returns None if the key was deleted concurrently. With `frees_space`, the write is allowed even
     if the store exceeds its size quota.

@@ -42,12 +42,12 @@ def store_with_version_conversion(
 
 
 def needs_storage_migration(store: Store) -> bool:
-    """Return whether a custom resource read from this store is stored in an outdated version."""
+    """Return whether an object read through `store` was not in its CRD's storage version."""
     return isinstance(store, VersionConvertingStore) and store.needs_migration
 
 
 async def written_object_in_request_version(store: Store, item: Object) -> Object:
-    """Return a written object as a read would return it, after conversion. Raises `StatusError`."""
+    """Convert a just stored custom resource to the request's API version. Raises `StatusError`."""
     if not isinstance(store, VersionConvertingStore):
         return item
     return await store.last_write_in_request_version(item["metadata"]["resourceVersion"])
@@ -138,7 +138,7 @@ class VersionConvertingStore(DelegatingStore):
         return item
 
     async def round_trip_storage_version(self, item: Object) -> Object:
-        """Convert an object as a write and a read do, like `DryRunnableStorage.copyInto`."""
+        """Convert an object to the storage version and back, like `DryRunnableStorage.copyInto`."""
         for kind in (_kind_in_storage_version(self._kind), self._kind):
             (item,) = await self._converter.convert(self._kind, [item], kind.api_version)
         return item

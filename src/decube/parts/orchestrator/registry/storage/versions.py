@@ -155,7 +155,7 @@ def _with_cpu_utilization(current_metrics: list[Object], percent: int) -> list[O
 
 
 def _is_cpu_utilization(metric: Object, side: str) -> bool:
-    """Return whether an HPA metric is a CPU utilization, in its `target` or `current` (`side`)."""
+    """Return whether an HPA metric is average CPU utilization. `side` is "target" or "current"."""
     resource = metric.get("resource") or {}
     return resource.get("name") == "cpu" and "averageUtilization" in resource[side]
 

@@ -47,7 +47,7 @@ class WebhookFailed(Exception):
 
 
 class WebhookTarget(NamedTuple):
-    """A resolved webhook. `name` is the TLS server name, and `url` appears in error messages."""
+    """A webhook's endpoint, TLS server name (`name`), URL path, and `url` for error messages."""
 
     endpoint: ResolvedEndpoint
     name: str
@@ -127,7 +127,7 @@ async def _resolve_webhook_target(
 
 
 def _normalize_url_path(path: str) -> str:
-    """Normalize a URL path as client-go does, such as the leading `//` in envtest's URLs."""
+    """Clean a URL path as client-go does, for example the leading `//` in envtest's URLs."""
     return posixpath.normpath("/" + path.lstrip("/"))
 
 

@@ -104,7 +104,7 @@ async def resolve_service(
 
 
 async def resolve_host(name: str, port: int, *, allows_loopback: bool) -> ResolvedEndpoint:
-    """Look up a host name, and return its first allowed address. Raises `Unavailable`."""
+    """Resolve a host name to its first IP that is not blocked (SSRF). Raises `Unavailable`."""
     try:
         infos = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
     except OSError as error:
@@ -125,7 +125,7 @@ def open_tunnel_to_endpoint(
 
 
 def first_allowed_destination_ip(addresses: Iterable[str], *, allows_loopback: bool) -> str:
-    """Return the first IP address to which this server may connect. Raises `Unavailable`."""
+    """Return the first IP that is not blocked, as link-local ones are. Raises `Unavailable`."""
     rejections = []
     for address in addresses:
         reason = denial_reason(read_address(address), _LOOPBACK if allows_loopback else ())
