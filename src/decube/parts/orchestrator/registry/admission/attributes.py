@@ -1,4 +1,4 @@
-"""The request as admission sees it, and its JSON form for webhooks and CEL policies."""
+"""`AdmissionAttributes`, and their conversion to the request that webhooks and policies get."""
 
 from __future__ import annotations
 
@@ -118,9 +118,9 @@ def _group_version_resource(kind: ResourceKind) -> dict[str, str]:
 
 
 def _with_api_version_of_kind(item: Object | None, kind: ResourceKind) -> Object | None:
-    """Return a copy of an object with `apiVersion` set to that of `kind`; no field is converted.
+    """Return an object with its `apiVersion` replaced by that of `kind`, converting no field.
 
-    Returns the body of a subresource, such as a Scale, unchanged.
+    An object of another kind, such as the Scale of a `/scale` request, is returned unchanged.
     """
     if item is None or (item.get("apiVersion"), item.get("kind")) == (kind.api_version, kind.kind):
         return item

@@ -168,7 +168,10 @@ class _PolicyAndWebhookChain:
         self._validating_policies = ValidatingPolicyDispatcher(listers, guard)
 
     async def may_match_write(self, kind: ResourceKind, user: User | None) -> bool:
-        """Return whether a webhook or policy may match a write by `user` (None: a controller)."""
+        """Return whether any webhook or policy exists, and this write is not exempt from them.
+
+        `user` is None for a write by a built-in controller.
+        """
         if kind.group == _ADMISSION_GROUP:
             return False
         if user is None and kind.group_resource in _ESSENTIAL_KINDS:
@@ -234,7 +237,7 @@ class AdmissionChain:
         return attributes.new or {}
 
     async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
-        """Return whether an admission webhook or policy may match controllers' writes of a kind."""
+        """Return whether built-in controllers' writes of a kind must pass webhooks or policies."""
         return self._dynamic is not None and await self._dynamic.may_match_write(kind, None)
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
@@ -263,7 +266,7 @@ class AdmissionChain:
 
 
 def _get_resized_pod(attributes: AdmissionAttributes) -> Pod | None:
-    """Return the new pod of a request to `pods/resize`, unless its spec is unchanged."""
+    """Return the new pod if the request is a `pods/resize` that changes the spec, else None."""
     new, old = attributes.new, attributes.old
     if attributes.options.subresource != RESIZE_SUBRESOURCE or new is None or old is None:
         return None
@@ -295,7 +298,7 @@ async def _run_built_in_plugins_on_create(
 
 
 def _convert_attributes_to_scale(attributes: AdmissionAttributes) -> AdmissionAttributes:
-    """Return an admission request with its objects converted to Scale if it is for `/scale`."""
+    """For a `/scale` request, return the attributes with Scales as the old and new object."""
     if attributes.options.subresource != _SCALE or attributes.new is None or attributes.old is None:
         return attributes
     custom = attributes.kind.custom

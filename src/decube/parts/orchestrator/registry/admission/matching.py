@@ -20,8 +20,8 @@ if TYPE_CHECKING:
 class RequestMatcher:
     """Decides whether an admission webhook, policy or policy binding applies to a request.
 
-    Reads `namespaceSelector`, `objectSelector`, `matchPolicy` and `excludeResourceRules` from the
-    constructor's `source`.
+    `source` is the webhook, `matchConstraints` or `matchResources` that holds the selectors,
+    `matchPolicy` and `excludeResourceRules`.
     """
 
     def __init__(self, rules: Sequence[Mapping[str, Any]], source: Mapping[str, Any]) -> None:

@@ -1,4 +1,4 @@
-"""The schema of a custom kind, with everything that is derived from it once and then cached."""
+"""Caches what is derived from a CRD's schema for pruning, defaulting and server-side apply."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def get_compiled_schema(custom: CustomResourceVersion) -> CompiledSchema:
 
 
 class CompiledSchema:
-    """A CRD's `openAPIV3Schema` with its lazily computed structural and merge schemas."""
+    """A CRD's `openAPIV3Schema`, lazily parsed for pruning, defaulting and server-side apply."""
 
     def __init__(self, schema_json: msgspec.Raw) -> None:
         self._schema_json = schema_json
@@ -56,7 +56,7 @@ class CompiledSchema:
 
     @cached_property
     def validation_cpu_cost(self) -> int:
-        """The estimated CPU cost of validating against this schema; a plain schema costs 1."""
+        """A relative estimate of the CPU time to validate one value; 1 for a simple schema."""
         try:
             return schema_cpu_cost(self.structural_schema)
         except (TooLarge, JsonUnmarshalError):  # an object that needs this default is rejected
@@ -77,7 +77,7 @@ class CompiledSchema:
         return "validation_cpu_cost" in vars(self)
 
     def precompute_derived_schemas(self) -> None:
-        """Compute every property that walks the whole schema, and compile the `pattern`s."""
+        """Compute the slow cached properties, and compile the `pattern` regexes, ahead of use."""
         _ = (
             self.structural_schema.has_cel_rules,
             self.structural_schema.has_defaults,

@@ -1,4 +1,4 @@
-"""Turns the established CustomResourceDefinitions into served kinds."""
+"""Derives the custom resource kinds to serve from the `Established` CRDs."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ class CustomKindProvider:
         self._kinds_by_group: Mapping[str, Sequence[ResourceKind]] = {}
 
     async def wait_for_revision(self, revision: Revision) -> None:
-        """Wait up to a second for the cache of CRDs to reach a `resourceVersion`."""
+        """Wait up to a second for the watch cache of CRDs to reach a `resourceVersion`."""
         # Some releases of etcd report their progress only every 10 minutes.
         with suppress(TimeoutError):
             async with asyncio.timeout(_WAIT_S_MAX):

@@ -41,7 +41,7 @@ _OPERATORS: Final[dict[str, Callable[[Any, Any], bool]]] = {
 
 @lru_cache(_PATHS_MAX)
 def parse_path(path: str) -> tuple[Step, ...]:
-    """Parse a JSONPath into steps. Raises `ValueError` if it is invalid or too long."""
+    """Parse a JSONPath into one selector function per segment. Raises `ValueError`."""
     if len(path) > _CHARACTERS_MAX:
         raise ValueError(f"it has more than {_CHARACTERS_MAX} characters")
     steps: list[Step] = []

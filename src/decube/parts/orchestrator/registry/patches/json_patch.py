@@ -102,7 +102,7 @@ def _apply_operation(
 
 
 def _parse_pointer(pointer: str) -> list[str]:
-    """Split a JSON pointer into segments. Prepend "0", as the document is wrapped in a list."""
+    """Split a JSON pointer into segments, prefixed with "0": callers patch `[document]`."""
     if pointer and not pointer.startswith("/"):
         raise ValueError(f'the path "{pointer}" does not start with /')
     return ["0", *(part.replace("~1", "/").replace("~0", "~") for part in pointer.split("/")[1:])]

@@ -37,7 +37,7 @@ _encode = msgspec.json.Encoder(order="sorted").encode
 def apply_strategic_merge_patch(
     value: JsonValue, patch: dict[str, Any], struct: str
 ) -> dict[str, Any]:
-    """Return a value of the schema type `struct` with a patch applied. Raises `StatusError`."""
+    """Return a patched copy of `value`, whose Go type is named `struct`. Raises `StatusError`."""
     directive = patch.get(_DIRECTIVE, "merge")
     if directive not in ("merge", "replace", "delete"):
         raise bad_request(f"Unknown patch type found: {directive}")
@@ -132,14 +132,14 @@ def _merge_lists_by_merge_key(
 
 
 class _RepeatedMergeKeyLimit:
-    """Limits the work for a patch that repeats one merge key, since each merge copies the item."""
+    """Rejects a patch that names one list item so often that the merges copy too many bytes."""
 
     def __init__(self) -> None:
         self._counts: Counter[Hashable] = Counter()
         self._bytes = 0
 
     def charge_merge(self, identity: Hashable, item: object) -> None:
-        """Count one merge into a list item. Raises `StatusError` if its key repeats too often."""
+        """Count one merge into a list item. Raises `StatusError` if the limit is exceeded."""
         self._counts[identity] += 1
         if self._counts[identity] > _FREE_REPEATS:
             self._bytes += len(_encode(item))

@@ -1,4 +1,4 @@
-"""The group `apiregistration.k8s.io`: APIServices, which say who serves an API group version."""
+"""The strategy of APIServices, which register an API group version for API aggregation."""
 
 from __future__ import annotations
 
@@ -40,12 +40,12 @@ class APIServiceStrategy(Strategy[APIService]):
     validate_name: Callable[[str], str] = staticmethod(formats.path_segment_error)
 
     def set_defaults(self, api_service: APIService) -> None:
-        """Default the port of the Service to 443."""
+        """Default `spec.service.port` to 443."""
         if "service" in api_service["spec"]:
             api_service["spec"]["service"].setdefault("port", 443)
 
     def prepare_for_create(self, api_service: APIService) -> None:
-        """Reset the status. A local APIService is available at once."""
+        """Reset the status, and mark a local APIService (no `spec.service`) as `Available`."""
         api_service["status"] = {}
         if "service" not in api_service["spec"]:
             now = api_service["metadata"]["creationTimestamp"]
@@ -68,7 +68,7 @@ class APIServiceStrategy(Strategy[APIService]):
     def validate_status_update(
         self, api_service: APIService, _: APIService, errors: FieldErrorList
     ) -> None:
-        """Validate the status of each condition."""
+        """Validate the `status` field of each of an APIService's conditions."""
         for index, condition in enumerate(api_service["status"].get("conditions") or ()):
             if (status := condition.get("status", "")) not in _CONDITION_STATUSES:
                 path = f"status.conditions[{index}].status"
@@ -104,7 +104,7 @@ def build_local_api_service(
 
 
 def build_built_in_api_service(group: str, version: str, now: str) -> APIService:
-    """Return the APIService of a built-in group version, in its stored form."""
+    """Return the APIService of a built-in group version, with its creation time and status."""
     api_service = build_local_api_service(group, version, BUILT_IN_PRIORITY, "onstart")
     api_service["metadata"]["creationTimestamp"] = now
     return {**api_service, "status": {"conditions": [local_api_service_condition(now)]}}

@@ -90,7 +90,7 @@ class DeploymentStrategy(WorkloadStrategy[Deployment]):
             rolling.setdefault("maxSurge", "25%")
 
     def prepare_for_update(self, deployment: Deployment, old: Deployment) -> None:
-        """Increment a Deployment's generation if its annotations changed: ReplicaSets copy them."""
+        """Increment `generation` on an annotation change, since ReplicaSets inherit annotations."""
         super().prepare_for_update(deployment, old)
         metadata, old_metadata = deployment["metadata"], old["metadata"]
         if metadata.get("annotations") != old_metadata.get("annotations"):

@@ -118,7 +118,7 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
 
 
 def _validate_v1_cpu_target(spec: Mapping[str, Any], errors: FieldErrorList) -> None:
-    """Validate `targetCPUUtilizationPercentage` of `v1`. Errors have the field path of `v2`."""
+    """Validate a `v1` HPA's `targetCPUUtilizationPercentage`, reporting the `v2` field path."""
     if (percent := spec.get("targetCPUUtilizationPercentage", 1)) < 1:
         path = "spec.metrics[0].resource.target.averageUtilization"
         errors.invalid(path, percent, "must be greater than 0")

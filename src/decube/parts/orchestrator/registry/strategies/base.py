@@ -1,4 +1,4 @@
-"""The interface between the generic registry and the behaviour of a single kind."""
+"""`Strategy`: the hooks by which the generic registry defaults and validates each kind."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class Strategy(Generic[ObjectT]):
             fields["status"] = _empty_status(fields["apiVersion"], fields["kind"])
 
     def record_requesting_user(self, obj: ObjectT, user: User, /) -> None:
-        """Record the requesting user in a new object, if the kind has fields for that."""
+        """Store the requester's identity in a new object, such as in a CSR's `spec.username`."""
 
     def prepare_for_update(self, obj: ObjectT, old: ObjectT, /) -> None:
         """Restore the fields that an update may not change: by default, the status."""
@@ -92,14 +92,14 @@ class Strategy(Generic[ObjectT]):
         fields.update({**old_fields, "metadata": metadata, "status": status or {}})
 
     def record_transition_times(self, obj: ObjectT, old: ObjectT, now: str, /) -> None:
-        """Set the server-managed transition timestamps in an updated status, if it has any."""
+        """Set timestamps such as `lastTransitionTime` in an updated status, if the kind has any."""
 
     def init_ip_families(
         self, _obj: ObjectT, _old: ObjectT | None, _networks: ClusterNetworks, /
     ) -> FieldErrorList:
-        """Set the fields that depend on the cluster's networks, such as a Service's `ipFamilies`.
+        """Default a Service's IP families from the cluster's networks; a no-op for other kinds.
 
-        Returns the errors that rule out further validation, like `BeginCreate` and `BeginUpdate`.
+        If this returns errors, the write is rejected and the `validate_*` methods are not called.
         """
         return FieldErrorList()
 
@@ -124,7 +124,7 @@ class Strategy(Generic[ObjectT]):
     def validate_against_old_object(
         self, obj: ObjectT, old: ObjectT, errors: FieldErrorList, /
     ) -> None:
-        """Validate an updated object against the stored one, such as its immutable fields."""
+        """Validate an update by comparing it with the stored object, as for immutable fields."""
 
     def validate_status_update(self, obj: ObjectT, old: ObjectT, errors: FieldErrorList, /) -> None:
         """Validate an update through the status subresource."""
@@ -132,16 +132,16 @@ class Strategy(Generic[ObjectT]):
     def validate_status_transition(
         self, obj: ObjectT, old: ObjectT, errors: FieldErrorList, /
     ) -> None:
-        """Validate that an updated status follows the kind's life cycle.
+        """Validate a status change, such as that a finished Job stays finished.
 
-        Node agents (kubelets) and built-in controllers are exempt. They report what has happened,
-        so a rejected status would stay outdated for ever.
+        Not called for writes by node agents (kubelets) and built-in controllers. They report what
+        has happened, so a rejected status would stay outdated for ever.
         """
 
     def prepend_metadata_errors(
         self, kind: ResourceKind, obj: Object, errors: FieldErrorList, /
     ) -> FieldErrorList:
-        """Return the errors in an object's metadata, followed by `errors`."""
+        """Validate an object's `metadata`, and return those errors followed by `errors`."""
         all_errors = FieldErrorList()
         validate_object_meta(kind, obj["metadata"], self.validate_name, all_errors)
         if not self.allows_plain_finalizers:
@@ -151,15 +151,15 @@ class Strategy(Generic[ObjectT]):
         return all_errors
 
     def warnings(self, _obj: ObjectT, /) -> Iterable[str]:
-        """Return the warnings for the client that creates or updates a valid object."""
+        """Return the API warnings (`Warning` headers) that apply to both create and update."""
         return ()
 
     def warnings_on_create(self, obj: ObjectT, /) -> Iterable[str]:
-        """Return the warnings for the client that creates a valid object."""
+        """Return the API warnings for a valid new object, like `WarningsOnCreate`."""
         return self.warnings(obj)
 
     def warnings_on_update(self, obj: ObjectT, old: ObjectT, /) -> Iterable[str]:
-        """Return the warnings for an update: none if it keeps the object's generation."""
+        """Return the API warnings for an update, or none if `metadata.generation` is unchanged."""
         generations = (cast("Object", item)["metadata"].get("generation") for item in (obj, old))
         return () if self.has_generation and len(set(generations)) == 1 else self.warnings(obj)
 
@@ -212,7 +212,7 @@ def copy_missing_fields(
 
 
 def _empty_status(api_version: str, kind: str) -> Object:
-    """Return the zero value of a kind's status: the fields without `omitempty`."""
+    """Return a kind's empty status as Go serializes it: only the fields without `omitempty`."""
     return dict(
         normalizer_for_type(
             json_fields_of_struct(go_struct_name_of_kind(api_version, kind))["status"].type

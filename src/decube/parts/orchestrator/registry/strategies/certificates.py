@@ -102,7 +102,7 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
         _subresource: str,
         errors: FieldErrorList,
     ) -> None:
-        """Validate the conditions of an approval or a denial."""
+        """Validate a CSR's conditions in an update through the `approval` subresource."""
         _validate_csr_conditions(csr, old, errors)
 
     def validate_status_update(
@@ -127,7 +127,10 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
 def _validate_csr_conditions(
     csr: CertificateSigningRequest, old: CertificateSigningRequest, errors: FieldErrorList
 ) -> None:
-    """Validate that a CSR's final conditions, such as Approved, are true, kept and consistent."""
+    """Validate a CSR's conditions: Approved, Denied and Failed must be `True` and never removed.
+
+    Approved and Denied are mutually exclusive.
+    """
     conditions, path = csr["status"].get("conditions") or [], "status.conditions"
     types = [condition["type"] for condition in conditions]
     for index, name, is_repeated in enumerate_with_duplicate_flag(types):

@@ -114,7 +114,7 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
                 errors.invalid(f"status.storedVersions[{index}]", name, detail)
 
     def warnings(self, crd: CustomResourceDefinition) -> Iterator[str]:
-        """Warn about parts of the schemas that have no effect."""
+        """Warn about unknown `format`s and non-scalar `set` lists in a CRD's schemas."""
         for version in crd["spec"]["versions"] or ():
             yield from schema_warnings(dict(version.get("schema", {}).get("openAPIV3Schema", {})))
 

@@ -83,11 +83,11 @@ class CustomResourceStrategy(Strategy[Object]):
         self._validate_scale_fields(obj, errors)
 
     def warnings_on_create(self, obj: Object) -> Iterator[str]:
-        """Warn about finalizers without a domain and a path."""
+        """Warn about finalizer names that are not of the form `example.com/name`."""
         return self.warnings_on_update(obj, {"metadata": {}})
 
     def warnings_on_update(self, obj: Object, old: Object) -> Iterator[str]:
-        """Warn about added finalizers without a domain and a path."""
+        """Warn about added finalizer names that are not of the form `example.com/name`."""
         added = {*obj["metadata"].get("finalizers", ())} - {*old["metadata"].get("finalizers", ())}
         for name in filter(is_unqualified_custom_finalizer, sorted(added)):
             yield (

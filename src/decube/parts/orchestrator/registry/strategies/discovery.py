@@ -41,19 +41,19 @@ class EndpointSliceStrategy(Strategy[EndpointSlice]):
             port.setdefault("protocol", "TCP")
 
     def prepare_for_create(self, endpoint_slice: EndpointSlice) -> None:
-        """Drop `deprecatedTopology`, which `discovery.k8s.io/v1` cannot write."""
+        """Drop each endpoint's `deprecatedTopology`, which is read-only in the `v1` API."""
         for endpoint in endpoint_slice["endpoints"] or ():
             endpoint.pop("deprecatedTopology", None)
 
     def prepare_for_update(self, endpoint_slice: EndpointSlice, old: EndpointSlice) -> None:
-        """Drop `deprecatedTopology` if endpoints changed; increment `generation` if labels did."""
+        """Drop `deprecatedTopology` if endpoints changed; bump `generation` if labels changed."""
         if endpoint_slice["endpoints"] != old["endpoints"]:
             self.prepare_for_create(endpoint_slice)
         if labels_of(endpoint_slice) != labels_of(old):
             endpoint_slice["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
 
     def warnings_on_create(self, endpoint_slice: EndpointSlice) -> Iterator[str]:
-        """Warn about the deprecated address type."""
+        """Warn that `addressType: FQDN` is deprecated."""
         if endpoint_slice["addressType"] == "FQDN":
             yield "spec.addressType: FQDN endpoints are deprecated"
 

@@ -1,6 +1,6 @@
-"""The kinds of dynamic resource allocation, which are stored, but have no effect.
+"""Strategies for dynamic resource allocation (DRA), whose objects DeCube stores but ignores.
 
-Their objects get Kubernetes' defaults, so that tools see no drift from what they applied.
+The objects get Kubernetes' defaults, so that tools see no drift from what they applied.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ class ResourceClaimStrategy(Strategy[Object]):
     has_generation = False
 
     def set_defaults(self, claim: Object) -> None:
-        """Default each request to one device."""
+        """Default each device request to `allocationMode: ExactCount` and `count: 1`."""
         _set_device_request_defaults(claim["spec"])
 
 
@@ -23,7 +23,7 @@ class ResourceClaimTemplateStrategy(StatuslessStrategy[Object]):
     """The strategy of ResourceClaimTemplates."""
 
     def set_defaults(self, template: Object) -> None:
-        """Default each request to one device."""
+        """Default each device request to `allocationMode: ExactCount` and `count: 1`."""
         _set_device_request_defaults(template["spec"]["spec"])
 
 

@@ -100,12 +100,12 @@ class IngressStrategy(Strategy[Ingress]):
     def validate_status_update(
         self, ingress: Ingress, _old: Ingress, errors: FieldErrorList
     ) -> None:
-        """Validate the addresses of the load balancer."""
+        """Validate the IPs and hostnames in `status.loadBalancer.ingress`."""
         for index, entry in enumerate(ingress["status"].get("loadBalancer", {}).get("ingress", ())):
             validate_load_balancer_ingress(entry, f"status.loadBalancer.ingress[{index}]", errors)
 
     def warnings_on_create(self, ingress: Ingress) -> Iterator[str]:
-        """Warn if only the deprecated annotation names the class."""
+        """Warn if an Ingress uses the deprecated class annotation without `ingressClassName`."""
         has_annotation = INGRESS_CLASS_ANNOTATION in annotations_of(ingress)
         if has_annotation and "ingressClassName" not in ingress["spec"]:
             yield (
@@ -262,7 +262,7 @@ class NetworkPolicyStrategy(Strategy[NetworkPolicy]):
                 errors.unsupported(f"spec.policyTypes[{index}]", policy_type, _POLICY_TYPES)
 
     def warnings(self, policy: NetworkPolicy) -> Iterator[str]:
-        """Warn about IPv6 ranges that are not canonical."""
+        """Warn about an IPv6 `ipBlock.cidr` that is not in canonical form."""
         for direction, peers in _PEER_FIELDS.items():
             for index, rule in enumerate(cast("Object", policy["spec"]).get(direction, ())):
                 for position, peer in enumerate(rule.get(peers, ())):

@@ -27,7 +27,7 @@ class RuntimeClassStrategy(StatuslessStrategy[RuntimeClass]):
     allows_plain_finalizers = True
 
     def validate(self, runtime_class: RuntimeClass, errors: FieldErrorList) -> None:
-        """Validate the handler, the overhead and the constraints on scheduling."""
+        """Validate a RuntimeClass's `handler`, `overhead` and `scheduling`."""
         handler, scheduling = runtime_class["handler"], runtime_class.get("scheduling", {})
         validate_required_string_format(handler, formats.dns_label_error, "handler", errors)
         overhead = runtime_class.get("overhead", {}).get("podFixed", {})
@@ -36,7 +36,7 @@ class RuntimeClassStrategy(StatuslessStrategy[RuntimeClass]):
         validate_tolerations(scheduling.get("tolerations", []), "scheduling.tolerations", errors)
 
     def warnings(self, runtime_class: RuntimeClass) -> Iterator[str]:
-        """Warn about deprecated labels of nodes."""
+        """Warn about deprecated node labels in `scheduling.nodeSelector`."""
         for key in runtime_class.get("scheduling", {}).get("nodeSelector", ()):
             if key in DEPRECATED_NODE_LABELS:
                 yield f"scheduling.nodeSelector: {DEPRECATED_NODE_LABELS[key]}"

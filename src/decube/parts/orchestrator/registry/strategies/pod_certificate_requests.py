@@ -47,7 +47,7 @@ _CHAIN_PATH: Final = "status.certificateChain"
 
 
 class PodCertificateRequestStrategy(Strategy[PodCertificateRequest]):
-    """The strategy of PodCertificateRequests. The spec is immutable, and a decision is final."""
+    """The strategy of PodCertificateRequests, which are immutable once issued, denied or failed."""
 
     has_generation = False
 
@@ -88,7 +88,7 @@ class PodCertificateRequestStrategy(Strategy[PodCertificateRequest]):
     def validate_status_update(
         self, request: PodCertificateRequest, old: PodCertificateRequest, errors: FieldErrorList
     ) -> None:
-        """Validate a signer's decision, like `ValidatePodCertificateRequestStatusUpdate`."""
+        """Validate the status that a signer sets to issue, deny or fail the request."""
         status, old_status = request["status"], old.get("status", {})
         _validate_conditions(status, errors)
         if errors or status == old_status:
@@ -113,7 +113,7 @@ class PodCertificateRequestStrategy(Strategy[PodCertificateRequest]):
 def _parse_and_validate_pkcs10_request(
     spec: PodCertificateRequestSpec, errors: FieldErrorList
 ) -> x509.CertificateSigningRequest | None:
-    """Return the PKCS#10 request that proves possession of the key, or add an error."""
+    """Parse and validate `spec.stubPKCS10Request`. If it is invalid, add a field error."""
     encoded = base64.b64decode(spec.get("stubPKCS10Request") or "")
     if not encoded:
         detail = (
@@ -164,7 +164,7 @@ def _validate_conditions(status: PodCertificateRequestStatus, errors: FieldError
 def _validate_issued_certificate(
     spec: PodCertificateRequestSpec, status: PodCertificateRequestStatus, errors: FieldErrorList
 ) -> None:
-    """Validate that a chain starts with a certificate for the requested key."""
+    """Validate `status.certificateChain`: its leaf must be for the requested public key."""
     chain = status.get("certificateChain", "")
     if len(chain) > _CHAIN_BYTES_MAX:
         errors.too_long(_CHAIN_PATH, _CHAIN_BYTES_MAX)
@@ -193,7 +193,7 @@ def _validate_validity_period(
     status: PodCertificateRequestStatus,
     errors: FieldErrorList,
 ) -> None:
-    """Validate the status's validity period against the certificate and requested lifetime."""
+    """Validate `notBefore`, `notAfter` and `beginRefreshAt` against the leaf and the spec."""
     for field, condition in _REQUIRED_TIMES.items():
         if not status.get(field):
             errors.required(f"status.{field}", f"must be present and {condition}")

@@ -49,7 +49,7 @@ class WorkloadStrategy(Strategy[ObjectT]):
         return pod_warnings(cast("Object", workload)["spec"]["template"], "spec.template")
 
     def warnings_on_create(self, workload: ObjectT) -> Iterator[str]:
-        """Return a new workload's warnings, such as for a pod name prefix that is no DNS label."""
+        """Return the warnings for a new workload, including one if its name is not a DNS label."""
         if self.warns_about_name:
             yield from non_dns_label_name_warnings(cast("Object", workload))
         yield from self.warnings(workload)
@@ -127,7 +127,7 @@ def validate_selector_matches_template(
 
 
 def update_strategy_with_go_field_names(strategy: Mapping[str, object]) -> Object:
-    """Return an update strategy with Go's field names, as Kubernetes' errors show it."""
+    """Rename an `updateStrategy`'s keys to Go's field names, to match upstream's error messages."""
     return {"Type": strategy["type"], "RollingUpdate": strategy.get("rollingUpdate")}
 
 

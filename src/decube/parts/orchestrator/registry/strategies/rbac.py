@@ -1,4 +1,4 @@
-"""The group `rbac.authorization.k8s.io`. Names may contain colons, such as `system:node`."""
+"""The strategies of Roles, ClusterRoles and their bindings, whose names may contain colons."""
 
 from __future__ import annotations
 

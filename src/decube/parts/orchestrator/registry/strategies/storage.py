@@ -1,4 +1,4 @@
-"""The group `storage.k8s.io`: classes of volumes, CSI drivers and their nodes, attachments."""
+"""The strategies of `storage.k8s.io`: StorageClasses, CSIDrivers, VolumeAttachments and others."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
         _validate_fields_unchanged(storage_class, old, fields, errors)
 
     def warnings(self, storage_class: StorageClass) -> Iterator[str]:
-        """Warn about deprecated labels of nodes."""
+        """Warn about deprecated node labels in `allowedTopologies`."""
         for path, requirement in _allowed_topology_requirements(storage_class):
             if requirement["key"] in DEPRECATED_NODE_LABELS:
                 yield f"{path}.key: {DEPRECATED_NODE_LABELS[requirement['key']]}"
@@ -169,7 +169,7 @@ class CSIDriverStrategy(StatuslessStrategy[CSIDriver]):
                 errors.invalid(path, spec.get(name), IMMUTABLE)
 
     def warnings_on_create(self, driver: CSIDriver) -> Iterator[str]:
-        """Warn if a CSIDriver gets tokens in its volume attributes, which drivers tend to log."""
+        """Warn if `tokenRequests` is set without `serviceAccountTokenInSecrets`."""
         spec = driver["spec"]
         if "tokenRequests" in spec and "serviceAccountTokenInSecrets" not in spec:
             yield (
@@ -198,7 +198,7 @@ def _validate_token_requests(spec: CSIDriverSpec, errors: FieldErrorList) -> Non
 
 
 class CSINodeStrategy(Strategy[CSINode]):
-    """The strategy of CSINodes. A driver's entry stays mutable, because agents rewrite it."""
+    """The strategy of CSINodes. Keeps `spec.drivers` mutable, since node agents rewrite it."""
 
     has_generation = False
     requires_resource_version = True
@@ -241,7 +241,7 @@ class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
         _validate_fields_unchanged(capacity, old, ("nodeTopology", "storageClassName"), errors)
 
     def warnings(self, capacity: CSIStorageCapacity) -> Iterator[str]:
-        """Warn about deprecated labels of nodes."""
+        """Warn about deprecated node labels in `nodeTopology`."""
         requirements = capacity.get("nodeTopology", {}).get("matchExpressions", ())
         for index, requirement in enumerate(requirements):
             path = f"nodeTopology.matchExpressions[{index}].key"
@@ -255,7 +255,7 @@ class VolumeAttachmentStrategy(Strategy[VolumeAttachment]):
     requires_resource_version = True
 
     def validate(self, attachment: VolumeAttachment, errors: FieldErrorList) -> None:
-        """Validate the attacher, the node, and that there is one source."""
+        """Validate `attacher` and `nodeName`, and that `source` has exactly one field."""
         spec, path = attachment["spec"], "spec.source.persistentVolumeName"
         validate_csi_driver_name(spec["attacher"], "spec.attacher", errors)
         validate_format(spec["nodeName"], formats.subdomain, "spec.nodeName", errors)

@@ -56,7 +56,7 @@ def cel_authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> d
 
 
 def _is_authorized_by_rbac(guard: Guard, user: User | None, question: AuthorizationQuery) -> bool:
-    """Return whether RBAC allows an action; always True for built-in controllers (no user)."""
+    """Return whether RBAC allows a CEL `authorizer` check. Built-in controllers (no user) pass."""
     if question.service_account is not None:
         namespace, name = question.service_account
         groups = service_account_groups(namespace)

@@ -159,7 +159,7 @@ class ExpressionCompiler:
             self._variable_types[name] = declared
 
     def program_for_stored_expression(self, source: str, role: Role) -> Program | str:
-        """Return the cached program of a stored policy's or webhook's CEL, or the compile error."""
+        """Compile and cache a stored policy's CEL expression; return the program or error text."""
         if (source, role) not in self._stored:
             self.compiled_policy_variables()
             self._stored[source, role] = self._compile_with_untyped_fallback(
@@ -188,7 +188,7 @@ class ExpressionCompiler:
     def _compile_with_untyped_fallback(
         self, source: str, role: Role, variables: Mapping[str, Type]
     ) -> Program | str:
-        """Compile a stored CEL expression, retrying without type checks; else return the error."""
+        """Compile CEL, retrying without type checks. Return the program, or the error message."""
         try:
             return _compile_and_check_result_type(
                 source, self._build_cel_environment(role, variables), _RESULT_TYPES[role]

@@ -89,7 +89,8 @@ class ExpressionEvaluator:
     ) -> list[ExpressionResult]:
         """Evaluate CEL expressions within one cost budget; if it is exceeded, all of them fail.
 
-        An invalid `messageExpression` result becomes "", and a mutation's result becomes JSON.
+        An invalid result of a `messageExpression` is returned as "". The result of a mutation
+        expression is converted to JSON.
         """
         if not sources:
             return []

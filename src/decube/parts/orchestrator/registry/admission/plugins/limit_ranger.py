@@ -128,7 +128,7 @@ def _set_default_requests_and_limits(pod: Pod, limits: Iterable[LimitRangeItem])
 
 
 def _pod_limit_violations(pod: Pod, limit: LimitRangeItem) -> Iterator[str]:
-    """Yield a message for each way in which a pod violates one limit of a LimitRange."""
+    """Yield a message for each violation of one `LimitRangeItem` by a pod or its containers."""
     spec = pod["spec"]
     if limit["type"] == "Container":
         for container in (*(spec["containers"] or ()), *spec.get("initContainers", ())):

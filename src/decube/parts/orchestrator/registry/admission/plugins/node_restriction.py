@@ -1,4 +1,4 @@
-"""The NodeRestriction admission plugin: limits a node's agent (kubelet) to its Node and pods."""
+"""The NodeRestriction admission plugin: limits a kubelet's writes to its own Node and pods."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ _ALLOWED_LABELS: Final = (
 
 
 def admit_node_restriction(attributes: AdmissionAttributes) -> None:
-    """Raise a 403 `StatusError` if NodeRestriction forbids a write by a node's agent (kubelet)."""
+    """Raise a 403 `StatusError` if NodeRestriction forbids a kubelet's write."""
     user = attributes.options.user
     if user is None or not (node := node_name_of_user(user)):
         return
@@ -88,9 +88,9 @@ def admit_node_restriction(attributes: AdmissionAttributes) -> None:
 async def validate_pod_certificate_request(
     attributes: AdmissionAttributes, listers: ObjectLister
 ) -> None:
-    """Let a node request only the certificates that its pods mount. Raises `StatusError`.
+    """Deny a node's PodCertificateRequest unless one of its pods mounts that certificate.
 
-    Signers rely on this, and take the identity in a request as proven.
+    Signers rely on this check to trust the pod identity in the request. Raises `StatusError`.
     """
     user = attributes.options.user
     if user is None or attributes.new is None or not (node := node_name_of_user(user)):
@@ -136,7 +136,7 @@ async def _certificate_request_denial_reason(
 
 
 def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:
-    """Return why a node's agent may not create or update its own Node, or "" if it may."""
+    """Return why a kubelet may not make this write to its Node object, or "" if it may."""
     if old is not None and new.get("spec", {}).get("taints") != old.get("spec", {}).get("taints"):
         return f'node "{node}" is not allowed to modify taints'
     if _is_metadata_field_changed("ownerReferences", new, old):
@@ -218,7 +218,7 @@ def _is_metadata_field_changed(
 
 
 def _claim_without_resize_status(claim: Object) -> Object:
-    """Return a claim without the status fields that an agent sets after a volume expansion."""
+    """Return a PVC without the status fields that a kubelet sets after a volume expansion."""
     status = {
         name: value for name, value in claim["status"].items() if name not in _RESIZE_STATUS_FIELDS
     }

@@ -42,7 +42,7 @@ class PodSecurityViolation(NamedTuple):
 
 
 class _PodSecurityInspector:
-    """A pod or pod template that is checked against one version of the Pod Security Standards."""
+    """Wraps a pod's spec and a Pod Security Standards version, with queries for the checks."""
 
     def __init__(self, pod: Pod, version: int) -> None:
         self.spec = pod["spec"]
@@ -56,7 +56,7 @@ class _PodSecurityInspector:
     ) -> tuple[list[str], list[Any]]:
         """Find forbidden values of one `securityContext` field in a pod and its containers.
 
-        Returns who sets them, such as `pod` and `container "a"`, and the values.
+        Returns the offenders as message text, such as `pod` and `container "a"`, and their values.
         """
         path = f"securityContext.{path}"
         pod_value = _value_at_field_path(self.spec, path)
@@ -76,7 +76,10 @@ class _PodSecurityInspector:
         return names, [*values, *forbidden.values()]
 
     def describe_containers_without_field(self, path: str) -> str:
-        """Name the containers that neither set a `securityContext` field nor inherit it."""
+        """Return `containers "a", "b"` for those where a `securityContext` field is unset.
+
+        Returns "" if the pod's own `securityContext` sets the field.
+        """
         path = f"securityContext.{path}"
         if _value_at_field_path(self.spec, path) is not None:
             return ""

@@ -134,7 +134,7 @@ class MutatingPolicyDispatcher:
     async def _matching_invocations(
         self, policies: list[_Policy], attributes: AdmissionAttributes, failures: list[_Failure]
     ) -> list[_PolicyInvocation]:
-        """Return each combination of policy, binding and parameter that matches a request."""
+        """Return an invocation for each policy, binding and param object that match a request."""
         invocations = []
         for policy in policies:
             kind = await policy.matcher.find_matching_kind(attributes, self._listers)
@@ -224,7 +224,7 @@ class MutatingPolicyDispatcher:
 def _add_policy_failure(
     failures: list[_Failure], policy: _Policy, binding: str, message: str, reason: Reason
 ) -> None:
-    """Record the failure of a policy, unless its `failurePolicy` is `Ignore`."""
+    """Append a policy's error to `failures`, unless its `failurePolicy` is `Ignore`."""
     if policy.should_fail_on_error(message):
         source = f"policy '{policy.name}' with binding '{binding}'"
         failures.append((f"{source} denied request: {message}", reason))

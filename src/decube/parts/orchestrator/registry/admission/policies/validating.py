@@ -148,7 +148,7 @@ def _evaluation_errors_to_violations(policy: _Policy, errors: list[str]) -> list
 
 
 def _violation_for_failed_validation(rule: Validation, message: str) -> _PolicyViolation:
-    """Describe a failed validation by its `messageExpression`, `message` or expression."""
+    """Build the violation for a CEL validation that was false, choosing its message and reason."""
     detail = message or (rule.get("message") or "").strip()
     detail = detail or f"failed expression: {rule['expression'].strip()}"
     return _PolicyViolation(detail, cast("Reason", rule.get("reason") or "Invalid"))

@@ -126,7 +126,7 @@ class WebhookDenial(StatusError):
         return self._code
 
     def status(self) -> Object:
-        """Return the `Status` object, with the webhook's `reason` or none."""
+        """Return the `Status` response, which has a `reason` only if the webhook gave one."""
         status = {**super().status(), "reason": self._webhook_reason}
         if not self._webhook_reason:
             del status["reason"]

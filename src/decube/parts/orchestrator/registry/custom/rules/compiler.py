@@ -1,4 +1,4 @@
-"""Compiles the rules of a CRD's schema, each with the type of its own schema as `self`."""
+"""Compiles a CRD's CEL validation rules, typing `self` by the schema node that has the rule."""
 
 from __future__ import annotations
 

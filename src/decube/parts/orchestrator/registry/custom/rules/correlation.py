@@ -1,6 +1,7 @@
 """Pairs the values of an updated custom resource with their old values, like `CorrelatedObject`.
 
-Fields and the items of `map` lists have old values. The items of other lists have none.
+Object fields are paired by name, and items of `x-kubernetes-list-type: map` lists by their keys.
+Items of other lists cannot be paired.
 """
 
 from __future__ import annotations

@@ -119,7 +119,10 @@ class _CelRuleChecker:
     def _compile_and_check_cost(
         self, rule: Object, field: str, rule_path: str, schema: CelSchemaNode, count_max: int
     ) -> frozenset[str] | None:
-        """Compile a CEL expression and check its cost. Return its variables, None if invalid."""
+        """Compile a CEL expression and check its estimated cost against the limit.
+
+        Returns the names of the variables that it uses, or None if it does not compile.
+        """
         path = f"{rule_path}.{field}"
         try:
             checked, program = compile_expression(rule, field, schema)
@@ -163,7 +166,7 @@ def _cost_budget_exceeded_message(name: str, factor: float) -> str:
 
 
 def _rule_with_go_field_names(rule: Object) -> Object:
-    """Return a validation rule with Go's field names, as Kubernetes' error messages show it."""
+    """Rename a CEL rule's keys to Go's field names, to match upstream's error messages."""
     defaults = {
         "rule": "",
         "message": "",

@@ -99,7 +99,7 @@ class CelRuleValidator:
 
     @property
     def warnings(self) -> list[str]:
-        """Warnings about failed rules on unchanged values, and about rules with type errors."""
+        """API warnings for ratcheted rule failures, and for rules that failed type checking."""
         return [*map(str, self._ratcheted.to_list()), *self._untyped.values()]
 
     def validate_object(self, item: Object, old: Object | None) -> None:

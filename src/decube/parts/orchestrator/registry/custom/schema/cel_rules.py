@@ -1,4 +1,4 @@
-"""Validates the entries of `x-kubernetes-validations` as far as that needs no CEL compiler."""
+"""The checks of a CRD's `x-kubernetes-validations` entries that do not need to compile CEL."""
 
 from __future__ import annotations
 
@@ -46,9 +46,9 @@ def _validate_rule_and_message(rule: Object, path: str, errors: FieldErrorList) 
 
 
 def resolve_field_path(field_path: str, schema: Object) -> str:
-    """Return a rule's `fieldPath` as errors show it, or "" if the schema has no such field.
+    """Convert a CEL rule's `fieldPath` to the path for field errors, like `ValidFieldPath`.
 
-    Like `ValidFieldPath`: `.labels['a.b']` is `labels[a.b]`.
+    `.labels['a.b']` becomes `labels[a.b]`. Returns "" if the schema has no such field.
     """
     steps, position = [], 0
     while match := _PATH_STEP.match(field_path, position):

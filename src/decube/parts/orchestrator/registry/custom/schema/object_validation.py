@@ -85,7 +85,7 @@ class SchemaValidator:
             self._validate_object(value, schema, path, old)
 
     def _charge_validation_budget(self, steps: int) -> None:
-        """Count validation steps, and raise `StatusError` if one object needs too many."""
+        """Add to the work spent on validating this object. Raises `StatusError` over the limit."""
         self._steps += steps
         if self._steps > _STEPS_MAX:
             raise StatusError(
@@ -189,7 +189,7 @@ class SchemaValidator:
     def _errors_per_subschema(
         self, value: JsonValue, subschemas: list[Object], path: str
     ) -> list[list[FieldError]]:
-        """Validate a value against each subschema separately."""
+        """Validate a value against each subschema, and return one list of errors for each."""
         results: list[list[FieldError]] = []
         outer_errors = self._errors
         for schema in subschemas:
@@ -268,7 +268,7 @@ def _validate_number(
 
 
 def _is_multiple_of(value: float, factor: float) -> bool:
-    """Return whether a number is a multiple, within rounding errors, like `MultipleOf`."""
+    """Return whether a number satisfies `multipleOf`, allowing for floating-point rounding."""
     if isinstance(value, int) and float(factor).is_integer():
         return value % int(factor) == 0
     quotient = value / factor

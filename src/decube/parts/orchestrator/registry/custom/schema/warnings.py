@@ -27,7 +27,7 @@ _FORMATS_BY_TYPE: Final = {
 
 
 def schema_warnings(schema: Object) -> Iterator[str]:
-    """Warn about unknown formats and about sets of objects or lists, in a valid schema."""
+    """Warn about a CRD schema's unknown `format`s, and `set` lists with non-scalar items."""
     known_formats = _FORMATS_BY_TYPE.get(schema.get("type", ""), frozenset())
     if "format" in schema and normalize_format_name(schema["format"]) not in known_formats:
         yield f'unrecognized format "{schema["format"]}"'

@@ -137,7 +137,7 @@ def fields_of_apply_configuration(config: Object, shape: MergeSchema) -> FieldSe
 def _existing_or_default_field_managers(
     live: Object, object_type: ObjectMergeSchema, writer: FieldManager
 ) -> Managers:
-    """Return an object's field managers; without any, `before-first-apply` owns all fields."""
+    """Return an object's `managedFields` by manager, defaulting to `before-first-apply`."""
     managers = index_managed_fields_by_manager(live["metadata"].get("managedFields"))
     if not managers and live["metadata"].get("uid"):
         first = msgspec.structs.replace(writer, manager=_BEFORE_FIRST_APPLY)
@@ -218,7 +218,7 @@ def apply_with_client_side_migration(
 
 
 def _take_over_client_side_apply_fields(live: Object, writer: FieldManager) -> Object:
-    """Return an object in which `writer` owns the fields of client-side `kubectl apply`."""
+    """Return `live` with the fields of client-side `kubectl apply` reassigned to `writer`."""
     managers = index_managed_fields_by_manager(live["metadata"].get("managedFields"))
     applied = []
     for name, entry in managers.items():

@@ -44,7 +44,10 @@ _SECTIONS_MAX: Final = 128
 
 
 class FieldManager(msgspec.Struct, frozen=True, kw_only=True):
-    """The field manager of one write. `ignored` holds the fields that the write cannot change."""
+    """The author of one write, as `managedFields` records it: name, API version and time.
+
+    `ignored` holds the fields that the write cannot change, and so never owns.
+    """
 
     manager: str
     api_version: str
@@ -175,9 +178,9 @@ def _field_set_of_new_object(
 def _top_level_field_set(
     name: str, value: JsonValue, object_type: ObjectMergeSchema, *, is_generated: bool
 ) -> FieldSet:
-    """Return the field set of one top-level field, such as `spec`, of a new object.
+    """Return the `FieldsV1` set for one top-level field, such as `spec`, of a new object.
 
-    It is cached for objects with `generateName`, such as the identical pods of a ReplicaSet.
+    Caches the result for objects with `generateName`, such as the identical pods of a ReplicaSet.
     """
     digest = b""
     if is_generated:

@@ -60,7 +60,7 @@ def union_all(sets: Iterable[FieldSet]) -> FieldSet:
 
 
 def difference(left: FieldSet, right: FieldSet) -> FieldSet:
-    """Subtract one `FieldsV1` set from another, keeping the descendants of removed paths."""
+    """Return the paths in `left` but not in `right`. Removing a path keeps its descendants."""
     result = {}
     for step, node in left.items():
         right_node = right.get(step)
@@ -111,7 +111,7 @@ def _normalize_fields_v1_leaf(node: FieldSet) -> FieldSet:
 
 
 def with_sorted_path_elements(fields: FieldSet) -> FieldSet:
-    """Return a `FieldsV1` set with its keys sorted as in Go, since clients compare the bytes."""
+    """Return a `FieldsV1` set with its keys in upstream's order, since clients compare the JSON."""
     ordered: FieldSet = msgspec.to_builtins(fields, order="sorted")
     return ordered
 

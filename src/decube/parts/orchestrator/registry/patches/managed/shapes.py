@@ -87,7 +87,10 @@ SCHEMALESS.items = SCHEMALESS
 
 @cache
 def merge_schema_of_type(type_name: str, list_keys: str = "") -> MergeSchema:
-    """Return the server-side apply merge schema of a built-in type. `list_keys` are merge keys."""
+    """Return how server-side apply merges a built-in Go type.
+
+    `list_keys` is a list's comma-separated map keys, or a marker for atomic, set or granular.
+    """
     if type_name.startswith("[]"):
         if list_keys in ("", _ATOMIC):
             return ATOMIC

@@ -61,9 +61,10 @@ class FieldDiff(NamedTuple):
 
 
 class ObjectMergeSchema:
-    """A kind's merge schema for server-side apply, and its empty object (Go's zero value).
+    """The root `MergeSchema` of a kind, with the empty object that new objects are compared to.
 
-    `sections` caches the field sets of top-level fields of new objects, by a digest of their value.
+    `sections` caches the `FieldsV1` set of a new object's top-level fields, such as `spec`, by a
+    hash of the field's value.
     """
 
     def __init__(self, shape: MergeSchema, empty: Object) -> None:
@@ -84,7 +85,7 @@ def without_unmanaged_fields(item: Object) -> Object:
 
 
 def without_unmanaged_paths(fields: FieldSet) -> FieldSet:
-    """Return a field set without the fields that no manager owns."""
+    """Return a `FieldsV1` set without the paths that no manager owns, such as `metadata.uid`."""
     return difference(fields, _UNMANAGED_FIELDS)
 
 
@@ -184,9 +185,9 @@ def all_field_paths(value: JsonValue, shape: MergeSchema) -> FieldSet:
 
 
 class AppliedFieldCollector:
-    """Collects the fields that an applied configuration sets, and its schema `errors`.
+    """Builds the `FieldsV1` set of an apply configuration, and collects its schema violations.
 
-    The result lists every map entry and list item, but a struct itself only if it is empty.
+    Every map entry and list item is a member of the set. A struct is a member only if it is empty.
     """
 
     def __init__(self) -> None:

@@ -32,7 +32,7 @@ class AdmissionConfigurationStrategy(Strategy[ObjectT]):
 
 
 def set_match_criteria_defaults(criteria: Mapping[str, Any], *rule_fields: str) -> None:
-    """Default `matchPolicy`, the selectors, and the `scope` of the rules in `rule_fields`."""
+    """Default a webhook's or policy's `matchPolicy`, its selectors, and each rule's `scope`."""
     cast("Object", criteria).setdefault("matchPolicy", "Equivalent")
     for name in _SELECTORS:
         cast("Object", criteria).setdefault(name, {})

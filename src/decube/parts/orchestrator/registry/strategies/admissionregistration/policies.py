@@ -166,7 +166,7 @@ class MutatingAdmissionPolicyBindingStrategy(
 def _reject_delete_operation(
     match: MatchResources | None, path: str, errors: FieldErrorList
 ) -> None:
-    """Reject the operation DELETE, which has no object to mutate."""
+    """Reject DELETE in a mutating policy's resource rules: it has no object to mutate."""
     for rule in (match or {}).get("resourceRules") or ():
         for operation in rule.get("operations") or ():
             if operation not in _MUTATING_OPERATIONS:
@@ -176,7 +176,7 @@ def _reject_delete_operation(
 
 
 def _validate_mutation(mutation: Mapping[str, Any], path: str, errors: FieldErrorList) -> None:
-    """Validate that a mutation has exactly the field that its `patchType` names."""
+    """Validate that a mutation sets `applyConfiguration` or `jsonPatch`, as `patchType` says."""
     patch_type = mutation.get("patchType")
     if not patch_type:
         errors.required(f"{path}.patchType")

@@ -61,7 +61,7 @@ class WebhookConfigurationStrategy(AdmissionConfigurationStrategy[MutatingWebhoo
             names.add(webhook["name"])
 
     def warnings(self, configuration: MutatingWebhookConfiguration) -> Iterator[str]:
-        """Warn about rules for token and access reviews, for which no webhook is called."""
+        """Warn about rules that name kinds exempt from webhooks, such as TokenReview."""
         reviews = [kind for kind in built_in_kinds() if kind.group in _REVIEW_GROUPS]
         for index, webhook in enumerate(configuration.get("webhooks") or ()):
             for position, rule in enumerate(webhook.get("rules") or ()):

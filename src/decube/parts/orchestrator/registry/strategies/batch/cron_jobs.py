@@ -43,7 +43,7 @@ class CronJobStrategy(Strategy[CronJob]):
         set_pod_spec_defaults(spec["jobTemplate"]["spec"]["template"]["spec"])
 
     def validate(self, cron_job: CronJob, errors: FieldErrorList) -> None:
-        """Validate the schedule, the time zone, the policies and the Job template."""
+        """Validate a CronJob's spec, including its schedule, time zone and `jobTemplate`."""
         spec = cron_job["spec"]
         _validate_schedule(spec.get("schedule", ""), errors)
         validate_non_negative(spec, ("startingDeadlineSeconds",), "spec", errors)

@@ -30,7 +30,7 @@ _PREREQUISITES: Final = {"Failed": "FailureTarget", "Complete": "SuccessCriteria
 
 
 def validate_job_status_transition(job: Job, old: Job, errors: FieldErrorList) -> None:
-    """Validate that a Job's new status is consistent, and reverts no terminal state."""
+    """Validate that a Job's new status is consistent, and that a finished Job stays finished."""
     spec, status, old_status = job["spec"], job["status"], old.get("status", {})
     _validate_job_conditions(status, old_status, errors)
     _validate_start_and_completion_time(spec, status, old_status, errors)

@@ -254,10 +254,10 @@ def _set_default_job_labels(job: Job) -> None:
 
 
 def _old_pod_template_with_allowed_changes(job: Job, old: Job) -> PodTemplateSpec:
-    """Return a Job's stored pod template with only the allowed changes of an update applied.
+    """Return a Job's old pod template with its mutable fields copied from the updated Job.
 
-    Allows changes only to a suspended Job without pods: to the template's labels,
-    annotations, scheduling fields and container resources.
+    Fields are mutable only while the Job is suspended and has no active pods: the template's
+    labels, annotations, scheduling fields and container resources.
     """
     template, old_template = job["spec"]["template"], old["spec"]["template"]
     status = old.get("status", {})

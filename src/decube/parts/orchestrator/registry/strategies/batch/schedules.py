@@ -32,7 +32,7 @@ _DURATION_UNITS: Final = ("ns", "us", "µs", "μs", "ms", "s", "m", "h")
 
 
 class _CronFieldBounds(NamedTuple):
-    """The range of a cron field. `names`, such as `jan`, stand for the values from `minimum` up."""
+    """The minimum and maximum of a cron field, and the names of its values, such as `jan`."""
 
     minimum: int
     maximum: int
@@ -110,7 +110,7 @@ class _CronExpressionSchedule:
         self._zone = zone
 
     def after(self, start: datetime) -> Iterator[datetime]:
-        """Yield the scheduled times after `start` in UTC, ascending, for a limited time span."""
+        """Yield the scheduled times after `start` in UTC, searching `_SEARCHED_DAYS_MAX` days."""
         first_day, start_s = start.astimezone(self._zone).date(), start.timestamp()
         for days in range(_SEARCHED_DAYS_MAX):
             for time_s in self._scheduled_times_on_day(first_day + timedelta(days)):

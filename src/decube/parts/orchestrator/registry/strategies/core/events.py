@@ -63,7 +63,7 @@ class EventsV1Strategy(CoreEventStrategy):
     validate_name: Callable[[str], str] = staticmethod(formats.subdomain)
 
     def validate(self, event: Object, errors: FieldErrorList) -> None:
-        """Validate the event in its `v1` form. As in Kubernetes, errors name the `v1` fields."""
+        """Validate an Event after conversion to core `v1`, whose field names the errors use."""
         super().validate(events_v1_event_to_core(event), errors)
 
     def validate_create(self, event: Object, errors: FieldErrorList) -> None:

@@ -61,7 +61,7 @@ class NodeStrategy(CoreGroupStrategy[Node]):
         _validate_node_resources(node["status"], errors)
 
     def validate_create(self, node: Node, errors: FieldErrorList) -> None:
-        """Validate a new Node with its pod CIDRs."""
+        """Validate a new Node, including `spec.podCIDRs`."""
         self.validate(node, errors)
         _validate_pod_cidrs(node, errors)
 
@@ -88,7 +88,7 @@ class NodeStrategy(CoreGroupStrategy[Node]):
                 errors.duplicate(f"status.addresses[{index}]", addresses[index])
 
     def warnings(self, node: Node) -> Iterator[str]:
-        """Warn about fields without effect, and about pod CIDRs that are not canonical."""
+        """Warn about ignored Node fields, and about pod CIDRs that are not in canonical form."""
         spec = node["spec"]
         if "configSource" in spec:
             yield "spec.configSource: the feature is removed"

@@ -48,7 +48,7 @@ _EPHEMERAL_CONTAINERS: Final = "ephemeralcontainers"
 
 
 class PodStrategy(CoreGroupStrategy[Pod]):
-    """The strategy of Pods. Rejects spec changes to a pod that was stored without containers."""
+    """The strategy of Pods. If a stored pod has no containers, its whole spec is immutable."""
 
     has_generation = True
 
@@ -63,7 +63,7 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         prepare_pod_for_create(pod)
 
     def prepare_for_update(self, pod: Pod, old: Pod) -> None:
-        """Keep a pod's stored status on an update, and omitted spec fields such as `priority`."""
+        """Keep a pod's stored status, and restore spec fields such as `priority` if omitted."""
         copy_or_remove_field(pod, old, "status")
         if has_no_containers(old):
             self._keep_spec_of_containerless_pod(pod, old)
@@ -84,7 +84,7 @@ class PodStrategy(CoreGroupStrategy[Pod]):
             super().prepare_for_subresource_update(pod, old, subresource)
 
     def _keep_spec_of_containerless_pod(self, pod: Pod, old: Pod) -> None:
-        """Keep the stored spec of a pod without containers if an update only added defaults."""
+        """Restore a containerless pod's stored spec if the new one differs only by defaulting."""
         defaulted = deepcopy(old)
         self.set_defaults(defaulted)
         if {**pod["spec"], "containers": pod["spec"].get("containers") or []} == defaulted["spec"]:
@@ -107,7 +107,7 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         validate_pod_level_resources(pod["spec"], "spec", errors)
 
     def validate_update(self, pod: Pod, old: Pod, errors: FieldErrorList) -> None:
-        """Validate that an update changes only mutable spec fields; none in a containerless pod."""
+        """Validate an updated pod, and that only the mutable fields of its spec changed."""
         if not has_no_containers(old):
             self.validate(pod, errors)
             validate_pod_update(pod, old, errors)
@@ -203,7 +203,7 @@ def _keep_only_resource_changes(pod: Pod, old: Pod) -> None:
 
 
 def _reset_to_old_pod_except_spec(pod: Pod, old: Pod, spec: PodSpec) -> None:
-    """Reset a pod to its stored version, except for the given spec and its `managedFields`."""
+    """Overwrite `pod` with `old`, but use `spec` and keep `pod`'s own `managedFields`."""
     metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}
     fields = cast("Object", pod)
     fields.clear()

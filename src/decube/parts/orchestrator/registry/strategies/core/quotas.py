@@ -111,7 +111,7 @@ class ResourceQuotaStrategy(CoreGroupStrategy[ResourceQuota]):
             errors.invalid("spec.scopes", scopes, IMMUTABLE)
 
     def warnings_on_create(self, quota: ResourceQuota) -> Iterator[str]:
-        """Warn if the quota allows more requests than limits of a resource."""
+        """Warn if a quota such as `requests.cpu` exceeds the matching `limits.cpu`."""
         hard = quota["spec"].get("hard", {})
         for resource in ("cpu", "memory", "ephemeral-storage"):
             request, limit = f"requests.{resource}", f"limits.{resource}"
@@ -246,7 +246,7 @@ def _validate_limit_range_item(limit: Mapping[str, Any], path: str, errors: Fiel
 def _validate_limit_request_ratios(
     limit: Mapping[str, Any], path: str, errors: FieldErrorList
 ) -> None:
-    """Validate that each ratio is between 1 and `max` divided by `min`."""
+    """Validate that each `maxLimitRequestRatio` is at least 1 and at most `max` / `min`."""
     for resource, text in limit.get("maxLimitRequestRatio", {}).items():
         ratio = parse_quantity(text).milli_value
         if ratio < _MILLI:

@@ -38,7 +38,7 @@ def default_and_validate_ip_families(
 ) -> None:
     """Default a Service's `ipFamilyPolicy` and `ipFamilies` in place, like `initIPFamilyFields`.
 
-    `old` is empty for a new Service. `errors` must be empty: each step relies on the earlier ones.
+    `old` is empty for a new Service. Pass an empty `errors`, because any error ends the defaulting.
     """
     # Such a Service has neither addresses nor pods, so it can have families that the cluster lacks.
     is_only_name = spec.get("clusterIP") == "None" and not spec.get("selector")

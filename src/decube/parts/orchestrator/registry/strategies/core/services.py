@@ -102,7 +102,7 @@ class ServiceStrategy(CoreGroupStrategy[Service]):
     def init_ip_families(
         self, service: Service, old: Service | None, networks: ClusterNetworks
     ) -> FieldErrorList:
-        """Complete and validate the IP families, and validate the cluster IPs against them."""
+        """Default and validate `ipFamilies`, and check that `clusterIPs` matches them."""
         errors, spec = FieldErrorList(), service["spec"]
         if spec["type"] != "ExternalName":
             default_and_validate_ip_families(

@@ -153,7 +153,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
             errors.invalid("nodeAffinity", spec.get("nodeAffinity"), detail)
 
     def warnings(self, volume: PersistentVolume) -> Iterator[str]:
-        """Warn about deprecated annotations, policies, node labels and sources."""
+        """Warn about deprecated annotations, reclaim policies, node labels and volume plugins."""
         spec = volume["spec"]
         yield from deprecated_annotation_warnings(volume, _DEPRECATED_VOLUME_ANNOTATIONS)
         if spec["persistentVolumeReclaimPolicy"] == "Recycle":
