@@ -93,7 +93,7 @@ class ApiServerDiscovery:
         return self.own, *self._addresses
 
     def can_forward_renewals(self) -> bool:
-        """Return whether there are other servers, one server leads, and all read renewals."""
+        """Return whether other servers exist, and all support forwarded node Lease renewals."""
         return self.lease != NO_LEASE and self._clock.monotonic_s() < self._can_forward_until_s
 
     async def run(self) -> None:

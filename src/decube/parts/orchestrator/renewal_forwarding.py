@@ -37,7 +37,10 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class _Batch(msgspec.Struct, frozen=True):
-    """A JSON object, as the owner graph and the repair of damaged rows expect of this prefix."""
+    """The renewals that a server sends in one write.
+
+    Not a bare list, because the garbage collector decodes each value of this prefix as an object.
+    """
 
     renewals: list[ForwardedRenewal]
 

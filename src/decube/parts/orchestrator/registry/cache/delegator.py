@@ -155,7 +155,7 @@ class CacheDelegator:
 
 
 class _SnapshotStore(DelegatingStore):
-    """The store of one request. Its first read takes a snapshot, which serves what it can."""
+    """Serves one request's reads from a watch cache snapshot, or else from the real store."""
 
     def __init__(
         self,
@@ -169,7 +169,7 @@ class _SnapshotStore(DelegatingStore):
         self._snapshot: CacheSnapshot | None = None
 
     async def range(self, request: RangeRequest) -> RangeResult:
-        """Read rows. All reads after the first must name the revision of its result."""
+        """Read a range of keys. Later pages must ask for the revision of the first one."""
         if self._is_first_read:
             self._is_first_read = False
             self._snapshot = await self._take_snapshot(request.revision)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class CacheSnapshot:
-    """The rows of a cache at a revision that it has reached."""
+    """The objects of a watch cache as of one revision, so that the pages of a list agree."""
 
     def __init__(self, cache: Cache[IndexedFields], revision: Revision) -> None:
         self.revision = revision

@@ -151,7 +151,7 @@ class NodeLeaseStore(DelegatingStore):
         self._heartbeats[key] = heartbeat
 
     def renewals_to_forward(self) -> list[ForwardedRenewal]:
-        """Return the recent renewals that only this server knows. An old one proves no life."""
+        """Return the unsent renewals that are recent enough to count as a heartbeat."""
         oldest_s = self._clock.monotonic_s() - _IN_MEMORY_S
         return [
             ForwardedRenewal(key.removeprefix(_KEY_PREFIX).decode(), last.revision, last.renew_time)
