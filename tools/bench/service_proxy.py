@@ -17,7 +17,7 @@ from decube.parts.orchestrator.agent.process import GC_THRESHOLDS
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
-from decube.parts.orchestrator.service_proxy.nft import delete_tables_of_both_families
+from decube.parts.orchestrator.service_proxy.nft import delete_ipv4_and_ipv6_tables
 from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 from decube.parts.orchestrator.service_proxy.table import TABLE_NAME
 from tools.bench.figures import MET, MISSED, Section
@@ -93,7 +93,7 @@ async def measure_here(number: int, rounds: int) -> dict[str, list[float]]:
     every = range(number)
     gc.set_threshold(*GC_THRESHOLDS)  # like an agent
     for _ in range(rounds):
-        await delete_tables_of_both_families(TABLE_NAME)
+        await delete_ipv4_and_ipv6_tables(TABLE_NAME)
         load = Load()
         items = list(map(service, every)), list(map(endpoints, every))
         found["load all"].append(await load.apply(*items))

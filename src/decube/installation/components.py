@@ -13,7 +13,7 @@ from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.model.version import decube_version_from_kubelet_version
+from decube.parts.orchestrator.model.version import parse_decube_agent_version
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -86,5 +86,5 @@ def list_components(
 def _agents(nodes: Iterable[Node]) -> Iterator[Component]:
     for node in nodes:
         kubelet_version = node.get("status", {}).get("nodeInfo", {}).get("kubeletVersion", "")
-        if (version := decube_version_from_kubelet_version(kubelet_version)) is not None:
+        if (version := parse_decube_agent_version(kubelet_version)) is not None:
             yield Component("agent", name_of(node), version)

@@ -10,7 +10,11 @@ from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.history import replay
 from decube.parts.orchestrator.history.entries import TimelineFilter
 from decube.parts.orchestrator.history.revision_times import RevisionTimeEstimator
-from decube.parts.orchestrator.history.timeline import TimelineQuery, TimelineSource, read_timeline
+from decube.parts.orchestrator.history.timeline import (
+    HistoryObjectSelector,
+    TimelineQuery,
+    read_timeline,
+)
 from decube.parts.orchestrator.model.kinds import DEPLOYMENTS, SECRETS
 from decube.store.types import Delete, KeyRange, Put, Txn
 
@@ -46,7 +50,7 @@ async def test_pages_have_each_retained_change_once_and_no_status_updates(
 
     times = RevisionTimeEstimator(current_revision, ManualClock())
     query = TimelineQuery(
-        [TimelineSource(DEPLOYMENTS, "shop", "web"), TimelineSource(SECRETS, "shop")],
+        [HistoryObjectSelector(DEPLOYMENTS, "shop", "web"), HistoryObjectSelector(SECRETS, "shop")],
         TimelineFilter(),
         1,
     )

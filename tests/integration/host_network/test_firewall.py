@@ -17,8 +17,8 @@ from tests.support.waiting import wait_until
 
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.controller import (
-    describe_firewall_fix,
     find_chains_blocking_pods,
+    format_firewall_fix_hint,
     read_host_firewall_state,
     remove_firewall_rules,
     sync_firewalls,
@@ -140,7 +140,7 @@ def test_the_remedy_for_a_hand_written_chain_opens_it(rules: str, *, is_closed: 
     filters = asyncio.run(read_host_firewall_state())
     closed = asyncio.run(find_chains_blocking_pods(filters, TRAFFIC))
     assert len(closed) == 3 * is_closed
-    assert ("6443 and 8080" in describe_firewall_fix(closed)) == is_closed
+    assert ("6443 and 8080" in format_firewall_fix_hint(closed)) == is_closed
     shell("\n".join(chain.command for chain in closed))
     assert not asyncio.run(find_chains_blocking_pods(filters, TRAFFIC))
 

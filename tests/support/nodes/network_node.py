@@ -27,7 +27,7 @@ from decube.parts.orchestrator.agent.network.firewall.controller import Firewall
 from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.agent.network.paths.controller import (
     InterNodeRouteController,
-    NodeRoutingInputs,
+    NodeTopologySnapshot,
 )
 from decube.parts.orchestrator.agent.network.paths.membership import PeerNodeTracker
 from decube.parts.orchestrator.agent.network.paths.peers import PeerNode
@@ -152,7 +152,7 @@ class NetworkNode:
         membership: PeerNodeTracker | None = None
 
         def update(mode: TunnelMode | None, peers: dict[str, PeerNode]) -> None:
-            paths.update(NodeRoutingInputs(own.addresses, own.pod_cidrs, mode, peers))
+            paths.update(NodeTopologySnapshot(own.addresses, own.pod_cidrs, mode, peers))
             ips = tuple(ip for peer in peers.values() for ip in peer.addresses)
             firewall.update(AllowedPodTraffic(networks.pod_cidrs, ips, tunnel_port(mode or "auto")))
 

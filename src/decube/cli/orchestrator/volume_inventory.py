@@ -7,10 +7,10 @@ from decube.kit.errors import Invalid, NotFound
 from decube.parts.orchestrator.model.api import PersistentVolume
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
+    LocalVolumeMetadata,
     VolumeDirectoryState,
-    VolumeOwnershipRecord,
+    is_data_deletion_requested,
     is_local_volume,
-    is_volume_data_deletion_requested,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
     node_name_of_volume,
@@ -29,7 +29,7 @@ class LocalVolume(NamedTuple):
 
     name: str
     node: str
-    record: VolumeOwnershipRecord
+    record: LocalVolumeMetadata
     volume: PersistentVolume | None
 
     @property
@@ -42,7 +42,7 @@ class LocalVolume(NamedTuple):
         """`Orphaned`, `Deleting`, `Missing`, or the phase of its PersistentVolume."""
         if self.volume is None:
             return "Orphaned"
-        if is_volume_data_deletion_requested(self.volume):
+        if is_data_deletion_requested(self.volume):
             return "Deleting"
         if volume_directory_state(self.volume) == VolumeDirectoryState.MISSING:
             return "Missing"

@@ -99,7 +99,7 @@ def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPl
         access.plan_revocations(rollback, plan)
         kubernetes.plan_post_restore_auth_cleanup(rollback, plan)
     if end_tokens:
-        kubernetes.plan_revoking_all_service_account_tokens(rollback, plan)
+        kubernetes.plan_revoking_all_tokens(rollback, plan)
     if any(key.startswith(_JOB_PREFIXES) for key in (*rollback.restored, *plan.writes)):
         timeline = Timeline(rolled_back_at=rfc3339(rollback.now), cause=rollback.cause)
         plan.writes[TIMELINE_KEY] = msgspec.json.encode(timeline)

@@ -22,7 +22,7 @@ from decube.parts.etcd_clusters.problems import find_cluster_problems
 from decube.parts.etcd_clusters.types import KnownCluster
 from decube.parts.orchestrator.diagnosis.cluster import diagnose_node
 from decube.parts.orchestrator.diagnosis.findings import ReadForbidden
-from decube.parts.orchestrator.diagnosis.view import STARTUP_S, ClusterView
+from decube.parts.orchestrator.diagnosis.view import STARTUP_S, UserScopedLister
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.replication.problems import find_replication_problems
 
@@ -134,7 +134,7 @@ def _find_node_problems(node: Node) -> Iterator[Result]:
     """Apply the server's rule here, since a machine that is only a node cannot ask for it."""
     # A check after an installation must not pass only because the node is new.
     after_startup = SystemClock().now() + timedelta(seconds=STARTUP_S)
-    view = ClusterView(_no_cache, may_read=lambda *_: False, now=after_startup)
+    view = UserScopedLister(_no_cache, may_read=lambda *_: False, now=after_startup)
     finding = diagnose_node(view, node)
     if finding and finding.severity == "error":
         remedy = f"{finding.next_step}; if the machine is gone, `decube delete node NODE`"

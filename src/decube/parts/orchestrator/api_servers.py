@@ -6,7 +6,7 @@ A second key on the same lease has the address of DeCube's REST API, for job exe
 It also tells the others that the server reads forwarded renewals of node Leases:
 
     /decube/kubernetes/servers/HOST/PORT        HOST PORT
-    /decube/kubernetes/servers-info/HOST/PORT   a `_ServerRecord` in JSON
+    /decube/kubernetes/servers-info/HOST/PORT   a `_ServerAddressesAndRole` in JSON
 
 Release a9347073 publishes only the first key, and fails on any other value below `servers/`.
 """
@@ -44,8 +44,8 @@ _RENEWAL_S: Final = 5.0
 _log = structlog.get_logger("decube.kubernetes")
 
 
-class _ServerRecord(msgspec.Struct, frozen=True):
-    """What a server publishes besides its address. The leader runs the node monitor."""
+class _ServerAddressesAndRole(msgspec.Struct, frozen=True):
+    """A server's published addresses, and whether it is the leader that monitors nodes."""
 
     info: ServerInfo
     is_leader: bool
@@ -62,7 +62,7 @@ class ApiServerDiscovery:
         self._store = store
         self._clock = clock
         self._is_leader = is_leader
-        self._published: _ServerRecord | None = None
+        self._published: _ServerAddressesAndRole | None = None
         self._can_forward_until_s = -math.inf
         self._addresses: tuple[ServerAddress, ...] = ()
         self._own_info: ServerInfo | None = None
@@ -101,13 +101,15 @@ class ApiServerDiscovery:
         while True:
             if self.own is not None and self._own_info is not None:
                 try:
-                    await self._publish(self.own, _ServerRecord(self._own_info, self._is_leader()))
+                    await self._publish(
+                        self.own, _ServerAddressesAndRole(self._own_info, self._is_leader())
+                    )
                     await self._read_servers()
                 except DecubeError as error:
                     _log.debug("other servers cannot be found now", error=error.message)
             await self._clock.sleep(_RENEWAL_S)
 
-    async def _publish(self, own: ServerAddress, record: _ServerRecord) -> None:
+    async def _publish(self, own: ServerAddress, record: _ServerAddressesAndRole) -> None:
         """Renew this server's lease, and write its keys if they are missing or outdated."""
         try:
             if self._published is not None and self._published.info != record.info:
@@ -134,11 +136,13 @@ class ApiServerDiscovery:
         results = (await self._store.txn(_READ_SERVERS)).results
         rows = [row for result in results if isinstance(result, RangeResult) for row in result.kvs]
         addresses: list[ServerAddress] = []
-        records: dict[LeaseId, _ServerRecord] = {}
+        records: dict[LeaseId, _ServerAddressesAndRole] = {}
         for row in rows:
             with suppress(msgspec.DecodeError, ValueError):  # A damaged row fails alone.
                 if row.key.startswith(_RECORDS):
-                    records[row.lease] = msgspec.json.decode(row.value, type=_ServerRecord)
+                    records[row.lease] = msgspec.json.decode(
+                        row.value, type=_ServerAddressesAndRole
+                    )
                 else:
                     host, port = row.value.decode().split()
                     addresses.append(ServerAddress(host, int(port)))

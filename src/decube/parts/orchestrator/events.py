@@ -52,7 +52,7 @@ class InvolvedObject(NamedTuple):
         return cls(item["apiVersion"], item["kind"], *key_of(item), uid_of(item))
 
 
-class EventRecord(NamedTuple):
+class PendingEvent(NamedTuple):
     """An event in the recorder's queue. Equal ones are aggregated into one Event with a `count`."""
 
     involved_object: InvolvedObject
@@ -79,7 +79,7 @@ class EventSink(Protocol):
         ...
 
 
-class _CreatedEventCacheEntry(NamedTuple):
+class _EventRepeatCounter(NamedTuple):
     """The key, count and creation time of a written Event, for counting its repetitions."""
 
     key: ObjectKey
@@ -93,10 +93,10 @@ class EventRecorder:
     def __init__(self, sink: EventSink, clock: Clock) -> None:
         self._sink = sink
         self._clock = clock
-        self._queue: asyncio.Queue[tuple[EventRecord, datetime]] = asyncio.Queue(_QUEUED_MAX)
-        self._written: OrderedDict[EventRecord, _CreatedEventCacheEntry] = OrderedDict()
+        self._queue: asyncio.Queue[tuple[PendingEvent, datetime]] = asyncio.Queue(_QUEUED_MAX)
+        self._written: OrderedDict[PendingEvent, _EventRepeatCounter] = OrderedDict()
 
-    def record(self, record: EventRecord) -> None:
+    def record(self, record: PendingEvent) -> None:
         """Enqueue an event, or drop it if the queue is full."""
         if not self._queue.full():
             record = record._replace(message=record.message[:_MESSAGE_LENGTH_MAX])
@@ -111,7 +111,7 @@ class EventRecorder:
             except (StatusError, DecubeError) as error:
                 _log.debug("events were not written", count=len(batch), error=str(error))
 
-    async def _wait_for_event_batch(self) -> list[tuple[EventRecord, datetime]]:
+    async def _wait_for_event_batch(self) -> list[tuple[PendingEvent, datetime]]:
         """Wait for an event, and briefly for more unless the batch is full."""
         batch, size_max = [await self._queue.get()], self._sink.batch_size_max
         if len(batch) + self._queue.qsize() < size_max:
@@ -121,9 +121,9 @@ class EventRecorder:
             batch.append(self._queue.get_nowait())
         return batch
 
-    async def _write_event_batch(self, batch: list[tuple[EventRecord, datetime]]) -> None:
+    async def _write_event_batch(self, batch: list[tuple[PendingEvent, datetime]]) -> None:
         last_times = dict(batch)
-        new: dict[EventRecord, Event] = {}
+        new: dict[PendingEvent, Event] = {}
         for record, count in Counter(record for record, _ in batch).items():
             timestamp = rfc3339(last_times[record])
             if not await self._try_bump_event_count(record, count, timestamp):
@@ -134,11 +134,11 @@ class EventRecorder:
         now_s = self._clock.monotonic_s()
         for (record, event), name in zip(new.items(), names, strict=True):
             key = (event["metadata"]["namespace"], name)
-            self._written[record] = _CreatedEventCacheEntry(key, event["count"], now_s)
+            self._written[record] = _EventRepeatCounter(key, event["count"], now_s)
             if len(self._written) > _WRITTEN_MAX:
                 self._written.popitem(last=False)
 
-    async def _try_bump_event_count(self, record: EventRecord, count: int, timestamp: str) -> bool:
+    async def _try_bump_event_count(self, record: PendingEvent, count: int, timestamp: str) -> bool:
         """Increase the `count` of an existing Event. Return False if a new Event is needed."""
         written = self._written.get(record)
         if written is None:
@@ -152,7 +152,7 @@ class EventRecorder:
         return True
 
 
-def _new_event(record: EventRecord, count: int, timestamp: str) -> Event:
+def _new_event(record: PendingEvent, count: int, timestamp: str) -> Event:
     """Build an Event without name or source; in `default` if its object is cluster-scoped."""
     involved = record.involved_object
     reference: ObjectReference = {"kind": involved.kind}

@@ -36,7 +36,7 @@ _BATCH_RENEWALS_MAX: Final = 2_000
 _log = structlog.get_logger("decube.kubernetes")
 
 
-class _Batch(msgspec.Struct, frozen=True):
+class _LeaseRenewalBatch(msgspec.Struct, frozen=True):
     """The renewals that a server sends in one write.
 
     Not a bare list, because the garbage collector decodes each value of this prefix as an object.
@@ -57,7 +57,7 @@ class LeaseRenewalForwarder:
         self._clock = clock
 
     @property
-    def _own_key(self) -> bytes:
+    def _own_batch_store_key(self) -> bytes:
         return _KEY_PREFIX + format_lease_id(self._servers.lease).encode()
 
     async def run_sender(self) -> None:
@@ -66,14 +66,14 @@ class LeaseRenewalForwarder:
             await self._clock.sleep(_INTERVAL_S)
             if self._servers.can_forward_renewals():
                 try:
-                    await self._send(self._leases.renewals_to_forward())
+                    await self._write_renewal_batches(self._leases.renewals_to_forward())
                 except DecubeError as error:
                     _log.debug("renewals of node leases cannot be sent now", error=error.message)
 
-    async def _send(self, renewals: list[ForwardedRenewal]) -> None:
-        key, lease = self._own_key, self._servers.lease
+    async def _write_renewal_batches(self, renewals: list[ForwardedRenewal]) -> None:
+        key, lease = self._own_batch_store_key, self._servers.lease
         for start in range(0, len(renewals), _BATCH_RENEWALS_MAX):
-            batch = _Batch(renewals[start : start + _BATCH_RENEWALS_MAX])
+            batch = _LeaseRenewalBatch(renewals[start : start + _BATCH_RENEWALS_MAX])
             await self._store.txn(Txn(success=(Put(key, msgspec.json.encode(batch), lease),)))
             self._leases.mark_forwarded(batch.renewals)
 
@@ -87,17 +87,17 @@ class LeaseRenewalForwarder:
                     async for change in changes:
                         backoff.reset()
                         for event in change.events:
-                            if not event.deleted and event.kv.key != self._own_key:
-                                self._receive(event.kv)
+                            if not event.deleted and event.kv.key != self._own_batch_store_key:
+                                self._merge_received_batch(event.kv)
             except Closed:
                 return
             except DecubeError as error:
                 _log.debug("renewals of node leases cannot be received now", error=error.message)
             await backoff.pause()
 
-    def _receive(self, row: KeyValue) -> None:
+    def _merge_received_batch(self, row: KeyValue) -> None:
         try:
-            batch = msgspec.json.decode(row.value, type=_Batch)
+            batch = msgspec.json.decode(row.value, type=_LeaseRenewalBatch)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             _log.warning("an unreadable batch of node lease renewals is skipped", error=str(error))
         else:

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     FieldSet,
     difference,
     intersection,
-    is_member_node,
+    is_node_in_set,
     recursive_difference,
     union,
 )
@@ -44,7 +44,7 @@ def closed(node: FieldSet) -> FieldSet:
 def listed(fields: FieldSet, start: Path = ()) -> frozenset[Path]:
     """Return the paths of a set."""
     found = {
-        (*start, step) for step, node in fields.items() if step != SELF and is_member_node(node)
+        (*start, step) for step, node in fields.items() if step != SELF and is_node_in_set(node)
     }
     for step, node in fields.items():
         found |= listed(node, (*start, step))

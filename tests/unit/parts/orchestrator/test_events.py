@@ -10,7 +10,7 @@ from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.events import EventRecord, EventRecorder, InvolvedObject
+from decube.parts.orchestrator.events import EventRecorder, InvolvedObject, PendingEvent
 from decube.parts.orchestrator.model.kinds import EVENTS, NAMESPACES
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
@@ -33,10 +33,10 @@ async def test_a_repeated_event_is_counted_and_written_later() -> None:
         recorder = EventRecorder(RegistryEventSink(registry, clock, "tester"), clock)
         tasks = [asyncio.create_task(recorder.run()), asyncio.create_task(watch_cache.cache.run())]
         await watch_cache.cache.wait_until_loaded()
-        lost = EventRecord(
+        lost = PendingEvent(
             InvolvedObject("v1", "Pod", "gone", "a", "1"), "Lost", "its namespace is gone"
         )
-        again = EventRecord(
+        again = PendingEvent(
             InvolvedObject("v1", "Pod", "default", "a", "1"), "Again", "it happened"
         )
         for record in (lost, again, again, again):
@@ -94,7 +94,7 @@ async def test_repetitions_are_counted_until_the_event_is_deleted_or_old() -> No
     recorder = EventRecorder(sink, clock)
 
     async def record() -> dict[str, int]:
-        recorder.record(EventRecord(InvolvedObject("v1", "Node", "", "a", "1"), "Again", "again"))
+        recorder.record(PendingEvent(InvolvedObject("v1", "Node", "", "a", "1"), "Again", "again"))
         return await sink.writes.get()
 
     async with asyncio.timeout(WAIT_S_MAX), asyncio.TaskGroup() as tasks:

@@ -81,14 +81,14 @@ def set_kubeconfig_server_address(server: str, name: str, file: Path) -> None:
     """Replace the API server address in the node's kubeconfig, but not the CA. Raises `Invalid`."""
     address, current = _format_host_and_port(parse_server_address(server)), _read_kubeconfig(file)
     if current.server != f"https://{address}":
-        _write_kubeconfig(file, current._replace(server=address), name)
+        _save_node_kubeconfig(file, current._replace(server=address), name)
 
 
 async def renew_certificate(config: ClientConfig, name: str, file: Path) -> None:
     """Renew the node's client certificate in its kubeconfig. Raises `DecubeError`."""
     replaced = _read_kubeconfig(file)
     await _request_and_save_certificate(config, replaced.ca, name, file, None)
-    _write_kubeconfig(previous_kubeconfig_path(file), replaced, name)
+    _save_node_kubeconfig(previous_kubeconfig_path(file), replaced, name)
 
 
 def previous_kubeconfig_path(file: Path) -> Path:
@@ -107,8 +107,8 @@ def roll_back_client_certificate(name: str, file: Path, now: datetime) -> bool:
     current, previous = _read_kubeconfig(file), _read_kubeconfig(previous_file)
     if previous.ca != current.ca or not _is_client_certificate_valid(previous.client, now):
         return False
-    _write_kubeconfig(file, current._replace(client=previous.client), name)
-    _write_kubeconfig(previous_file, current, name)
+    _save_node_kubeconfig(file, current._replace(client=previous.client), name)
+    _save_node_kubeconfig(previous_file, current, name)
     return True
 
 
@@ -116,9 +116,9 @@ def _is_client_certificate_valid(client: _ClientCredentials, now: datetime) -> b
     return summarize_certificate(client.certificate).validity.is_valid(now)
 
 
-def _write_kubeconfig(file: Path, config: _NodeKubeconfig, name: str) -> None:
+def _save_node_kubeconfig(file: Path, config: _NodeKubeconfig, name: str) -> None:
     address = config.server.removeprefix("https://")
-    _write_kubeconfig_file(file, kubeconfig(address, config.ca, config.client, user=name))
+    _write_file_atomically(file, kubeconfig(address, config.ca, config.client, user=name))
 
 
 async def _request_and_save_certificate(
@@ -135,12 +135,12 @@ async def _request_and_save_certificate(
     finally:
         api.close()
     client = _ClientCredentials(response["certificate"].encode(), key.private_key.encode())
-    _write_kubeconfig_file(
+    _write_file_atomically(
         file, kubeconfig(_format_host_and_port(config.destination), ca, client, user=name)
     )
 
 
-def _write_kubeconfig_file(file: Path, content: bytes) -> None:
+def _write_file_atomically(file: Path, content: bytes) -> None:
     try:
         file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         replace_file(file, content)

@@ -52,12 +52,12 @@ class ClusterNetworksTracker:
         """Whether the CIDRs and domain came from an API server, instead of being the defaults."""
         return self._is_confirmed or self._file.exists()
 
-    async def wait_for_networks(self, clock: Clock) -> None:
+    async def fetch_networks_with_retry(self, clock: Clock) -> None:
         """Retry until an API server responds, and fetch the cluster's CIDRs and DNS domain."""
         with suppress(DecubeError):  # The node's registration reports it.
             self.networks = await retry_until_server_responds(self._fetch_and_save_networks, clock)
 
-    async def verify_networks_match_server(self, clock: Clock) -> None:
+    async def verify_cidrs_match_api_server(self, clock: Clock) -> None:
         """Wait for an API server to confirm the CIDRs and domain with which the agent started.
 
         Raises `StartFailure` if the server reports different values.

@@ -6,7 +6,7 @@ import math
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import NotFound
-from decube.parts.orchestrator.events import EventRecord, EventRecorder, EventType, InvolvedObject
+from decube.parts.orchestrator.events import EventRecorder, EventType, InvolvedObject, PendingEvent
 from decube.parts.orchestrator.model.kinds import EVENTS
 from decube.parts.orchestrator.model.metadata import (
     AnyObject,
@@ -42,7 +42,7 @@ class ApiEventSink:
         return [
             name_of(
                 await self._api.create(
-                    EVENTS, namespace_of(event), self._with_source_and_generate_name(event)
+                    EVENTS, namespace_of(event), self._fill_event_defaults(event)
                 )
             )
             for event in events
@@ -56,7 +56,7 @@ class ApiEventSink:
             return False
         return True
 
-    def _with_source_and_generate_name(self, event: Event) -> Event:
+    def _fill_event_defaults(self, event: Event) -> Event:
         prefix = f"{event['involvedObject']['name']}."
         return {
             **event,
@@ -99,4 +99,4 @@ class NodeEventRecorder:
         self, involved: InvolvedObject, reason: str, message: str, *, is_warning: bool
     ) -> None:
         event_type: EventType = "Warning" if is_warning or reason in _WARNING_REASONS else "Normal"
-        self._recorder.record(EventRecord(involved, reason, message, type=event_type))
+        self._recorder.record(PendingEvent(involved, reason, message, type=event_type))

@@ -39,7 +39,7 @@ from decube.parts.orchestrator.model.pods import (
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import (
     pod_requests,
-    resource_quantities_as_integers,
+    resource_list_to_integers,
 )
 
 if TYPE_CHECKING:
@@ -137,7 +137,7 @@ def first_pod_to_evict(
     """Return the pod to evict first, None if all active pods are critical."""
 
     def eviction_sort_key(pod: Pod) -> tuple[bool, int, int]:
-        requests = resource_quantities_as_integers(pod_requests(pod["spec"]))
+        requests = resource_list_to_integers(pod_requests(pod["spec"]))
         above_request = used.get(key_of(pod), 0) - requests.get(_RESOURCE_NAMES[condition], 0)
         return (above_request <= 0, pod["spec"].get("priority", 0), -above_request)
 
@@ -161,7 +161,7 @@ async def enforce_storage_limits(node: PodWorkerDependencies, manager: PodManage
     while True:
         await node.clock.sleep(_LIMIT_CHECK_INTERVAL_S)
         try:
-            limited = list(filter(_is_running_with_storage_limits, manager.pods_bound_to_node()))
+            limited = list(filter(_needs_storage_limit_check, manager.pods_bound_to_node()))
             stats = await node.runtime.list_stats() if limited else []
             for pod in limited:
                 if message := await asyncio.to_thread(
@@ -172,7 +172,7 @@ async def enforce_storage_limits(node: PodWorkerDependencies, manager: PodManage
             _log.warning("cannot check ephemeral storage limits", error=error.message)
 
 
-def _is_running_with_storage_limits(pod: Pod) -> bool:
+def _needs_storage_limit_check(pod: Pod) -> bool:
     if phase_of(pod) != "Running" or is_terminating(pod):
         return False
     return bool(_empty_dir_size_limits(pod)) or any(_container_storage_limits(pod).values())

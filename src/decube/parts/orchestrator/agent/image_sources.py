@@ -68,7 +68,7 @@ class ImageSourceManager:
         )
         self._record_file = options.data / "imported-images.json"
         self._scratch_file = options.data / "importing.tar"
-        self._imports = _read_imported_archive_records(self._record_file)
+        self._imports = _load_archive_import_checkpoint(self._record_file)
         self._errors: dict[Path, str] = {}
         self._has_imported = asyncio.Event()
 
@@ -108,7 +108,7 @@ class ImageSourceManager:
                 errors = {
                     self._directory.name_of(file): error for file, error in self._errors.items()
                 }
-                self._problems.report_or_clear_problem(_IMPORT_FAILED, errors)
+                self._problems.set_per_object_errors(_IMPORT_FAILED, errors)
             finally:
                 self._has_imported.set()
             if is_retry:
@@ -174,7 +174,7 @@ class ImageSourceManager:
         return [name for name in names if await self._runtime.images.find(name) is None]
 
 
-def _read_imported_archive_records(file: Path) -> dict[str, _ImportedImageArchive]:
+def _load_archive_import_checkpoint(file: Path) -> dict[str, _ImportedImageArchive]:
     with suppress(OSError, msgspec.DecodeError):
         return msgspec.json.decode(file.read_bytes(), type=dict[str, _ImportedImageArchive])
     return {}

@@ -66,7 +66,7 @@ class KubeletMetrics:
     def track_runtime_operation(self, operation: str) -> Iterator[None]:
         """Count and time a call to the runtime, such as `create_container`."""
         with (
-            self._count_attempt_and_error("runtime_operations", operation_type=operation),
+            self._track_operation_counters("runtime_operations", operation_type=operation),
             self.time("runtime_operations_duration_seconds", operation_type=operation),
         ):
             yield
@@ -74,11 +74,11 @@ class KubeletMetrics:
     @contextmanager
     def track_sandbox_start(self, pod: Pod) -> Iterator[None]:
         """Count an attempt to start a pod's sandbox, and its failure."""
-        with self._count_attempt_and_error("started_pods"):
+        with self._track_operation_counters("started_pods"):
             if pod["spec"].get("hostUsers", True):
                 yield
             else:
-                with self._count_attempt_and_error("started_user_namespaced_pods"):
+                with self._track_operation_counters("started_user_namespaced_pods"):
                     yield
 
     def record_status_change(self, pod: Pod, status: PodStatus, first_seen_s: float) -> None:
@@ -106,7 +106,7 @@ class KubeletMetrics:
             page.add_histograms(f"kubelet_{name}", _HELP_TEXTS[name], series)
 
     @contextmanager
-    def _count_attempt_and_error(self, name: str, **labels: str) -> Iterator[None]:
+    def _track_operation_counters(self, name: str, **labels: str) -> Iterator[None]:
         self.count(f"{name}_total", **labels)
         # `rate` misses the first error of a series that did not exist before it.
         self._counters[f"{name}_errors_total"][tuple(labels.items())] += 0

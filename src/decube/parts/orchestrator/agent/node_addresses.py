@@ -146,7 +146,7 @@ class NodeAddressTracker:
     def refresh(self) -> None:
         """Select the node's IPs again from the host's current addresses and routes."""
         host = self._read_host_addresses()
-        self._save_interfaces_of_node_ips(host.assigned)
+        self._save_node_ip_interfaces(host.assigned)
         addresses = select_node_addresses(self._config, host, self.addresses, self._interfaces)
         assigned = {entry.address for entry in host.assigned}
         # An `--ip` that no interface ever had is translated by a router, and so never missing.
@@ -173,7 +173,7 @@ class NodeAddressTracker:
         sources = map(route_source, (*servers, *self._resolved_servers))
         return HostAddressSnapshot(interface_addresses(), list(sources), default_route_sources())
 
-    def _save_interfaces_of_node_ips(self, assigned: Iterable[InterfaceAddress]) -> None:
+    def _save_node_ip_interfaces(self, assigned: Iterable[InterfaceAddress]) -> None:
         """Save the interface of each `--ip`, because the address can change during a reboot."""
         found = {
             entry.address: entry.interface
@@ -203,7 +203,7 @@ def select_node_addresses(
     for family in IP_FAMILIES:
         kept = _filter_by_ip_family(previous, family)
         if configured := _filter_by_ip_family(config.configured, family):
-            selected[family] = _configured_ip_or_replacement(configured[0], host, kept, interfaces)
+            selected[family] = _resolve_configured_node_ip(configured[0], host, kept, interfaces)
         elif address := _select_node_ip_for_family(family, host, kept, config.excluded):
             selected[family] = address
     if previous and previous[0] not in _LOOPBACKS:
@@ -213,7 +213,7 @@ def select_node_addresses(
     return addresses or tuple(selected.values()) or (_LOOPBACK_ADDRESSES[config.families[0]],)
 
 
-def _configured_ip_or_replacement(
+def _resolve_configured_node_ip(
     address: str, host: HostAddressSnapshot, previous: Sequence[str], interfaces: Mapping[str, str]
 ) -> str:
     """Return a configured `--ip`, or if it is gone, its replacement on the same interface."""

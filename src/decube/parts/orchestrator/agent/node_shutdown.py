@@ -85,7 +85,7 @@ class NodeShutdownManager:
 
     async def _handle_shutdowns(self, bus: SystemBus) -> None:
         await bus.subscribe(_LOGIND, "PrepareForShutdown")
-        grace_period_s = await self._negotiate_grace_period_s(bus)
+        grace_period_s = await self._ensure_logind_inhibit_delay_s(bus)
         while True:
             await _wait_for_logind_shutdown_state(bus, is_shutting_down=False)
             self._handle_cancelled_shutdown()
@@ -98,7 +98,7 @@ class NodeShutdownManager:
             finally:
                 os.close(int(lock))
 
-    async def _negotiate_grace_period_s(self, bus: SystemBus) -> float:
+    async def _ensure_logind_inhibit_delay_s(self, bus: SystemBus) -> float:
         """Raise logind's `InhibitDelayMaxSec` if needed. Return the grace period that it allows."""
         needed_s = math.ceil(self._grace_period_s + 2 * _REPORT_S)
         if (limit_s := await _read_max_inhibit_delay_s(bus)) >= needed_s:

@@ -25,7 +25,7 @@ from decube.parts.orchestrator.agent.host_stats import (
     read_host_memory_usage,
     read_huge_page_capacity,
 )
-from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_handlers_and_features
+from decube.parts.orchestrator.agent.runtime.node_features import read_runtime_feature_status
 from decube.parts.orchestrator.model.conditions import find_condition, is_condition_true
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import labels_of, uid_of
@@ -148,12 +148,12 @@ class NodeStatusUpdater:
     async def run(self, ready: Callable[[], None]) -> None:
         """Update the Node's Lease and status until cancelled. Call `ready` when first Ready."""
         await run_all(
-            self._sync_lease_and_status_periodically(ready),
-            self._reregister_when_node_is_deleted(),
+            self._heartbeat_loop(ready),
+            self._reregister_on_node_deletion(),
             self._update_status_on_address_change(),
         )
 
-    async def _reregister_when_node_is_deleted(self) -> None:
+    async def _reregister_on_node_deletion(self) -> None:
         async for _ in self._nodes.changes():
             if not self._cached_node():
                 self._is_registered = False
@@ -167,7 +167,7 @@ class NodeStatusUpdater:
             self._events.record_node_event("AddressChanged", message)
             self._problems.changed.set()
 
-    async def _sync_lease_and_status_periodically(self, ready: Callable[[], None]) -> None:
+    async def _heartbeat_loop(self, ready: Callable[[], None]) -> None:
         failures = 0
         while True:
             try:
@@ -238,10 +238,10 @@ class NodeStatusUpdater:
         node = self._cached_node()
         reported = node.get("status", {}).get("addresses") or []
         is_current &= (
-            not node or _keep_addresses_set_by_others(status["addresses"], node) == reported
+            not node or _merge_external_node_addresses(status["addresses"], node) == reported
         )
         if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
-            status |= await read_runtime_handlers_and_features(self._runtime)
+            status |= await read_runtime_feature_status(self._runtime)
             await self._patch_node_status(status, node)
             self._reported_conditions, self._reported_at_s = conditions, now_s
         self._record_problem_events()
@@ -256,7 +256,7 @@ class NodeStatusUpdater:
         """Return the node's status. Unchanged conditions keep their `lastTransitionTime`."""
         now, observed = self._clock.now(), self._cached_node_conditions()
         status = self._host.status(runtime_problems, now)
-        times = _condition_timestamps(now)
+        times = _new_condition_timestamps(now)
         # `Ready` stays the last condition, as with the kubelet: scripts rely on that.
         status["conditions"][:0] = [
             {**problem, **times} for problem in self._problems.build_node_conditions()
@@ -310,20 +310,20 @@ class NodeStatusUpdater:
         patch: dict[str, object] = {**status}
         del patch["addresses"]
         if node:  # Their merge key is `type`, which two addresses share if dual-stack.
-            addresses = _keep_addresses_set_by_others(status["addresses"], node)
+            addresses = _merge_external_node_addresses(status["addresses"], node)
             patch["addresses"] = [*addresses, {"$patch": "replace"}]
         path = NODES.path(name=self._host.name, subresource="status")
         media_type = "application/strategic-merge-patch+json"
         await self._api.call("PATCH", path, {"status": patch}, media_type=media_type)
 
 
-def _keep_addresses_set_by_others(own: list[NodeAddress], node: Node) -> list[NodeAddress]:
+def _merge_external_node_addresses(own: list[NodeAddress], node: Node) -> list[NodeAddress]:
     """Return the agent's `own` addresses, plus the Node's of other types, such as `ExternalIP`."""
     reported = node.get("status", {}).get("addresses") or ()
     return [*own, *(entry for entry in reported if entry["type"] not in _OWN_ADDRESS_TYPES)]
 
 
-def _condition_timestamps(now: datetime) -> NodeCondition:
+def _new_condition_timestamps(now: datetime) -> NodeCondition:
     return {"lastHeartbeatTime": rfc3339(now), "lastTransitionTime": rfc3339(now)}
 
 
@@ -398,7 +398,7 @@ class NodeStatusBuilder(NamedTuple):
         reason, message = "KubeletReady", "the agent and the container runtime are ready"
         if problems:
             reason, message = "KubeletNotReady", "; ".join(problems)
-        times = _condition_timestamps(now)
+        times = _new_condition_timestamps(now)
         pressures = detect_node_pressure_conditions(self.directory)
         conditions: list[NodeCondition] = []
         for condition_type, resource in _PRESSURE_RESOURCES.items():

@@ -84,7 +84,7 @@ async def check_running_container_runtime(socket: Path) -> list[PreflightResult]
     try:
         runtime_config = _ContainerRuntimeConfig(await runtime.version(), await runtime.config())
     except DecubeError as error:
-        return [_preflight_result_for_runtime_error(socket, error)]
+        return [_runtime_connection_failure(socket, error)]
     finally:
         await runtime.close()
     return list(_check_host_requirements(runtime_config))
@@ -122,7 +122,7 @@ async def _check_runtime_and_host(
     except DecubeError as error:
         unknown = _ContainerRuntimeConfig("", {})
         return unknown, [
-            _preflight_result_for_runtime_error(socket, error),
+            _runtime_connection_failure(socket, error),
             *_check_host_requirements(unknown),
         ]
     else:
@@ -159,14 +159,14 @@ class _ContainerRuntimeConfig(NamedTuple):
         """The directory of the CNI configuration."""
         return Path((self.values.get("cni") or {}).get("confDir") or "/etc/cni/net.d")
 
-    def describe_cri_config_section(self, subtable: str = "") -> str:
+    def cri_config_section_name(self, subtable: str = "") -> str:
         """Return the name of the CRI section in containerd's `config.toml`, for error messages."""
         is_1x = parse_version(self.version).major == 1
         name = "io.containerd.grpc.v1.cri" if is_1x else "io.containerd.cri.v1.runtime"
         return f'[plugins."{name}"{subtable}] of {_CONFIG_FILE_HINT}'
 
 
-def _preflight_result_for_runtime_error(socket: Path, error: DecubeError) -> PreflightResult:
+def _runtime_connection_failure(socket: Path, error: DecubeError) -> PreflightResult:
     name = "container runtime"
     if isinstance(error, Unimplemented):
         remedy = f'remove "cri" from disabled_plugins in {_CONFIG_FILE_HINT}'
@@ -204,7 +204,7 @@ def _check_oom_score_adj(runtime_config: _ContainerRuntimeConfig) -> PreflightRe
         "oom_score_adj",
         is_usable,
         "as the runtime needs it" if is_usable else "this machine may not lower it",
-        f"set restrict_oom_score_adj = true in {runtime_config.describe_cri_config_section()}",
+        f"set restrict_oom_score_adj = true in {runtime_config.cri_config_section_name()}",
     )
 
 
@@ -217,7 +217,7 @@ def _check_cni_plugins(runtime_config: _ContainerRuntimeConfig) -> PreflightResu
     remedy = "apt-get install containernetworking-plugins"
     for directory in CNI_PLUGIN_DIRECTORIES:
         if not _find_missing_cni_plugins([directory]):
-            section = runtime_config.describe_cri_config_section(".cni")
+            section = runtime_config.cri_config_section_name(".cni")
             remedy = f'set bin_dir = "{directory}" in {section}'
     return PreflightResult("CNI plugins", is_met=False, finding=finding, remedy=remedy)
 

@@ -132,8 +132,8 @@ async def _run_agent_components(
     certificates.fall_back_to_previous_certificate()
     await cluster.fetch_networks_at_startup()
     if not (cluster.is_known or certificates.has_expired or _has_static_pods(options, clock)):
-        await cluster.wait_for_networks(clock)
-    components = _AgentComponentWiring(
+        await cluster.fetch_networks_with_retry(clock)
+    components = _NodeAgent(
         options, servers, api, runtime, version=version, networks=cluster.networks, clock=clock
     )
     await components.addresses.resolve_api_server_hostnames()
@@ -144,10 +144,10 @@ async def _run_agent_components(
     health = partial(respond_to_health_request, health_status, certificates.format_expiry_metric)
     listener = KubeletPortListener(components.kubelet_api, health, api, components.node)
     loops["kubelet-port"] = partial(listener.run, *options.health)
-    loops["cluster-networks"] = partial(cluster.verify_networks_match_server, clock)
+    loops["cluster-networks"] = partial(cluster.verify_cidrs_match_api_server, clock)
     try:
         await _run_tasks_with_restart(
-            loops | _containerd_and_heartbeat_tasks(options, health_status, containerd, clock)
+            loops | _optional_background_tasks(options, health_status, containerd, clock)
         )
     finally:
         components.node.prober.close()
@@ -155,7 +155,7 @@ async def _run_agent_components(
         api.close()
 
 
-class _AgentComponentWiring:
+class _NodeAgent:
     """Creates and connects the components of a node agent, and lists their background tasks."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
@@ -216,7 +216,7 @@ class _AgentComponentWiring:
         self.node_status = NodeStatusUpdater(
             api, runtime, host, self._nodes, clock, problems=problems, events=self.node.events
         )
-        self.node_status.on_node_created = self._csi.node_writer.invalidate_last_written_state
+        self.node_status.on_node_created = self._csi.node_writer.invalidate_write_cache
         self._pods = PodManager(
             api, self.node, options.unsafe_sysctls, self.node_status.allocatable
         )
@@ -302,7 +302,7 @@ class _AgentComponentWiring:
             ),
             "registries": partial(images.watch_registry_config_file, node.retry_image_pulls),
             "image-archives": partial(images.watch_image_archives, node.retry_image_pulls),
-            "memory": partial(_release_free_memory_periodically, self._clock),
+            "memory": partial(_malloc_trim_periodically, self._clock),
             "garbage-collection": self._collector.run,
             "streams": PodStreamingServer(servers, node, self.kubelet_api).run,
             "pod-cidrs": partial(self._pod_cidrs.run, self._nodes),
@@ -338,7 +338,7 @@ def _create_own_node_informer(api: KubernetesClient, name: str) -> SharedInforme
     return SharedInformer(Informer(api, NODES, selector))
 
 
-def _containerd_and_heartbeat_tasks(
+def _optional_background_tasks(
     options: AgentOptions,
     health_status: dict[str, Any],
     containerd: ManagedContainerd,
@@ -382,7 +382,7 @@ async def _register_node(
         _log.warning("waiting for the server; only static pods start", error=cause.message)
 
 
-async def _release_free_memory_periodically(clock: Clock) -> None:
+async def _malloc_trim_periodically(clock: Clock) -> None:
     """Return freed heap memory to the OS, which glibc would keep after a burst of pod starts."""
     while True:
         await clock.sleep(_MEMORY_RELEASE_INTERVAL_S)

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import APIService
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.webhooks.service_resolver import (
-        ServiceResolverDependencies,
+        ListerWithPodTunnels,
     )
 
 
@@ -42,7 +42,7 @@ class Aggregator:
     def __init__(
         self,
         caches: WatchCacheManager,
-        backend: ServiceResolverDependencies,
+        backend: ListerWithPodTunnels,
         secret: str,
         clock: Clock,
     ) -> None:
@@ -69,7 +69,7 @@ class Aggregator:
         return self._serving
 
     @property
-    def extension_servers_by_api_service(self) -> Mapping[str, ExtensionServer]:
+    def servers_by_api_service_name(self) -> Mapping[str, ExtensionServer]:
         """All extension API servers by APIService name, including an unavailable metrics-server."""
         self._sync_servers_with_api_services()
         return self._servers

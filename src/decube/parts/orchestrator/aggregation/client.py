@@ -38,8 +38,8 @@ from decube.parts.orchestrator.identity.front_proxy import (
 )
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
+    ListerWithPodTunnels,
     ResolvedEndpoint,
-    ServiceResolverDependencies,
     open_tunnel_to_endpoint,
     resolve_service,
 )
@@ -110,7 +110,7 @@ class ExtensionServerClient:
     def __init__(
         self,
         target: ApiServiceBackend,
-        backend: ServiceResolverDependencies,
+        backend: ListerWithPodTunnels,
         secret: str,
         clock: Clock,
     ) -> None:
@@ -240,7 +240,7 @@ class ExtensionServerClient:
                     sock=tunnel.dup(), ssl=tls, server_hostname=name, limit=HEAD_BYTES_MAX
                 )
             task = asyncio.create_task(
-                _close_tunnel_when_connection_ends(writer, stack.pop_all()), name="tunnel"
+                _close_tunnel_on_disconnect(writer, stack.pop_all()), name="tunnel"
             )
         self._tunnel_tasks.add(task)
         task.add_done_callback(self._tunnel_tasks.discard)
@@ -295,9 +295,7 @@ def _tls_context_for_api_service(target: ApiServiceBackend) -> ssl.SSLContext:
         raise Unavailable(f"unable to load root certificates: {error}") from error
 
 
-async def _close_tunnel_when_connection_ends(
-    writer: asyncio.StreamWriter, tunnel: AsyncExitStack
-) -> None:
+async def _close_tunnel_on_disconnect(writer: asyncio.StreamWriter, tunnel: AsyncExitStack) -> None:
     """Wait until a connection to an extension API server closes, then release its node tunnel."""
     async with tunnel:
         with suppress(OSError):

@@ -92,7 +92,7 @@ class KubernetesApi:
         request = ApiRequest(scope, receive)
         audit = self._auditor.begin_request_audit(request, started_s)
         try:
-            response = await self._route_catching_errors(request, audit)
+            response = await self._route_or_error_response(request, audit)
             if warnings := request.warnings:
                 response = with_warnings(response, warnings)
             if isinstance(response, Response):
@@ -135,7 +135,7 @@ class KubernetesApi:
             request.run_cleanup_callbacks()
             audit.log_response_complete()
 
-    async def _route_catching_errors(
+    async def _route_or_error_response(
         self, request: ApiRequest, audit: RequestAuditContext
     ) -> Response | ChunkedResponse | HijackedResponse:
         try:
@@ -203,14 +203,14 @@ async def _send_streamed_response(
             return
         headers = [*_CHUNKED, *warning_headers(response.warnings), *request.flow_control_headers]
         await send({"type": _START, "status": _OK, "headers": headers})
-        is_complete = await _try_send_chunks(response.content, scope, send)
+        is_complete = await _send_chunked_body(response.content, scope, send)
     if is_complete:
         await send({"type": _BODY, "body": b""})
     else:
         abort_connection(cast("RestScope", scope))
 
 
-async def _try_send_chunks(chunks: AsyncGenerator[bytes], scope: Scope, send: Send) -> bool:
+async def _send_chunked_body(chunks: AsyncGenerator[bytes], scope: Scope, send: Send) -> bool:
     """Send all chunks of a response. Return False if producing them failed."""
     try:
         async with aclosing(chunks):

@@ -93,7 +93,7 @@ class RequestAuditContext:
         log, request = self._log, self._request
         if log is None:
             return
-        info = _audited_request_info(request)
+        info = _request_info_for_audit(request)
         attributes = _audited_request_attributes(request, info)
         user = request.impersonator or request.user or ANONYMOUS
         is_allowed = self._status not in (_UNAUTHORIZED, _FORBIDDEN)
@@ -124,7 +124,7 @@ class RequestAuditContext:
         )
 
 
-def _audited_request_info(request: ApiRequest) -> RequestInfo:
+def _request_info_for_audit(request: ApiRequest) -> RequestInfo:
     if (target := request.audited_target) is None:
         return parse_request_info(request.method, request.path, request.query)
     kind = target.kind
@@ -134,7 +134,7 @@ def _audited_request_info(request: ApiRequest) -> RequestInfo:
         kind.version,
         kind.resource,
         "",
-        target.scope_namespace,
+        target.authorization_namespace,
         target.name,
     )
 

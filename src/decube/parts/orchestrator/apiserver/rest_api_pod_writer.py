@@ -77,11 +77,11 @@ class RestApiPodWriter:
             for target in targets:
                 self._access.authorize(user, target)
             for target in targets if len(targets) > 1 else ():
-                await self._write_pod_or_subresource(
+                await self._update_or_bind_pod(
                     target, pod, patch, _build_write_options(user, target, is_dry_run=True)
                 )
             for target in targets:
-                await self._write_pod_or_subresource(
+                await self._update_or_bind_pod(
                     target, pod, patch, _build_write_options(user, target)
                 )
                 pod = pod._replace(resource_version="")
@@ -100,7 +100,7 @@ class RestApiPodWriter:
             return False
         return True
 
-    async def _write_pod_or_subresource(
+    async def _update_or_bind_pod(
         self, target: ResourceRequest, pod: PodReference, patch: PodPatch, options: WriteOptions
     ) -> None:
         if target.subresource == "binding":

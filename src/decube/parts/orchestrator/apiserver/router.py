@@ -30,9 +30,12 @@ from decube.parts.orchestrator.apiserver.handlers.probes import (
 from decube.parts.orchestrator.apiserver.handlers.reads import ReadHandler
 from decube.parts.orchestrator.apiserver.handlers.resource_metrics import (
     ResourceMetricsHandler,
-    is_metrics_request,
+    is_resource_metrics_request,
 )
-from decube.parts.orchestrator.apiserver.handlers.reviews import AuthReviewHandler, is_auth_review
+from decube.parts.orchestrator.apiserver.handlers.reviews import (
+    AuthReviewHandler,
+    is_token_or_access_review,
+)
 from decube.parts.orchestrator.apiserver.handlers.scale import ScaleHandler
 from decube.parts.orchestrator.apiserver.handlers.token_requests import TokenRequestHandler
 from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
@@ -54,7 +57,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     json_response,
     path_not_found_error,
 )
-from decube.parts.orchestrator.apiserver.openapi.handler import openapi_response
+from decube.parts.orchestrator.apiserver.openapi.handler import openapi_v3_response
 from decube.parts.orchestrator.apiserver.streaming.handler import (
     AGENTS_PATH,
     STREAMING_SUBRESOURCES,
@@ -189,16 +192,16 @@ class Router:
             handler = self.diagnosis if request.path.startswith(WHY_PATH) else self.history
             return await handler.handle(user, request)
         if request.path.startswith(JOIN_PATH):
-            return await self._route_agent_or_join_request(request)
+            return await self._route_kubelet_or_join_request(request)
         user = await self.access.authenticate_request(request)
         if not self._aggregator.is_loaded and request.path.startswith("/apis"):
             await self._watch_caches.wait_until_synced(API_SERVICES)
         if server := self._aggregator.extension_server_for_path(request.path):
             await self._flow_control.admit(request, user)
             return await self._aggregated_api_handler.handle(server, user, request)
-        return await self._route_local_request(user, request)
+        return await self._route_non_aggregated_request(user, request)
 
-    async def _route_local_request(
+    async def _route_non_aggregated_request(
         self, user: User, request: ApiRequest
     ) -> Response | ChunkedResponse | HijackedResponse:
         """Authorize and handle a request that is not proxied to an aggregated API server."""
@@ -220,9 +223,9 @@ class Router:
         self.access.authorize_request(user, target, request.query)
         if target.subresource in STREAMING_SUBRESOURCES:
             return await self._pod_streams.handle(target, request)
-        if is_metrics_request(target):
+        if is_resource_metrics_request(target):
             return await self._metrics.handle(target, request)
-        if not is_auth_review(target):
+        if not is_token_or_access_review(target):
             await self._watch_caches.wait_until_synced(target.kind)
         return await (
             self._route_read_request(target, request)
@@ -238,7 +241,7 @@ class Router:
 
         return aggregated.AggregatedApiHandler(self.access)
 
-    async def _route_agent_or_join_request(
+    async def _route_kubelet_or_join_request(
         self, request: ApiRequest
     ) -> Response | ChunkedResponse | HijackedResponse:
         """Route a request from a node agent (kubelet), or from a machine joining the cluster."""
@@ -290,7 +293,7 @@ class Router:
         if target.verb in ("delete", "deletecollection"):
             body = await decode_body(content, content_type)
             return await self._deletions.handle(target, request, body, options)
-        if not (is_auth_review(target) or target.subresource == "token"):
+        if not (is_token_or_access_review(target) or target.subresource == "token"):
             return await self._writes.handle(target, request, options)
         if representation_from_accept_header(request.header(b"accept")) == "Table":
             raise StatusError(
@@ -335,7 +338,7 @@ class Router:
         response = self._discovery.handle(path, accept)
         encoding = request.header(b"accept-encoding")
         aggregated = self._aggregator.openapi_v3_hashes()
-        response = response or openapi_response(path, encoding, self._catalogue, aggregated)
+        response = response or openapi_v3_response(path, encoding, self._catalogue, aggregated)
         if response is None:
             raise path_not_found_error()
         return response

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.offload import HUGE, LARGE, offload
-from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, limit_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, limit_cpu_budget
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -23,11 +23,11 @@ STEPS_MAX: Final = 50_000_000
 """The limit for all rules of an object or a CRD, or for the expressions of a policy."""
 
 
-class _AttemptStepLimitExceeded(Exception):
+class _AttemptBudgetExceeded(Exception):
     """A CEL evaluation used up the CPU budget of one attempt, and is redone with a larger one."""
 
 
-async def run_with_step_limit(work: Callable[[], T], *, is_large: bool = False) -> T:
+async def run_with_cpu_budget(work: Callable[[], T], *, is_large: bool = False) -> T:
     """Run a CEL compilation or evaluation on the event loop; redo it in a thread if it is slow.
 
     With `is_large` it starts in a thread. Raises `CostLimitExceeded` after `STEPS_MAX` units of
@@ -35,13 +35,11 @@ async def run_with_step_limit(work: Callable[[], T], *, is_large: bool = False) 
     """
     attempts = ((0, _INLINE_STEPS), (LARGE, _LARGE_STEPS))
     for weight, steps in attempts[is_large:]:
-        with suppress(_AttemptStepLimitExceeded):
-            return await offload(
-                weight, _call_with_step_limit, work, steps, _AttemptStepLimitExceeded
-            )
-    return await offload(HUGE, _call_with_step_limit, work, STEPS_MAX, CostLimitExceeded)
+        with suppress(_AttemptBudgetExceeded):
+            return await offload(weight, _call_with_cpu_budget, work, steps, _AttemptBudgetExceeded)
+    return await offload(HUGE, _call_with_cpu_budget, work, STEPS_MAX, CostLimitExceeded)
 
 
-def _call_with_step_limit(work: Callable[[], T], steps: int, error: type[Exception]) -> T:
-    with limit_evaluation_steps(steps, error):
+def _call_with_cpu_budget(work: Callable[[], T], steps: int, error: type[Exception]) -> T:
+    with limit_cpu_budget(steps, error):
         return work()

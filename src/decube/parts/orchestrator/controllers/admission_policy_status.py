@@ -67,7 +67,7 @@ async def _cel_type_check_warnings(
 ) -> list[ExpressionWarning]:
     """Return a warning for each expression with a type error, like `TypeChecker.Check`."""
     # Imported here, because only policies need CEL.
-    from decube.parts.orchestrator.cel.execution import run_with_step_limit  # noqa: PLC0415
+    from decube.parts.orchestrator.cel.execution import run_with_cpu_budget  # noqa: PLC0415
     from decube.parts.orchestrator.cel.language.types import DYN  # noqa: PLC0415
     from decube.parts.orchestrator.registry.admission.expressions.definitions import (  # noqa: PLC0415
         find_policy_type_check_errors,
@@ -84,7 +84,7 @@ async def _cel_type_check_warnings(
         for field in ("expression", "messageExpression")
     }
     for kind in sorted(kinds, key=lambda kind: (kind.group, kind.version, kind.kind)):
-        errors = await run_with_step_limit(
+        errors = await run_with_cpu_budget(
             partial(find_policy_type_check_errors, policy, cel_type_of_kind(kind), params_type)
         )
         for path, error in errors.items():

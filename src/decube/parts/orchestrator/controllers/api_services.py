@@ -47,7 +47,7 @@ from decube.parts.orchestrator.registry.strategies.apiregistration import (
     AUTOMANAGED_LABEL,
     CUSTOM_PRIORITY,
     build_local_api_service,
-    local_api_service_condition,
+    local_available_condition,
 )
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     name_of_service_port,
@@ -82,21 +82,21 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
     def __init__(self, aggregator: Aggregator) -> None:
         self._aggregator = aggregator
         self.watches = (
-            Watch(SERVICES, lambda service, _: self._api_service_keys_for_services([service.key])),
+            Watch(SERVICES, lambda service, _: self._api_services_backed_by([service.key])),
             Watch(
                 ENDPOINT_SLICES,
-                lambda *change: self._api_service_keys_for_services(
+                lambda *change: self._api_services_backed_by(
                     map_endpoint_slice_to_service(*change)
                 ),
             ),
         )
 
-    def _api_service_keys_for_services(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
+    def _api_services_backed_by(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
         """Return the queue keys of the APIServices that are backed by these Services."""
         return [
             ("", name)
             for service in services
-            for name, server in self._aggregator.extension_servers_by_api_service.items()
+            for name, server in self._aggregator.servers_by_api_service_name.items()
             if service == (server.client.target.namespace, server.client.target.name)
         ]
 
@@ -104,8 +104,8 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
     async def reconcile(
         self, api_service: APIService, snapshot: CacheSnapshot, context: ControllerContext
     ) -> ReconcilePlan:
-        condition, requeue_after_s = local_api_service_condition(snapshot.timestamp), None
-        if server := self._aggregator.extension_servers_by_api_service.get(name_of(api_service)):
+        condition, requeue_after_s = local_available_condition(snapshot.timestamp), None
+        if server := self._aggregator.servers_by_api_service_name.get(name_of(api_service)):
             failure = _service_unavailable_reason(
                 server.client.target, snapshot
             ) or await _probe_discovery_endpoint(server)

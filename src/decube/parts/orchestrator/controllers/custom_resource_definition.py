@@ -27,7 +27,7 @@ from decube.parts.orchestrator.model.api import (
     CustomResourceDefinitionNames,
     CustomResourceDefinitionStatus,
 )
-from decube.parts.orchestrator.model.api_approval import api_approval_of
+from decube.parts.orchestrator.model.api_approval import crd_api_approval_state
 from decube.parts.orchestrator.model.conditions import find_condition, with_condition
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import (
@@ -76,11 +76,11 @@ def _map_to_affected_crds(changed: CachedObject, snapshot: CacheSnapshot) -> Ite
     """
     yield changed.key
     accepted = changed.decode_selected_fields(_decode_status)["status"]["acceptedNames"]
-    names = _collect_crd_names([accepted], _NAME_FIELDS)
+    names = _names_claimed_by_crds([accepted], _NAME_FIELDS)
     for key, status in _other_crd_statuses_in_group(changed.name, snapshot).items():
         condition = find_condition(status.get("conditions"), "NamesAccepted")
         is_waiting = condition.get("status") == "False"
-        if is_waiting or names & _collect_crd_names([status["acceptedNames"]], _NAME_FIELDS):
+        if is_waiting or names & _names_claimed_by_crds([status["acceptedNames"]], _NAME_FIELDS):
             yield key
 
 
@@ -115,7 +115,7 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
     def plan(self, definition: CustomResourceDefinition, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(definition):
             status = _status_with_accepted_names(definition, snapshot)
-            if approval := api_approval_of(definition):
+            if approval := crd_api_approval_state(definition):
                 state = (_APPROVAL_CONDITION, str(approval.state == "Approved"))
                 reason = f"{approval.state}Annotation"
                 _set_crd_condition(status, state, reason, approval.message, snapshot)
@@ -165,7 +165,7 @@ def _status_with_accepted_names(
     siblings = _other_crd_statuses_in_group(name_of(definition), snapshot).values()
     reason = message = ""
     for fields in _NAME_FIELD_GROUPS:
-        taken = _collect_crd_names((sibling["acceptedNames"] for sibling in siblings), fields)
+        taken = _names_claimed_by_crds((sibling["acceptedNames"] for sibling in siblings), fields)
         for field in fields:
             if conflicts := [
                 name for name in _crd_names_field_as_list(requested, field) if name in taken
@@ -198,7 +198,7 @@ def _status_with_accepted_names(
     return status
 
 
-def _collect_crd_names(
+def _names_claimed_by_crds(
     names_of_crds: Iterable[Mapping[str, object]], fields: Sequence[str]
 ) -> set[object]:
     """Return the names that CRDs have in these fields of `names`, such as `shortNames`."""

@@ -108,9 +108,7 @@ async def _ensure_flow_control_defaults(
         if snapshot.is_object_unreadable(kind, "", name):
             continue
         if (stored := snapshot.get(kind, "", name)) is None:
-            missing.append(
-                _new_default_flow_control_object(kind, name, dict(spec), snapshot.timestamp)
-            )
+            missing.append(_new_bootstrap_apf_object(kind, name, dict(spec), snapshot.timestamp))
         elif stored.get("spec") != spec and _should_restore_default_spec(stored):
             steps.append(_plan_reset_to_default_spec(stored, dict(spec)))
     if missing:
@@ -119,9 +117,7 @@ async def _ensure_flow_control_defaults(
     result.raise_if_any_write_failed()
 
 
-def _new_default_flow_control_object(
-    kind: ResourceKind, name: str, spec: Object, now: str
-) -> Object:
+def _new_bootstrap_apf_object(kind: ResourceKind, name: str, spec: Object, now: str) -> Object:
     status = {}
     if reference := spec.get("priorityLevelConfiguration"):
         # With its condition, a new cluster needs no further write for each FlowSchema.

@@ -64,7 +64,7 @@ _SERVICE_TYPE: Final = new_partial_object_decoder(_PartialService, memoize=True)
 _NODE_ADDRESSES: Final = new_partial_object_decoder(_PartialNode)
 
 
-def _is_relevant_node_change(old: CachedObject | None, new: CachedObject | None) -> bool:
+def _node_config_or_addresses_changed(old: CachedObject | None, new: CachedObject | None) -> bool:
     """Return whether a node came or went, or its spec, labels, owners or addresses changed."""
     if old is None or new is None or spec_labels_or_owners_changed(old, new):
         return True
@@ -86,7 +86,7 @@ class LoadBalancerController(Controller[Service]):
     event_source = "service-controller"
     kind = SERVICES
     watches = (
-        Watch(NODES, _map_to_load_balancer_services, _is_relevant_node_change),
+        Watch(NODES, _map_to_load_balancer_services, _node_config_or_addresses_changed),
         Watch(ENDPOINT_SLICES, map_endpoint_slice_to_service),
     )
 
@@ -94,7 +94,7 @@ class LoadBalancerController(Controller[Service]):
     def plan(self, service: Service, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not _is_managed_load_balancer(service) or service["spec"].get("loadBalancerClass"):
             return ReconcilePlan()
-        addresses = _ingress_addresses(service, snapshot)
+        addresses = _load_balancer_ingress_ips(service, snapshot)
         stored = service["status"]["loadBalancer"].get("ingress") or ()
         if [ingress.get("ip", "") for ingress in stored] == addresses:
             return ReconcilePlan()
@@ -121,9 +121,9 @@ def _is_managed_load_balancer(service: Service) -> bool:
     )
 
 
-def _ingress_addresses(service: Service, snapshot: CacheSnapshot) -> list[str]:
+def _load_balancer_ingress_ips(service: Service, snapshot: CacheSnapshot) -> list[str]:
     """Return the sorted addresses of the nodes that accept a Service's external traffic."""
-    nodes = list(filter(_can_node_take_traffic, snapshot.list_all_objects(NODES)))
+    nodes = list(filter(_is_load_balancer_eligible_node, snapshot.list_all_objects(NODES)))
     if service["spec"].get("externalTrafficPolicy") == "Local":
         serving = _node_names_with_ready_endpoints(service, snapshot)
         nodes = [node for node in nodes if name_of(node) in serving]
@@ -135,7 +135,7 @@ def _ingress_addresses(service: Service, snapshot: CacheSnapshot) -> list[str]:
     ]
 
 
-def _can_node_take_traffic(node: Node) -> bool:
+def _is_load_balancer_eligible_node(node: Node) -> bool:
     return _EXCLUDE_NODE_LABEL not in labels_of(node) and not any(
         taint["key"] in (TAINT_NOT_READY, TAINT_UNREACHABLE) for taint in taints_of(node)
     )

@@ -76,7 +76,7 @@ class ServiceCIDRController(ObjectController[ServiceCIDR]):
             return ReconcilePlan()
         revision = Revision(int(service_cidr["metadata"]["resourceVersion"]))
         await context.watch_cache_of_kind(SERVICES).wait_until(revision)
-        if not _is_service_cidr_still_needed(service_cidr, snapshot):
+        if not _would_deletion_orphan_cluster_ips(service_cidr, snapshot):
             return ReconcilePlan([plan_finalizer_removal(service_cidr, _FINALIZER)])
         steps = _plan_ready_condition_update(
             service_cidr, ("False", "Terminating", _IN_USE), snapshot
@@ -90,7 +90,7 @@ def _with_finalizer_unless_terminating(service_cidr: ServiceCIDR) -> ServiceCIDR
     )
 
 
-def _is_service_cidr_still_needed(service_cidr: ServiceCIDR, snapshot: CacheSnapshot) -> bool:
+def _would_deletion_orphan_cluster_ips(service_cidr: ServiceCIDR, snapshot: CacheSnapshot) -> bool:
     """Return whether deleting a ServiceCIDR would leave a cluster IP outside all remaining ones."""
     own = [ip_network(cidr, strict=False) for cidr in service_cidr["spec"]["cidrs"]]
     staying = [

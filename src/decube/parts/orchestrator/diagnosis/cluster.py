@@ -4,23 +4,26 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.diagnosis.findings import Finding, Subject
+from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUME_CLAIMS, STORAGE_CLASSES
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE, storage_class_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.diagnosis.view import UserScopedLister
     from decube.parts.orchestrator.model.api import Node, PersistentVolumeClaim
 
 _NODE_FAILURES: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes")
 """The endings of the condition types that are True while something is wrong."""
 
 
-def diagnose_node(view: ClusterView, node: Node) -> Finding | None:
+def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
     """Return a finding if a node is unreachable, not ready, under pressure or degraded."""
-    subject, conditions = Subject.of(NODES, node), node.get("status", {}).get("conditions", [])
+    subject, conditions = (
+        DiagnosedObjectRef.of(NODES, node),
+        node.get("status", {}).get("conditions", []),
+    )
     step = "run `decube doctor` on that machine"
     ready = find_condition(conditions, "Ready")
     since, detail = ready.get("lastTransitionTime") or "", ready.get("message", "")
@@ -38,9 +41,12 @@ def diagnose_node(view: ClusterView, node: Node) -> Finding | None:
     return None
 
 
-def diagnose_claim(view: ClusterView, claim: PersistentVolumeClaim) -> Finding | None:
+def diagnose_claim(view: UserScopedLister, claim: PersistentVolumeClaim) -> Finding | None:
     """Return a finding if a PVC is lost or cannot bind, but not if it awaits its first pod."""
-    subject, phase = Subject.of(PERSISTENT_VOLUME_CLAIMS, claim), claim["status"].get("phase")
+    subject, phase = (
+        DiagnosedObjectRef.of(PERSISTENT_VOLUME_CLAIMS, claim),
+        claim["status"].get("phase"),
+    )
     if phase == "Bound":
         return None
     if phase == "Lost":
@@ -49,7 +55,7 @@ def diagnose_claim(view: ClusterView, claim: PersistentVolumeClaim) -> Finding |
 
 
 def _diagnose_pending_claim(
-    view: ClusterView, subject: Subject, claim: PersistentVolumeClaim
+    view: UserScopedLister, subject: DiagnosedObjectRef, claim: PersistentVolumeClaim
 ) -> Finding | None:
     name = storage_class_of(claim)
     if not name and not claim["spec"].get("volumeName"):
@@ -64,7 +70,9 @@ def _diagnose_pending_claim(
         storage_class = view.get(STORAGE_CLASSES, "", name)
         if storage_class is None:
             hint = "create it, or use one of `decube get storageclasses`"
-            cause = view.diagnose_missing_object(Subject(STORAGE_CLASSES, "", name), hint)
+            cause = view.diagnose_missing_object(
+                DiagnosedObjectRef(STORAGE_CLASSES, "", name), hint
+            )
             return Finding(subject, "Unbound", "is not bound", cause=cause)
         is_delayed = storage_class.get("volumeBindingMode") == "WaitForFirstConsumer"
         if is_delayed and SELECTED_NODE not in annotations_of(claim):

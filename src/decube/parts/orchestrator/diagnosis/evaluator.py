@@ -8,10 +8,14 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.parts.orchestrator.diagnosis.findings import Diagnosis, ReadForbidden, Subject
+from decube.parts.orchestrator.diagnosis.findings import (
+    DiagnosedObjectRef,
+    Diagnosis,
+    ReadForbidden,
+)
 from decube.parts.orchestrator.diagnosis.rules import RULES, diagnose
 from decube.parts.orchestrator.diagnosis.services import INGRESSES, SELECTABLE_WORKLOADS
-from decube.parts.orchestrator.diagnosis.view import ClusterView, decode
+from decube.parts.orchestrator.diagnosis.view import UserScopedLister, decode
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 
@@ -55,13 +59,13 @@ class HealthEvaluator:
         self, kind: ResourceKind, namespace: str, name: str, may_read: MayRead
     ) -> Diagnosis:
         """Return the chain of causes of one object. Raises `StatusError`."""
-        kind = self._preferred_version(kind)
-        await self._wait_until_synced([kind])
-        view = await self._new_cluster_view([kind], may_read, namespace)
+        kind = self._kind_in_preferred_version(kind)
+        await self._wait_for_cache_sync([kind])
+        view = await self._new_user_scoped_lister([kind], may_read, namespace)
         try:
             if (obj := view.get(kind, namespace, name)) is not None:
                 return Diagnosis.of(diagnose(view, kind, obj))
-            if unreadable := view.unreadable(Subject(kind, namespace, name)):
+            if unreadable := view.unreadable(DiagnosedObjectRef(kind, namespace, name)):
                 return Diagnosis.of(unreadable)
             raise not_found(kind, name)
         except ReadForbidden as error:
@@ -72,16 +76,16 @@ class HealthEvaluator:
 
         Without `kind`, omits objects whose owner is a workload that the user may list.
         """
-        listed = [self._preferred_version(kind)] if kind else self._diagnosable_kinds()
-        await self._wait_until_synced(listed)
+        listed = [self._kind_in_preferred_version(kind)] if kind else self._diagnosable_kinds()
+        await self._wait_for_cache_sync(listed)
         async with self._listing:
-            view = await self._new_cluster_view(listed, may_read)
+            view = await self._new_user_scoped_lister(listed, may_read)
             is_listed = cache(partial(self._is_listable_workload, view.may_read))
             problems: list[Problem] = []
             slice_start_s = self._clock.monotonic_s()
             for each in listed:
                 for entry in list(self._watch_caches.for_kind(each).cache.entries()):
-                    is_covered = kind is None and _is_reported_by_owner(entry, is_listed)
+                    is_covered = kind is None and _is_covered_by_owner_diagnosis(entry, is_listed)
                     if not is_covered and (found := _diagnose_cache_entry(view, each, entry)):
                         problems.append(found)
                     if self._clock.monotonic_s() - slice_start_s > _TIME_SLICE_S:
@@ -89,13 +93,13 @@ class HealthEvaluator:
                         slice_start_s = self._clock.monotonic_s()
             return problems
 
-    def _preferred_version(self, kind: ResourceKind) -> ResourceKind:
+    def _kind_in_preferred_version(self, kind: ResourceKind) -> ResourceKind:
         """Return a kind in its preferred API version, which the diagnosis rules expect."""
         return self._watch_caches.catalogue.find_by_kind(kind.group, kind.kind) or kind
 
     def _diagnosable_kinds(self) -> list[ResourceKind]:
         custom = self._watch_caches.catalogue.custom_kinds()
-        preferred = (kind for kind in custom if self._preferred_version(kind) is kind)
+        preferred = (kind for kind in custom if self._kind_in_preferred_version(kind) is kind)
         return [*RULES, kinds.NAMESPACES, *preferred]
 
     def _is_listable_workload(
@@ -111,9 +115,9 @@ class HealthEvaluator:
         entry = self._watch_caches.for_kind(kind).cache.get(kind.key(namespace, owner.name))
         return entry is not None and owner.uid.encode() in entry.row.value
 
-    async def _new_cluster_view(
+    async def _new_user_scoped_lister(
         self, needed: Collection[ResourceKind], may_read: MayRead, namespace: str = ""
-    ) -> ClusterView:
+    ) -> UserScopedLister:
         """Return a lister limited to the user's permissions, with the indexes for these kinds."""
 
         def entries_of(kind: ResourceKind) -> Iterator[Entry[IndexedFields]]:
@@ -123,7 +127,7 @@ class HealthEvaluator:
         def cache_of(kind: ResourceKind) -> Cache[IndexedFields]:
             return self._watch_caches.for_kind(kind).cache
 
-        view = ClusterView(cache_of, cache(may_read), self._clock.now())
+        view = UserScopedLister(cache_of, cache(may_read), self._clock.now())
         if any(kind is not kinds.NODES for kind in needed):
             await view.indexes.index_warning_events(entries_of(kinds.EVENTS))
         if any(kind in _KINDS_WITH_SELECTORS for kind in needed):
@@ -131,7 +135,7 @@ class HealthEvaluator:
                 await view.indexes.index_by_pod_labels(kind, entries_of(kind))
         return view
 
-    async def _wait_until_synced(self, needed: Collection[ResourceKind]) -> None:
+    async def _wait_for_cache_sync(self, needed: Collection[ResourceKind]) -> None:
         """Wait for the watch caches to sync, so that no existing object is reported missing."""
         caches = self._watch_caches
         for kind in (*needed, *RULES, *_REFERENCED_KINDS):
@@ -141,7 +145,7 @@ class HealthEvaluator:
                 raise StatusError("ServiceUnavailable", message)
 
 
-def _is_reported_by_owner(
+def _is_covered_by_owner_diagnosis(
     entry: Entry[IndexedFields], is_listed: Callable[[str, PartialOwnerReference], bool]
 ) -> bool:
     """Return whether to skip an object because its owner's diagnosis covers it.
@@ -151,17 +155,17 @@ def _is_reported_by_owner(
     owner = entry.view.controller_reference
     if owner is None or not is_listed(entry.view.metadata.namespace, owner):
         return False
-    return not _may_be_terminating(entry)
+    return not _json_mentions_deletion_timestamp(entry)
 
 
-def _may_be_terminating(entry: Entry[IndexedFields]) -> bool:
+def _json_mentions_deletion_timestamp(entry: Entry[IndexedFields]) -> bool:
     return b'"deletionTimestamp"' in entry.row.value
 
 
 def _diagnose_cache_entry(
-    view: ClusterView, kind: ResourceKind, entry: Entry[IndexedFields]
+    view: UserScopedLister, kind: ResourceKind, entry: Entry[IndexedFields]
 ) -> Problem | None:
-    can_fail = kind in RULES or kind.custom is not None or _may_be_terminating(entry)
+    can_fail = kind in RULES or kind.custom is not None or _json_mentions_deletion_timestamp(entry)
     if not can_fail or not view.may_read(kind, entry.view.metadata.namespace, ""):
         return None
     try:

@@ -23,7 +23,7 @@ class ReadForbidden(Exception):
     """A diagnosis needs objects that the user may not read. The message names the permission."""
 
 
-class Subject(NamedTuple):
+class DiagnosedObjectRef(NamedTuple):
     """The kind, namespace and name of the object that a finding is about, which may not exist."""
 
     kind: ResourceKind
@@ -31,7 +31,7 @@ class Subject(NamedTuple):
     name: str
 
     @classmethod
-    def of(cls, kind: ResourceKind, obj: AnyObject) -> Subject:
+    def of(cls, kind: ResourceKind, obj: AnyObject) -> DiagnosedObjectRef:
         """Return the kind, namespace and name of an object."""
         return cls(kind, *key_of(obj))
 
@@ -49,7 +49,7 @@ class Finding:
     `message` continues a sentence that starts with the object's name: "has no endpoints".
     """
 
-    subject: Subject
+    subject: DiagnosedObjectRef
     reason: str
     message: str
     next_step: str = ""
@@ -127,7 +127,7 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-def missing(subject: Subject, hint: str = "") -> Finding:
+def missing(subject: DiagnosedObjectRef, hint: str = "") -> Finding:
     """Return the finding that a referenced object does not exist."""
     reason = f"{subject.kind.kind}NotFound"
     return Finding(subject, reason, "does not exist", hint or "create it, or correct the name")

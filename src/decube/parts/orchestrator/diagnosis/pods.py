@@ -6,7 +6,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.diagnosis.cluster import diagnose_claim, diagnose_node
-from decube.parts.orchestrator.diagnosis.findings import Finding, Subject
+from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds, pods
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.nodes import ready_condition_status
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.diagnosis.view import UserScopedLister
     from decube.parts.orchestrator.model.api import ContainerStatus, Pod
 
 _STARTING: Final = ("", "ContainerCreating", "PodInitializing", "RestartingAllContainers")
@@ -36,11 +36,11 @@ _SCHEDULING_STEPS: Final = {
 """By a phrase of the scheduler. Later filters come first: their nodes came closest to fitting."""
 
 
-def diagnose_pod(view: ClusterView, pod: Pod) -> Finding | None:
+def diagnose_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     """Return why a pod fails, or None if it is ready, starting, terminating or has succeeded."""
     if pods.has_no_containers(pod) or is_terminating(pod) or pods.phase_of(pod) == "Succeeded":
         return None
-    subject, status = Subject.of(kinds.PODS, pod), pod.get("status", {})
+    subject, status = DiagnosedObjectRef.of(kinds.PODS, pod), pod.get("status", {})
     node = pod["spec"].get("nodeName", "")
     if not pods.is_terminal(pod):
         if not node:
@@ -55,7 +55,7 @@ def diagnose_pod(view: ClusterView, pod: Pod) -> Finding | None:
     return _diagnose_containers(view, pod)
 
 
-def _diagnose_containers(view: ClusterView, pod: Pod) -> Finding | None:
+def _diagnose_containers(view: UserScopedLister, pod: Pod) -> Finding | None:
     status = pod.get("status", {})
     for container in (
         *status.get("initContainerStatuses", ()),
@@ -70,20 +70,20 @@ def _diagnose_containers(view: ClusterView, pod: Pod) -> Finding | None:
     )
 
 
-def diagnose_first_failing_pod(view: ClusterView, candidates: Iterable[Pod]) -> Finding | None:
+def diagnose_first_failing_pod(view: UserScopedLister, candidates: Iterable[Pod]) -> Finding | None:
     """Diagnose pods in order, and return the first problem found."""
     findings = (diagnose_pod(view, pod) for pod in islice(candidates, _CANDIDATES_MAX))
     return next(filter(None, findings), None)
 
 
-def _diagnose_node_if_not_ready(view: ClusterView, name: str) -> Finding | None:
+def _diagnose_node_if_not_ready(view: UserScopedLister, name: str) -> Finding | None:
     node = view.get(kinds.NODES, "", name) if view.may_read(kinds.NODES, "", name) else None
     is_down = node is not None and ready_condition_status(node) != "True"
     return diagnose_node(view, node) if node and is_down else None
 
 
-def _diagnose_unscheduled_pod(view: ClusterView, pod: Pod) -> Finding | None:
-    subject = Subject.of(kinds.PODS, pod)
+def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
+    subject = DiagnosedObjectRef.of(kinds.PODS, pod)
     condition = find_condition(pod.get("status", {}).get("conditions"), "PodScheduled")
     if condition.get("reason") == "SchedulingGated":
         return None
@@ -108,20 +108,25 @@ def _diagnose_unscheduled_pod(view: ClusterView, pod: Pod) -> Finding | None:
     return None if is_provisioning else finding
 
 
-def _diagnose_pod_claims(view: ClusterView, pod: Pod) -> Iterator[Finding]:
+def _diagnose_pod_claims(view: UserScopedLister, pod: Pod) -> Iterator[Finding]:
     for volume in pod["spec"].get("volumes", ()):
         if name := pods.pvc_name_of_pod_volume(pod, volume):
             claim = view.get(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
             if claim is None:
                 yield view.diagnose_missing_object(
-                    Subject(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
+                    DiagnosedObjectRef(kinds.PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
                 )
             elif finding := diagnose_claim(view, claim):
                 yield finding
 
 
-def _diagnose_container(view: ClusterView, pod: Pod, status: ContainerStatus) -> Finding | None:
-    subject, waiting = Subject.of(kinds.PODS, pod), status.get("state", {}).get("waiting", {})
+def _diagnose_container(
+    view: UserScopedLister, pod: Pod, status: ContainerStatus
+) -> Finding | None:
+    subject, waiting = (
+        DiagnosedObjectRef.of(kinds.PODS, pod),
+        status.get("state", {}).get("waiting", {}),
+    )
     reason, detail = waiting.get("reason", ""), waiting.get("message", "")
     if "Image" in reason:
         message = f"cannot pull the image {status.get('image')}: {detail}"
@@ -140,10 +145,13 @@ def _container_display_name(pod: Pod, status: ContainerStatus) -> str:
 
 
 def _diagnose_container_exit(
-    view: ClusterView, pod: Pod, status: ContainerStatus, *, is_looping: bool
+    view: UserScopedLister, pod: Pod, status: ContainerStatus, *, is_looping: bool
 ) -> Finding | None:
     """Return a finding if a container exited with an error, or with any code in a crash loop."""
-    subject, container = Subject.of(kinds.PODS, pod), _container_display_name(pod, status)
+    subject, container = (
+        DiagnosedObjectRef.of(kinds.PODS, pod),
+        _container_display_name(pod, status),
+    )
     state = status.get("lastState", {}) if is_looping else status.get("state", {})
     ended = state.get("terminated")
     if not ended or not (is_looping or ended["exitCode"]):
@@ -164,7 +172,7 @@ def _diagnose_container_exit(
     return Finding(subject, "CrashLoopBackOff" if is_looping else "ContainerFailed", message, step)
 
 
-def _liveness_or_startup_probe_failure(view: ClusterView, pod: Pod, container: str) -> str:
+def _liveness_or_startup_probe_failure(view: UserScopedLister, pod: Pod, container: str) -> str:
     """Return the message of a container's last failed liveness or startup probe, or ""."""
     for event in view.warning_events(pod, "Unhealthy"):
         is_restarting = event.message.startswith(("Liveness", "Startup"))
@@ -173,18 +181,20 @@ def _liveness_or_startup_probe_failure(view: ClusterView, pod: Pod, container: s
     return ""
 
 
-def _find_missing_secret_or_config_map(view: ClusterView, pod: Pod, error: str) -> Finding | None:
+def _find_missing_secret_or_config_map(
+    view: UserScopedLister, pod: Pod, error: str
+) -> Finding | None:
     """Return a finding if a Secret or ConfigMap that a kubelet error names is still missing."""
     referable = {kind.resource: kind for kind in (kinds.SECRETS, kinds.CONFIG_MAPS)}
     for resource, namespace, name in sorted(pods.objects_referenced_by_pod(pod)):
         kind = referable.get(resource)
         if kind and f'"{name}"' in error and view.get(kind, namespace, name) is None:
-            return view.diagnose_missing_object(Subject(kind, namespace, name))
+            return view.diagnose_missing_object(DiagnosedObjectRef(kind, namespace, name))
     return None
 
 
-def _diagnose_pending_pod(view: ClusterView, pod: Pod) -> Finding | None:
-    subject = Subject.of(kinds.PODS, pod)
+def _diagnose_pending_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
+    subject = DiagnosedObjectRef.of(kinds.PODS, pod)
     step = f"run `decube describe {subject}`"
     error = view.last_warning_message(
         pod, "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"
@@ -194,10 +204,10 @@ def _diagnose_pending_pod(view: ClusterView, pod: Pod) -> Finding | None:
     return finding if finding.cause or not view.is_recently_created(pod) else None
 
 
-def _diagnose_unready_pod(view: ClusterView, pod: Pod) -> Finding | None:
-    subject, ready = Subject.of(kinds.PODS, pod), pods.ready_condition(pod)
+def _diagnose_unready_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
+    subject, ready = DiagnosedObjectRef.of(kinds.PODS, pod), pods.ready_condition(pod)
     since = ready.get("lastTransitionTime") or ""
-    if view.age_s(since) < STARTUP_S + _probe_startup_allowance_s(pod):
+    if view.seconds_since(since) < STARTUP_S + _max_startup_time_by_probes_s(pod):
         return None
     probe = view.last_warning_message(pod, "Unhealthy")
     message = f"is not ready: {probe or ready.get('message', 'its node reports no reason')}"
@@ -205,7 +215,7 @@ def _diagnose_unready_pod(view: ClusterView, pod: Pod) -> Finding | None:
     return Finding(subject, "ProbeFailed" if probe else "NotReady", message, step, since=since)
 
 
-def _probe_startup_allowance_s(pod: Pod) -> int:
+def _max_startup_time_by_probes_s(pod: Pod) -> int:
     """Return the longest time that a pod's startup and readiness probes allow for its startup."""
     delays = [0]
     for container in pod["spec"]["containers"]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.diagnosis import cluster, pods, services, workloads
-from decube.parts.orchestrator.diagnosis.findings import Finding, Subject
+from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.metadata import is_terminating
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.diagnosis.view import UserScopedLister
     from decube.parts.orchestrator.model import api
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
@@ -37,19 +37,21 @@ _LASTING_KINDS: Final[tuple[ResourceKind, ...]] = (
 )
 
 
-def diagnose(view: ClusterView, kind: ResourceKind, obj: Object) -> Finding | None:
+def diagnose(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Finding | None:
     """Return what is wrong with an object, None if nothing is. Raises `ReadForbidden`."""
     if is_terminating(obj):
-        return _diagnose_stuck_deletion(view, Subject.of(kind, obj), obj)
+        return _diagnose_stuck_deletion(view, DiagnosedObjectRef.of(kind, obj), obj)
     if kind.custom is not None:
-        return _diagnose_custom_resource(view, Subject.of(kind, obj), obj)
+        return _diagnose_custom_resource(view, DiagnosedObjectRef.of(kind, obj), obj)
     rule = RULES.get(kind)
     return rule(view, obj) if rule else None
 
 
-def _diagnose_stuck_deletion(view: ClusterView, subject: Subject, obj: Object) -> Finding | None:
+def _diagnose_stuck_deletion(
+    view: UserScopedLister, subject: DiagnosedObjectRef, obj: Object
+) -> Finding | None:
     since = obj["metadata"]["deletionTimestamp"]  # It includes the grace period.
-    if view.age_s(since) < STARTUP_S:
+    if view.seconds_since(since) < STARTUP_S:
         return None
     if finalizers := obj["metadata"].get("finalizers"):
         detail = f"it has the finalizers {', '.join(finalizers)}"
@@ -74,7 +76,9 @@ def _diagnose_stuck_deletion(view: ClusterView, subject: Subject, obj: Object) -
     )
 
 
-def _diagnose_custom_resource(view: ClusterView, subject: Subject, obj: Object) -> Finding | None:
+def _diagnose_custom_resource(
+    view: UserScopedLister, subject: DiagnosedObjectRef, obj: Object
+) -> Finding | None:
     failing = next(_failing_conditions(obj), None)
 
     def failing_dependent() -> Finding | None:
@@ -109,8 +113,10 @@ def _failing_conditions(obj: Object) -> Iterator[Object]:
                     yield each
 
 
-def _diagnose_autoscaler(view: ClusterView, scaler: api.HorizontalPodAutoscaler) -> Finding | None:
-    subject = Subject.of(kinds.HORIZONTAL_POD_AUTOSCALERS, scaler)
+def _diagnose_autoscaler(
+    view: UserScopedLister, scaler: api.HorizontalPodAutoscaler
+) -> Finding | None:
+    subject = DiagnosedObjectRef.of(kinds.HORIZONTAL_POD_AUTOSCALERS, scaler)
     for condition_type, step in (
         ("AbleToScale", "correct its `scaleTargetRef`"),
         ("ScalingActive", "give the pods requests, and check the source of its metrics"),
@@ -118,26 +124,26 @@ def _diagnose_autoscaler(view: ClusterView, scaler: api.HorizontalPodAutoscaler)
         condition = find_condition(scaler.get("status", {}).get("conditions"), condition_type)
         reason, since = condition.get("reason", ""), condition.get("lastTransitionTime") or ""
         is_failing = condition.get("status") == "False" and reason != "ScalingDisabled"
-        if is_failing and view.age_s(since) >= STARTUP_S:
+        if is_failing and view.seconds_since(since) >= STARTUP_S:
             message = f"cannot scale: {condition.get('message')}"
             return Finding(subject, reason, message, step, "warning", since)
     return None
 
 
 def _diagnose_disruption_budget(
-    view: ClusterView, budget: api.PodDisruptionBudget
+    view: UserScopedLister, budget: api.PodDisruptionBudget
 ) -> Finding | None:
     """Return a finding if a PDB allows no eviction even when all its pods are healthy."""
     status = budget.get("status", {})
     if not 0 < status.get("expectedPods", 0) <= status.get("desiredHealthy", 0):
         return None
-    subject = Subject.of(kinds.POD_DISRUPTION_BUDGETS, budget)
+    subject = DiagnosedObjectRef.of(kinds.POD_DISRUPTION_BUDGETS, budget)
     message, step = "allows no eviction, so drains cannot finish", "relax it, or add a replica"
     finding = Finding(subject, "NoDisruptionAllowed", message, step, "warning")
     return None if view.is_recently_created(budget) else finding
 
 
-RULES: Final[Mapping[ResourceKind, Callable[[ClusterView, Any], Finding | None]]] = {
+RULES: Final[Mapping[ResourceKind, Callable[[UserScopedLister, Any], Finding | None]]] = {
     kinds.NODES: cluster.diagnose_node,
     kinds.API_SERVICES: services.diagnose_api_service,
     kinds.DEPLOYMENTS: workloads.diagnose_deployment,

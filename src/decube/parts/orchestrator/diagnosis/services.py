@@ -6,7 +6,7 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.diagnosis import workloads
-from decube.parts.orchestrator.diagnosis.findings import Finding, Subject
+from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Finding
 from decube.parts.orchestrator.diagnosis.pods import diagnose_first_failing_pod
 from decube.parts.orchestrator.model import kinds, pods
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -16,12 +16,14 @@ from decube.parts.orchestrator.model.metadata import namespace_of
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.diagnosis.view import UserScopedLister
     from decube.parts.orchestrator.model import api
     from decube.parts.orchestrator.model.kinds import ResourceKind
 
 INGRESSES: Final = kinds.built_in_kind("networking.k8s.io/v1", "Ingress")
-SELECTABLE_WORKLOADS: Final[Mapping[ResourceKind, Callable[[ClusterView, Any], Finding | None]]] = {
+SELECTABLE_WORKLOADS: Final[
+    Mapping[ResourceKind, Callable[[UserScopedLister, Any], Finding | None]]
+] = {
     kinds.DEPLOYMENTS: workloads.diagnose_deployment,
     kinds.STATEFUL_SETS: workloads.diagnose_stateful_set,
     kinds.DAEMON_SETS: workloads.diagnose_daemon_set,
@@ -29,9 +31,9 @@ SELECTABLE_WORKLOADS: Final[Mapping[ResourceKind, Callable[[ClusterView, Any], F
 """The rules that can explain why a Service has no pods at all."""
 
 
-def diagnose_service(view: ClusterView, service: api.Service) -> Finding | None:
+def diagnose_service(view: UserScopedLister, service: api.Service) -> Finding | None:
     """Return a finding if a Service's selector or `targetPort` reaches no ready pod."""
-    subject, spec = Subject.of(kinds.SERVICES, service), service["spec"]
+    subject, spec = DiagnosedObjectRef.of(kinds.SERVICES, service), service["spec"]
     if not (selector := spec.get("selector")) or spec.get("type") == "ExternalName":
         return None
     pod = next(view.selected_pods(subject.namespace, selector, is_ready=True), None)
@@ -55,7 +57,7 @@ def diagnose_service(view: ClusterView, service: api.Service) -> Finding | None:
 
 
 def _diagnose_selected_workloads(
-    view: ClusterView, namespace: str, selector: dict[str, str]
+    view: UserScopedLister, namespace: str, selector: dict[str, str]
 ) -> Iterator[Finding | None]:
     """Diagnose each workload whose pod template matches a Service's selector."""
     for kind, rule in SELECTABLE_WORKLOADS.items():
@@ -79,7 +81,7 @@ def _diagnose_target_ports(service: api.Service, pod: api.Pod) -> Finding | None
         return None
     offered = ", ".join(str(port.get("name", port["containerPort"])) for port in ports) or "none"
     return Finding(
-        Subject.of(kinds.SERVICES, service),
+        DiagnosedObjectRef.of(kinds.SERVICES, service),
         "WrongTargetPort",
         f"targets the port {(names or unknown)[0]}, but its pods declare {offered}",
         "correct its `targetPort`, or declare that port in the container",
@@ -87,9 +89,9 @@ def _diagnose_target_ports(service: api.Service, pod: api.Pod) -> Finding | None
     )
 
 
-def diagnose_ingress(view: ClusterView, ingress: api.Ingress) -> Finding | None:
+def diagnose_ingress(view: UserScopedLister, ingress: api.Ingress) -> Finding | None:
     """Return a finding if an Ingress's Service is missing, lacks the port or has no endpoints."""
-    subject, spec = Subject.of(INGRESSES, ingress), ingress["spec"]
+    subject, spec = DiagnosedObjectRef.of(INGRESSES, ingress), ingress["spec"]
     paths = (
         path for rule in spec.get("rules", ()) for path in rule.get("http", {}).get("paths", ())
     )
@@ -103,12 +105,15 @@ def diagnose_ingress(view: ClusterView, ingress: api.Ingress) -> Finding | None:
     return None
 
 
-def diagnose_api_service(view: ClusterView, api_service: api.APIService) -> Finding | None:
+def diagnose_api_service(view: UserScopedLister, api_service: api.APIService) -> Finding | None:
     """Return a finding if an APIService is not available."""
     available = find_condition(api_service.get("status", {}).get("conditions"), "Available")
     if available.get("status") != "False":
         return None
-    subject, target = Subject.of(kinds.API_SERVICES, api_service), api_service["spec"]["service"]
+    subject, target = (
+        DiagnosedObjectRef.of(kinds.API_SERVICES, api_service),
+        api_service["spec"]["service"],
+    )
     message = f"is not available: {available.get('message')}"
     step = f"repair its server, or run `decube delete {subject}`"
     return Finding(subject, available.get("reason", "Unavailable"), message, step).with_cause(
@@ -119,9 +124,9 @@ def diagnose_api_service(view: ClusterView, api_service: api.APIService) -> Find
 
 
 def _diagnose_backend_service(
-    view: ClusterView, namespace: str, name: str, port: int | str
+    view: UserScopedLister, namespace: str, name: str, port: int | str
 ) -> Finding | None:
-    subject = Subject(kinds.SERVICES, namespace, name)
+    subject = DiagnosedObjectRef(kinds.SERVICES, namespace, name)
     service = view.get(kinds.SERVICES, namespace, name)
     if service is None:
         return view.diagnose_missing_object(subject)

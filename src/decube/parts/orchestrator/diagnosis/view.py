@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import Entry
-    from decube.parts.orchestrator.diagnosis.findings import Subject
+    from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef
     from decube.parts.orchestrator.diagnosis.indexes import WarningEvent
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -39,27 +39,27 @@ STARTUP_S: Final = 60
 """How long an object may be unready without an error, before that is a problem."""
 
 
-class _Condition(msgspec.Struct, gc=False):
+class _PartialPodCondition(msgspec.Struct, gc=False):
     type: str = ""
     status: str = ""
 
 
-class _PodStatus(msgspec.Struct, frozen=True, gc=False):
+class _PartialPodStatus(msgspec.Struct, frozen=True, gc=False):
     phase: str = ""
-    conditions: tuple[_Condition, ...] | None = None
+    conditions: tuple[_PartialPodCondition, ...] | None = None
 
 
 class _PartialPod(msgspec.Struct, gc=False):
     """A pod's phase and conditions, decoded alone to filter thousands of pods quickly."""
 
-    status: _PodStatus = _PodStatus()
+    status: _PartialPodStatus = _PartialPodStatus()
 
 
 _POD_STATE: Final = msgspec.json.Decoder(_PartialPod)
-_READY: Final = _Condition("Ready", "True")
+_READY: Final = _PartialPodCondition("Ready", "True")
 
 
-class ClusterView:
+class UserScopedLister:
     """Lists cached objects with one user's permissions. Raises `ReadForbidden` if denied."""
 
     def __init__(
@@ -74,13 +74,13 @@ class ClusterView:
         self.indexes = DiagnosisIndexes(may_read)
         """Filled by the creator of the view, before rules run."""
 
-    def age_s(self, timestamp: str | None) -> float:
+    def seconds_since(self, timestamp: str | None) -> float:
         """Return the seconds since an RFC 3339 time, 0 without one."""
         return (self.now - datetime.fromisoformat(timestamp)).total_seconds() if timestamp else 0
 
     def is_recently_created(self, obj: AnyObject) -> bool:
         """Return whether an object was created so recently that it may still be starting."""
-        return self.age_s(metadata_of(obj).get("creationTimestamp")) < STARTUP_S
+        return self.seconds_since(metadata_of(obj).get("creationTimestamp")) < STARTUP_S
 
     def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
         """Return an object, or None if it does not exist or is corrupt."""
@@ -88,7 +88,7 @@ class ClusterView:
         entry = self._cache_of(kind).get(kind.key(namespace, name))
         return None if entry is None else decode(kind, entry)
 
-    def unreadable(self, subject: Subject) -> Finding | None:
+    def unreadable(self, subject: DiagnosedObjectRef) -> Finding | None:
         """Return a finding if an object is stored, but cannot be decoded."""
         kind, namespace, name = subject
         self._require_read_permission(kind, namespace, name)
@@ -96,7 +96,7 @@ class ClusterView:
             return None
         return Finding(subject, "Unreadable", "is unreadable in the store", REMEDY)
 
-    def diagnose_missing_object(self, subject: Subject, hint: str = "") -> Finding:
+    def diagnose_missing_object(self, subject: DiagnosedObjectRef, hint: str = "") -> Finding:
         """Return a finding that an object absent from the cache is corrupt or does not exist."""
         return self.unreadable(subject) or missing(subject, hint)
 

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.diagnosis.findings import Finding, Subject, missing
+from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Finding, missing
 from decube.parts.orchestrator.diagnosis.pods import diagnose_first_failing_pod
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds
@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
 from decube.parts.orchestrator.registry.strategies.batch.schedules import CronJobSchedule
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.diagnosis.view import ClusterView
+    from decube.parts.orchestrator.diagnosis.view import UserScopedLister
     from decube.parts.orchestrator.model import api
     from decube.parts.orchestrator.model.metadata import AnyObject
 
@@ -31,9 +31,12 @@ _REJECTION_STEPS: Final = {
 _MISSING_ACCOUNT: Final = re.compile(r'serviceaccount "([a-z0-9.-]+)" not found')
 
 
-def diagnose_deployment(view: ClusterView, deployment: api.Deployment) -> Finding | None:
+def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> Finding | None:
     """Return a finding if a Deployment lacks ready pods, or its rollout is stuck."""
-    subject, status = Subject.of(kinds.DEPLOYMENTS, deployment), deployment.get("status", {})
+    subject, status = (
+        DiagnosedObjectRef.of(kinds.DEPLOYMENTS, deployment),
+        deployment.get("status", {}),
+    )
     desired, ready = deployment["spec"].get("replicas", 1), status.get("readyReplicas", 0)
     if ready >= desired and status.get("updatedReplicas", 0) == status.get("replicas", 0):
         return None
@@ -41,7 +44,7 @@ def diagnose_deployment(view: ClusterView, deployment: api.Deployment) -> Findin
     def failing_replica_set() -> Finding | None:
         owned = sorted(
             view.list_owned_objects(kinds.REPLICA_SETS, deployment),
-            key=_rollout_revision,
+            key=_deployment_revision,
             reverse=True,
         )
         return next(filter(None, (diagnose_replica_set(view, each) for each in owned)), None)
@@ -59,9 +62,12 @@ def diagnose_deployment(view: ClusterView, deployment: api.Deployment) -> Findin
     return finding if finding.cause or is_overdue else None
 
 
-def diagnose_replica_set(view: ClusterView, replica_set: api.ReplicaSet) -> Finding | None:
+def diagnose_replica_set(view: UserScopedLister, replica_set: api.ReplicaSet) -> Finding | None:
     """Return a finding if a ReplicaSet cannot create pods, or its pods fail."""
-    subject, status = Subject.of(kinds.REPLICA_SETS, replica_set), replica_set.get("status", {})
+    subject, status = (
+        DiagnosedObjectRef.of(kinds.REPLICA_SETS, replica_set),
+        replica_set.get("status", {}),
+    )
     failure = find_condition(status.get("conditions"), "ReplicaFailure")
     if failure.get("status") == "True":
         return _failed_create_finding(subject, failure.get("message", ""))
@@ -71,9 +77,9 @@ def diagnose_replica_set(view: ClusterView, replica_set: api.ReplicaSet) -> Find
     )
 
 
-def diagnose_stateful_set(view: ClusterView, stateful_set: api.StatefulSet) -> Finding | None:
+def diagnose_stateful_set(view: UserScopedLister, stateful_set: api.StatefulSet) -> Finding | None:
     """Return a finding if a StatefulSet cannot create pods or PVCs, or its pods fail."""
-    subject = Subject.of(kinds.STATEFUL_SETS, stateful_set)
+    subject = DiagnosedObjectRef.of(kinds.STATEFUL_SETS, stateful_set)
     ready = stateful_set["status"].get("readyReplicas", 0)
     desired = stateful_set["spec"].get("replicas", 1)
     return _diagnose_unready_replicas(view, subject, stateful_set, ready, desired) or (
@@ -83,9 +89,9 @@ def diagnose_stateful_set(view: ClusterView, stateful_set: api.StatefulSet) -> F
     )
 
 
-def diagnose_daemon_set(view: ClusterView, daemon_set: api.DaemonSet) -> Finding | None:
+def diagnose_daemon_set(view: UserScopedLister, daemon_set: api.DaemonSet) -> Finding | None:
     """Return a finding if a DaemonSet cannot create pods, or its pods fail."""
-    subject, status = Subject.of(kinds.DAEMON_SETS, daemon_set), daemon_set["status"]
+    subject, status = DiagnosedObjectRef.of(kinds.DAEMON_SETS, daemon_set), daemon_set["status"]
     ready, desired = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
     return _diagnose_unready_replicas(view, subject, daemon_set, ready, desired) or (
         _diagnose_failed_create_event(view, subject, daemon_set)
@@ -94,9 +100,9 @@ def diagnose_daemon_set(view: ClusterView, daemon_set: api.DaemonSet) -> Finding
     )
 
 
-def diagnose_job(view: ClusterView, job: api.Job) -> Finding | None:
+def diagnose_job(view: UserScopedLister, job: api.Job) -> Finding | None:
     """Return a finding if a Job has failed or is stuck. Retries within `backoffLimit` are fine."""
-    subject, status = Subject.of(kinds.JOBS, job), job.get("status", {})
+    subject, status = DiagnosedObjectRef.of(kinds.JOBS, job), job.get("status", {})
     if is_condition_true(status.get("conditions"), "Complete") or job["spec"].get("suspend"):
         return None
     failed = find_condition(status.get("conditions"), "Failed")
@@ -115,9 +121,9 @@ def diagnose_job(view: ClusterView, job: api.Job) -> Finding | None:
     return finding if finding.cause else None
 
 
-def diagnose_cron_job(view: ClusterView, cron_job: api.CronJob) -> Finding | None:
+def diagnose_cron_job(view: UserScopedLister, cron_job: api.CronJob) -> Finding | None:
     """Return a finding if a CronJob's latest Job fails, or it has missed a scheduled time."""
-    subject, spec = Subject.of(kinds.CRON_JOBS, cron_job), cron_job["spec"]
+    subject, spec = DiagnosedObjectRef.of(kinds.CRON_JOBS, cron_job), cron_job["spec"]
     if spec.get("suspend"):
         return None
 
@@ -143,18 +149,18 @@ def diagnose_cron_job(view: ClusterView, cron_job: api.CronJob) -> Finding | Non
     return Finding(subject, "MissedSchedule", message, step, "warning").with_cause(failing_job)
 
 
-def _rollout_revision(replica_set: api.ReplicaSet) -> int:
+def _deployment_revision(replica_set: api.ReplicaSet) -> int:
     text = annotations_of(replica_set).get(REVISION_ANNOTATION, "")
     return int(text) if text.isdecimal() else 0
 
 
-def _unavailable_replicas_finding(subject: Subject, ready: int, desired: int) -> Finding:
+def _unavailable_replicas_finding(subject: DiagnosedObjectRef, ready: int, desired: int) -> Finding:
     message = f"has {ready} of {desired} pods ready"
     return Finding(subject, "Unavailable", message, severity="warning" if ready else "error")
 
 
 def _diagnose_unready_replicas(
-    view: ClusterView, subject: Subject, owner: AnyObject, ready: int, desired: int
+    view: UserScopedLister, subject: DiagnosedObjectRef, owner: AnyObject, ready: int, desired: int
 ) -> Finding | None:
     if ready >= desired:
         return None
@@ -169,13 +175,13 @@ def _diagnose_unready_replicas(
 
 
 def _diagnose_failed_create_event(
-    view: ClusterView, subject: Subject, owner: AnyObject
+    view: UserScopedLister, subject: DiagnosedObjectRef, owner: AnyObject
 ) -> Finding | None:
     error = view.last_warning_message(owner, "FailedCreate")
     return _failed_create_finding(subject, error) if error else None
 
 
-def _failed_create_finding(subject: Subject, error: str) -> Finding:
+def _failed_create_finding(subject: DiagnosedObjectRef, error: str) -> Finding:
     """Return the finding that a workload cannot create pods, with a fix for the API error.
 
     Checks no permission: a missing ServiceAccount is inferred from the error's text alone.
@@ -185,5 +191,7 @@ def _failed_create_finding(subject: Subject, error: str) -> Finding:
     cause = None
     if match := _MISSING_ACCOUNT.search(error):
         hint = f"run `kubectl create serviceaccount {match[1]} -n {subject.namespace}`"
-        cause = missing(Subject(kinds.SERVICE_ACCOUNTS, subject.namespace, match[1]), hint)
+        cause = missing(
+            DiagnosedObjectRef(kinds.SERVICE_ACCOUNTS, subject.namespace, match[1]), hint
+        )
     return Finding(subject, "FailedCreate", f"cannot create pods: {error}", step, cause=cause)

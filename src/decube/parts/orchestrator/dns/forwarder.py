@@ -99,7 +99,7 @@ class Forwarder:
         timeout_s = self._timeout_s * (_OFFLINE_TIMEOUT_FACTOR if is_offline else 1)
         try:
             async with asyncio.timeout(timeout_s), self._semaphore:
-                response = await self._query_upstreams_until_success(query)
+                response = await self._race_upstream_servers(query)
             self._cache.put(key, response)
             self._offline_until_s = 0.0
             self._last_response_s = self._clock.monotonic_s()
@@ -112,7 +112,7 @@ class Forwarder:
             self._in_flight.pop(key).set_result(response)
         return response
 
-    async def _query_upstreams_until_success(self, query: DnsQuery) -> DnsResponse:
+    async def _race_upstream_servers(self, query: DnsQuery) -> DnsResponse:
         """Query upstream DNS servers with staggered starts, and return the first success."""
         now_s = self._clock.monotonic_s()
         servers = list(self._servers())
@@ -190,7 +190,7 @@ def _rrsets_to_dns_records(rrsets: Iterable[RRset]) -> tuple[DnsRecord, ...]:
     )
 
 
-class _CacheEntry(NamedTuple):
+class _CachedResponse(NamedTuple):
     """A cached upstream response with its size, and the times when it was stored and expires."""
 
     response: DnsResponse
@@ -204,7 +204,7 @@ class _ResponseCache:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._entries: OrderedDict[_CacheKey, _CacheEntry] = OrderedDict()
+        self._entries: OrderedDict[_CacheKey, _CachedResponse] = OrderedDict()
         self._size_bytes = 0
 
     def get(self, key: _CacheKey) -> DnsResponse | None:
@@ -235,7 +235,7 @@ class _ResponseCache:
             for record in response.answers + response.authority
         )
         now_s = self._clock.monotonic_s()
-        self._entries[key] = _CacheEntry(response, now_s, now_s + ttl_s, size_bytes)
+        self._entries[key] = _CachedResponse(response, now_s, now_s + ttl_s, size_bytes)
         self._size_bytes += size_bytes
         while self._size_bytes > _CACHE_BYTES_MAX:
             self._remove_cache_entry(next(iter(self._entries)))

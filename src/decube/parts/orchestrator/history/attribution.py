@@ -50,7 +50,7 @@ def infer_write_attribution(
     if before is None:
         entries = [entry for entry in managers.values() if entry.get("subresource") != "status"]
         created = after["metadata"].get("creationTimestamp") or ""
-        return _latest_manager_and_time(entries) if entries else WriteAttribution(time=created)
+        return _latest_write_attribution(entries) if entries else WriteAttribution(time=created)
     if is_terminating(after) and not is_terminating(before):
         return WriteAttribution(time=_time_of_deletion_request(after["metadata"]))
     earlier = _managed_fields_by_manager(before)
@@ -59,7 +59,7 @@ def infer_write_attribution(
         for name, entry in managers.items()
         if name not in earlier or entry.get("time") != earlier[name].get("time")
     ]
-    return _latest_manager_and_time(
+    return _latest_write_attribution(
         renewed or _managers_of_changed_fields(kind, before, after, managers)
     )
 
@@ -91,7 +91,7 @@ def _managed_fields_by_manager(obj: Object) -> Managers:
         return {}
 
 
-def _latest_manager_and_time(entries: list[ManagedEntry]) -> WriteAttribution:
+def _latest_write_attribution(entries: list[ManagedEntry]) -> WriteAttribution:
     entry = max(entries, key=lambda entry: entry.get("time") or "", default={})
     return WriteAttribution(entry.get("manager", ""), entry.get("time") or "")
 

@@ -38,7 +38,9 @@ class TimelineFilter(NamedTuple):
     """Objects that a controller derives from others, such as the pods of a Deployment."""
 
 
-def entry_for_event(kind: ResourceKind, event: Event, shown: TimelineFilter) -> Entry | None:
+def watch_event_to_history_entry(
+    kind: ResourceKind, event: Event, shown: TimelineFilter
+) -> Entry | None:
     """Return the history entry for a watch event; None if filtered out or nothing changed."""
     rows = (event.previous, None if event.deleted else event.kv)
     error = next((reason for row in rows if row and (reason := unreadable_reason(row))), "")
@@ -59,7 +61,7 @@ def entry_for_event(kind: ResourceKind, event: Event, shown: TimelineFilter) -> 
     namespace, name = kind.parse_key(event.kv.key)
     return Entry(
         revision=event.kv.mod_revision,
-        type=_entry_type(kind, event, before, after),
+        type=_classify_change(kind, event, before, after),
         api_version=kind.api_version,
         kind=kind.kind,
         resource=kind.resource,
@@ -74,7 +76,7 @@ def entry_for_event(kind: ResourceKind, event: Event, shown: TimelineFilter) -> 
     )
 
 
-def _entry_type(
+def _classify_change(
     kind: ResourceKind, event: Event, before: Object | None, after: Object | None
 ) -> EntryType:
     if event.deleted:

@@ -43,7 +43,7 @@ class RevisionRange(NamedTuple):
     span: int = _FIRST_SPAN
 
 
-class ReplayResult(NamedTuple):
+class ReplayedWatchEvents(NamedTuple):
     """The past watch events of a range of revisions, the cost of reading them, and the next range.
 
     `events` is newest first, and pairs each event with the index of the key range that contains it.
@@ -70,7 +70,7 @@ async def oldest_readable_revision(store: Store, current: int) -> int:
     return low
 
 
-class HistoryReader:
+class WatchHistoryReader:
     """Replays past etcd watch events of sorted, disjoint key ranges. `select` filters them."""
 
     def __init__(
@@ -89,7 +89,7 @@ class HistoryReader:
         self._events: list[tuple[int, Event]] = []
         self._cost = 0
 
-    async def replay(self, window: RevisionRange, oldest: int) -> ReplayResult:
+    async def replay(self, window: RevisionRange, oldest: int) -> ReplayedWatchEvents:
         """Return the watch events in `window` that are after the revision `oldest`.
 
         Returns no events and a smaller window if reading costs too much. Raises `Compacted`.
@@ -98,18 +98,18 @@ class HistoryReader:
         self._events, self._cost = [], 0
         for start in range(0, len(self._watched), _WATCHES_MAX):
             await self._replay_concurrently(self._watched[start : start + _WATCHES_MAX], window)
-        if self._is_over_budget(window):
-            return ReplayResult(
+        if self._exceeds_read_budget(window):
+            return ReplayedWatchEvents(
                 [], self._cost, RevisionRange(window.last, max(1, window.span // _SPAN_FACTOR))
             )
         is_sparse = self._cost * _SPAN_FACTOR < COST_MAX
         span = window.span * _SPAN_FACTOR if is_sparse else window.span
         self._events.sort(key=lambda item: (-item[1].kv.mod_revision, item[1].kv.key))
-        return ReplayResult(
+        return ReplayedWatchEvents(
             self._events, self._cost, RevisionRange(window.last - window.span, span)
         )
 
-    def _is_over_budget(self, window: RevisionRange) -> bool:
+    def _exceeds_read_budget(self, window: RevisionRange) -> bool:
         return self._cost > COST_MAX and window.span > 1
 
     async def _replay_concurrently(self, ranges: Sequence[KeyRange], window: RevisionRange) -> None:
@@ -127,14 +127,14 @@ class HistoryReader:
             range=keys, start_revision=Revision(reached + 1), prev_kv=True, progress=True
         )
         async with self._store.watch(request) as watch:
-            while reached < window.last and not self._is_over_budget(window):
+            while reached < window.last and not self._exceeds_read_budget(window):
                 batch = await _next_watch_batch(watch)
                 reached = batch.revision
                 for event in batch.events:
                     if event.kv.mod_revision <= window.last:
-                        self._add_event(event)
+                        self._collect_matching_event(event)
 
-    def _add_event(self, event: Event) -> None:
+    def _collect_matching_event(self, event: Event) -> None:
         key, previous = event.kv.key, event.previous
         if previous is None and event.kv.version != 1:
             # As kube-apiserver concludes: a compaction has overtaken this watch.

@@ -28,7 +28,7 @@ from decube.store.types import RangeRequest, Revision
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.parts.orchestrator.history.timeline import TimelineSource
+    from decube.parts.orchestrator.history.timeline import HistoryObjectSelector
     from decube.parts.orchestrator.history.types import RevertRequest
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
@@ -54,7 +54,11 @@ class ObjectReverter:
     """
 
     def __init__(
-        self, store: Store, registry: Registry, source: TimelineSource, request: RevertRequest
+        self,
+        store: Store,
+        registry: Registry,
+        source: HistoryObjectSelector,
+        request: RevertRequest,
     ) -> None:
         self._store = store
         self._registry = registry
@@ -70,32 +74,36 @@ class ObjectReverter:
     async def update(self, options: WriteOptions) -> RevertResult:
         """Update the existing object to its earlier configuration. Raises `StatusError`."""
         kind, version = self._kind, self._request.resource_version
-        earlier = await self._read_requested_revision()
+        earlier = await self._read_revert_target()
         expected = await self._read_object_at_revision(int(version)) if version else None
         replaced: Object = {}
 
         def revert(current: Object) -> Object:
             nonlocal replaced
-            if version and not (expected and _has_same_configuration(kind, current, expected)):
+            if version and not (expected and _is_equal_ignoring_status(kind, current, expected)):
                 raise self._conflict_error()
             replaced = deepcopy(current)
-            return _with_configuration_of(kind, current, deepcopy(earlier))
+            return _with_reverted_user_fields(kind, current, deepcopy(earlier))
 
         key = (self._source.namespace, self._source.name)
         updated = await self._registry.update(kind, key, revert, options)
-        return self._revert_result(replaced, updated, updated["metadata"]["resourceVersion"])
+        return self._build_revert_response(
+            replaced, updated, updated["metadata"]["resourceVersion"]
+        )
 
     async def create(self, create_object: Callable[[Object], Awaitable[Object]]) -> RevertResult:
         """Recreate the deleted object by calling `create_object`. Raises `StatusError`."""
         if self._request.resource_version not in ("", _ABSENT):
             raise self._conflict_error()
-        earlier = await self._read_requested_revision()
+        earlier = await self._read_revert_target()
         created = await create_object(_prepare_for_recreation(self._kind, earlier))
-        return self._revert_result(
+        return self._build_revert_response(
             None, created, created["metadata"].get("resourceVersion") or _ABSENT
         )
 
-    def _revert_result(self, before: Object | None, after: Object, version: str) -> RevertResult:
+    def _build_revert_response(
+        self, before: Object | None, after: Object, version: str
+    ) -> RevertResult:
         old, new = (fields_to_diff(self._kind, side) for side in (before, after))
         changes, omitted = field_changes(self._kind, old, new)
         return RevertResult(
@@ -109,7 +117,7 @@ class ObjectReverter:
         reason = "the object has changed meanwhile; look at the difference again"
         return conflict(self._kind, self._source.name, reason)
 
-    async def _read_requested_revision(self) -> Object:
+    async def _read_revert_target(self) -> Object:
         revision = self._request.revision
         if obj := await self._read_object_at_revision(revision):
             return obj
@@ -138,16 +146,16 @@ class ObjectReverter:
         return obj
 
 
-def _has_same_configuration(kind: ResourceKind, left: Object, right: Object) -> bool:
+def _is_equal_ignoring_status(kind: ResourceKind, left: Object, right: Object) -> bool:
     is_same_object = left["metadata"].get("uid") == right["metadata"].get("uid")
     return is_same_object and fields_to_diff(kind, left) == fields_to_diff(kind, right)
 
 
-def _with_configuration_of(kind: ResourceKind, current: Object, earlier: Object) -> Object:
+def _with_reverted_user_fields(kind: ResourceKind, current: Object, earlier: Object) -> Object:
     """Return `current` with the spec, data, labels and user annotations of `earlier`."""
-    annotations = _status_or_user_annotations(
+    annotations = _filter_annotations_by_origin(
         earlier, of_status=False
-    ) | _status_or_user_annotations(current, of_status=True)
+    ) | _filter_annotations_by_origin(current, of_status=True)
     metadata = {**current["metadata"], "labels": labels_of(earlier), "annotations": annotations}
     reverted = {**earlier, "metadata": metadata}
     reverted.pop("status", None)
@@ -161,7 +169,7 @@ def _with_configuration_of(kind: ResourceKind, current: Object, earlier: Object)
 
 def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
     """Return a deleted object prepared for re-creation: without status, uid and owners."""
-    annotations = _status_or_user_annotations(earlier, of_status=False)
+    annotations = _filter_annotations_by_origin(earlier, of_status=False)
     # A claim that says that it is bound would be lost for good.
     annotations.pop(BIND_COMPLETED, None)
     annotations.pop(BOUND_BY_CONTROLLER, None)
@@ -178,6 +186,6 @@ def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
     return obj
 
 
-def _status_or_user_annotations(obj: Object, *, of_status: bool) -> dict[str, str]:
+def _filter_annotations_by_origin(obj: Object, *, of_status: bool) -> dict[str, str]:
     annotations = annotations_of(obj).items()
     return {name: value for name, value in annotations if is_status_annotation(name) == of_status}

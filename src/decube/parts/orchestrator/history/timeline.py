@@ -16,8 +16,8 @@ from decube.kit.errors import Compacted
 from decube.kit.offload import estimate_json_cost, offload
 from decube.parts.orchestrator.history import replay
 from decube.parts.orchestrator.history.changes import differ_only_in_status
-from decube.parts.orchestrator.history.entries import TimelineFilter, entry_for_event
-from decube.parts.orchestrator.history.replay import HistoryReader, RevisionRange
+from decube.parts.orchestrator.history.entries import TimelineFilter, watch_event_to_history_entry
+from decube.parts.orchestrator.history.replay import RevisionRange, WatchHistoryReader
 from decube.parts.orchestrator.history.types import Entry, Timeline
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.store.types import Event, KeyRange, RangeRequest, Revision
@@ -34,7 +34,7 @@ _WINDOWS_MAX: Final = 8
 _TOKEN: Final = re.compile(r"([1-9][0-9]{0,17})-([1-9][0-9]{0,17})")
 
 
-class TimelineSource(NamedTuple):
+class HistoryObjectSelector(NamedTuple):
     """Selects whose change history to read: one object, or without `name` a kind in a namespace."""
 
     kind: ResourceKind
@@ -54,7 +54,7 @@ class TimelineQuery(NamedTuple):
     The history of a single named object ends with its oldest version that is not compacted.
     """
 
-    sources: Sequence[TimelineSource]
+    sources: Sequence[HistoryObjectSelector]
     shown: TimelineFilter
     limit: int
     continue_token: str = ""
@@ -87,7 +87,7 @@ class _TimelinePageReader:
         window = _parse_continue_token(self._query.continue_token, current)
         oldest = await replay.oldest_readable_revision(self._store, current)
         window = await self._collect_entries_backwards(window, oldest)
-        has_more = window.last > oldest or not await self._add_oldest_retained_versions(oldest)
+        has_more = window.last > oldest or not await self._add_oldest_uncompacted_versions(oldest)
         is_compacted = oldest > 1
         return Timeline(
             items=self._entries,
@@ -96,12 +96,12 @@ class _TimelinePageReader:
             complete_since=self._times.write_time_bounds(oldest)[1] if is_compacted else "",
         )
 
-    def _is_full(self) -> bool:
+    def _is_page_full(self) -> bool:
         return len(self._entries) >= self._query.limit or self._size_bytes >= _PAGE_BYTES_MAX
 
     async def _collect_entries_backwards(self, window: RevisionRange, oldest: int) -> RevisionRange:
         """Add entries from `window` backwards. Return the range of revisions for the next page."""
-        reader = HistoryReader(
+        reader = WatchHistoryReader(
             self._store,
             [source.keys for source in self._sources],
             self._passes_status_filter,
@@ -109,11 +109,11 @@ class _TimelinePageReader:
         )
         spent = 0
         for _ in range(_WINDOWS_MAX):
-            if window.last <= oldest or spent >= replay.COST_MAX or self._is_full():
+            if window.last <= oldest or spent >= replay.COST_MAX or self._is_page_full():
                 break
             events, cost, next_window = await reader.replay(window, oldest)
             for index, event in events:
-                if self._is_full() and event.kv.mod_revision < self._entries[-1].revision:
+                if self._is_page_full() and event.kv.mod_revision < self._entries[-1].revision:
                     return window._replace(last=event.kv.mod_revision)
                 if entry := await self._to_timeline_entry(self._sources[index], event):
                     self._entries.append(entry)
@@ -125,24 +125,28 @@ class _TimelinePageReader:
             return True
         return not differ_only_in_status(event.previous.value, event.kv.value)
 
-    async def _add_oldest_retained_versions(self, oldest: int) -> bool:
+    async def _add_oldest_uncompacted_versions(self, oldest: int) -> bool:
         """Add each named object's oldest uncompacted version. Return False if the page is full."""
         for source in self._sources:
             if not source.name:
                 continue
             request = RangeRequest(range=source.keys, revision=Revision(oldest))
             for row in (await self._store.range(request)).kvs:
-                if self._is_full():
+                if self._is_page_full():
                     return False
                 if entry := await self._to_timeline_entry(source, Event(row)):
                     self._entries.append(replace(entry, type="Oldest"))
         return True
 
-    async def _to_timeline_entry(self, source: TimelineSource, event: Event) -> Entry | None:
+    async def _to_timeline_entry(self, source: HistoryObjectSelector, event: Event) -> Entry | None:
         await asyncio.sleep(0)  # A window can have thousands of events.
         value = max(event.kv.value, event.previous.value if event.previous else b"", key=len)
         entry = await offload(
-            estimate_json_cost(value), entry_for_event, source.kind, event, self._query.shown
+            estimate_json_cost(value),
+            watch_event_to_history_entry,
+            source.kind,
+            event,
+            self._query.shown,
         )
         if entry is None:
             return None

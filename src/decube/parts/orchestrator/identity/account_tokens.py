@@ -89,7 +89,7 @@ class ServiceAccountAuthenticator:
         The token must be for one of `audiences`, by default the API server's. Raises
         `Unauthenticated`.
         """
-        token = self._parse_and_verify_cluster_jwt(encoded)
+        token = self._verify_service_account_jwt(encoded)
         if token is None:
             return None
         claims = token.claims
@@ -105,7 +105,7 @@ class ServiceAccountAuthenticator:
         expires_s = token.end_s(self._clock.now().timestamp(), _LEEWAY_S)
         return TokenUserAndAudiences(await self._user_of_bound_token(claims, expires_s), matched)
 
-    def _parse_and_verify_cluster_jwt(self, encoded: str) -> Jwt | None:
+    def _verify_service_account_jwt(self, encoded: str) -> Jwt | None:
         digest = sha256(encoded.encode(errors="surrogateescape")).digest()
         if cached := self._verified.get(digest):
             return cached
@@ -125,16 +125,14 @@ class ServiceAccountAuthenticator:
         """Return a service account token's user, if its account and bound object still exist."""
         private_claims = claims["kubernetes.io"]
         namespace, account = private_claims["namespace"], private_claims["serviceaccount"]
-        await self._validate_token_object_reference(
-            SERVICE_ACCOUNTS, namespace, account, claims["iat"]
-        )
+        await self._validate_bound_object(SERVICE_ACCOUNTS, namespace, account, claims["iat"])
         extra = {"credential-id": f"JTI={claims['jti']}"}
         for name, kind in BINDABLE_KINDS.items():
             if (bound := private_claims.get(name)) is None:
                 continue
             # In a pod-bound token, the node claim is only informational.
             if name != "node" or "pod" not in private_claims:
-                await self._validate_token_object_reference(
+                await self._validate_bound_object(
                     kind, namespace if kind.is_namespaced else "", bound, claims["iat"]
                 )
             if name != "secret":
@@ -166,14 +164,14 @@ class ServiceAccountAuthenticator:
         # A legacy token has no `iat` claim.
         metadata = secret["metadata"]
         issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
-        await self._validate_token_object_reference(SECRETS, namespace, metadata, issued_s)
+        await self._validate_bound_object(SECRETS, namespace, metadata, issued_s)
         uid = claims[f"{_LEGACY_PREFIX}service-account.uid"]
         account = {"name": claims[f"{_LEGACY_PREFIX}service-account.name"], "uid": uid}
-        await self._validate_token_object_reference(SERVICE_ACCOUNTS, namespace, account, issued_s)
+        await self._validate_bound_object(SERVICE_ACCOUNTS, namespace, account, issued_s)
         groups = service_account_groups(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 
-    async def _validate_token_object_reference(
+    async def _validate_bound_object(
         self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any], issued_s: float
     ) -> None:
         """Reject a token if its ServiceAccount or bound object is gone, or it was revoked."""

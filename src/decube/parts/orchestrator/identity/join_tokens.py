@@ -40,7 +40,7 @@ _SECRET_TYPE: Final = "decube.io/node-token"  # noqa: S105 - a type, not a secre
 TTL_S_MAX: Final = 7 * 24 * 3600
 
 
-class _JoinTokenSecretData(msgspec.Struct):
+class _StoredJoinToken(msgspec.Struct):
     """A join token as stored in its Secret: the hash, expiry, allowed node name and role."""
 
     hash: str
@@ -160,13 +160,13 @@ def _hash_token_secret(secret: str) -> str:
     return hashlib.sha256(secret.encode()).hexdigest()
 
 
-def _decode_join_token_secret(secret: Secret) -> _JoinTokenSecretData | None:
+def _decode_join_token_secret(secret: Secret) -> _StoredJoinToken | None:
     """Return the join token in a Secret, or None if the Secret holds no well-formed join token."""
     if not is_join_token_secret(secret):
         return None
     try:
         data = secret.get("data", {})
         fields = {name: base64.b64decode(value).decode() for name, value in data.items()}
-        return msgspec.convert(fields, _JoinTokenSecretData)
+        return msgspec.convert(fields, _StoredJoinToken)
     except ValueError:
         return None

@@ -132,7 +132,7 @@ def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> No
                 plan.report(kind, key_suffix(key, prefix), "valid", f"its {credential} is valid")
 
 
-def plan_revoking_all_service_account_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
+def plan_revoking_all_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Add the revocation of all service account tokens to the plan of a backup restore."""
     for key in rows_with_prefix(_ACCOUNTS, rollback.restored):
         _plan_revoking_tokens_of_object(key, rollback, plan)

@@ -16,7 +16,7 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.documents.manifests import MANIFEST_SUFFIXES
 from decube.kit.errors import DecubeError, Invalid, system_reason
 from decube.kit.watched_directory import WatchedDirectory
-from decube.parts.orchestrator.events import EventRecord, EventRecorder, EventType, InvolvedObject
+from decube.parts.orchestrator.events import EventRecorder, EventType, InvolvedObject, PendingEvent
 from decube.parts.orchestrator.manifests.applying import (
     FIELD_MANAGER,
     apply_manifest_unless_outdated,
@@ -126,7 +126,7 @@ class ManifestDirectoryApplier:
         for file, manifest in sorted(work, key=lambda entry: entry[1].apply_order):
             await self._apply_manifest_object(file, due[file], manifest)
         for file, pending in due.items():
-            self._handle_apply_result(file, pending)
+            self._finish_or_retry_file(file, pending)
 
     async def _load_pending_manifests(self, file: Path, pending: _PendingManifestFile) -> None:
         name = self._directory.name_of(file)
@@ -153,7 +153,7 @@ class ManifestDirectoryApplier:
             _log.warning(message, hint="copy the newer file here, or touch this one to apply it")
             self._record_event(file, "ManifestOutdated", message, "Warning")
 
-    def _handle_apply_result(self, file: Path, pending: _PendingManifestFile) -> None:
+    def _finish_or_retry_file(self, file: Path, pending: _PendingManifestFile) -> None:
         """Report that a manifest file was applied, or report its errors and schedule a retry."""
         if not pending.errors:
             del self._pending[file]
@@ -176,4 +176,4 @@ class ManifestDirectoryApplier:
         name = ".".join(words)[-_EVENT_NAME_LENGTH_MAX:].lstrip(".")
         involved = InvolvedObject("decube.io/v1", "Manifest", "kube-system", name, "")
         text = f"on {self._server}, {message}"
-        self._events.record(EventRecord(involved, reason, text, type=event_type))
+        self._events.record(PendingEvent(involved, reason, text, type=event_type))

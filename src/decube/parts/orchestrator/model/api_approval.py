@@ -24,7 +24,7 @@ class ApiApproval(NamedTuple):
     message: str
 
 
-def api_approval_of(crd: CustomResourceDefinition) -> ApiApproval | None:
+def crd_api_approval_state(crd: CustomResourceDefinition) -> ApiApproval | None:
     """Check a CRD's `api-approved.kubernetes.io` annotation; None if its group is not protected."""
     if not f".{crd['spec']['group']}".endswith(_PROTECTED_GROUPS):
         return None

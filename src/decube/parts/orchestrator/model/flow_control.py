@@ -68,13 +68,13 @@ def default_flow_schemas() -> dict[str, FlowSchemaSpec]:
     }
     elections: PolicyRulesWithSubjects = {
         "subjects": [manager, scheduler, system_accounts],
-        "resourceRules": [_lease_policy_rule("get", "create", "update")],
+        "resourceRules": [_policy_rule_for_leases("get", "create", "update")],
     }
     heartbeats: PolicyRulesWithSubjects = {
         "subjects": _group_subjects(nodes),
         "resourceRules": [
             _resource_policy_rule("", "nodes", "nodes/status"),
-            _lease_policy_rule("*"),
+            _policy_rule_for_leases("*"),
         ],
     }
     accounts = _group_subjects("system:serviceaccounts")
@@ -155,7 +155,7 @@ def _resource_policy_rule(group: str, *resources: str) -> ResourcePolicyRule:
     }
 
 
-def _lease_policy_rule(*verbs: str) -> ResourcePolicyRule:
+def _policy_rule_for_leases(*verbs: str) -> ResourcePolicyRule:
     return {
         "verbs": list(verbs),
         "apiGroups": ["coordination.k8s.io"],

@@ -39,7 +39,7 @@ DELETED_CLAIM: Final = "volumes.decube.io/deleted-claim"
 """The annotation that holds the uid of a volume's claim once a user has deleted the claim."""
 FINALIZER: Final = "volumes.decube.io/files"
 ORPHANS: Final = "volumes.decube.io/orphans"
-"""A Node annotation: a `VolumeOwnershipRecord` by name for each directory without a volume."""
+"""A Node annotation: a `LocalVolumeMetadata` by name for each directory without a volume."""
 
 
 class VolumeDirectoryState(StrEnum):
@@ -54,7 +54,7 @@ class VolumeDirectoryState(StrEnum):
     """The deletion request is outdated, so the directory becomes an orphan."""
 
 
-class VolumeOwnershipRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class LocalVolumeMetadata(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """What a node stores about a local volume's directory: its last claim, size and policy.
 
     `claim` is `NAMESPACE/NAME`, and `policy` is the reclaim policy.
@@ -96,11 +96,11 @@ def local_volume_generation(volume: PersistentVolume) -> int:
     return int(generation) if generation.isdecimal() else 0
 
 
-def ownership_record_of_volume(volume: PersistentVolume) -> VolumeOwnershipRecord:
+def ownership_record_of_volume(volume: PersistentVolume) -> LocalVolumeMetadata:
     """Return a local PV's claim, size and reclaim policy, as its node stores them on disk."""
     spec = volume["spec"]
     reference = spec.get("claimRef") or {}
-    return VolumeOwnershipRecord(
+    return LocalVolumeMetadata(
         generation=local_volume_generation(volume),
         policy=spec["persistentVolumeReclaimPolicy"],
         claim=f"{reference.get('namespace')}/{reference.get('name')}" if reference else "",
@@ -111,7 +111,7 @@ def ownership_record_of_volume(volume: PersistentVolume) -> VolumeOwnershipRecor
     )
 
 
-def is_volume_data_deletion_requested(volume: PersistentVolume) -> bool:
+def is_data_deletion_requested(volume: PersistentVolume) -> bool:
     """Return whether a user asked to delete a local volume's files, by deleting the PV or PVC.
 
     Returns False if the volume is bound, if its reclaim policy is not `Delete`, or if it is only
@@ -154,11 +154,11 @@ def new_local_volume_metadata(
     }
 
 
-def orphaned_volume_directories(node: Node) -> dict[str, VolumeOwnershipRecord]:
+def orphaned_volume_directories(node: Node) -> dict[str, LocalVolumeMetadata]:
     """Return the directories without a PersistentVolume that a node's agent has reported."""
     try:
         return msgspec.json.decode(
-            annotations_of(node).get(ORPHANS, "{}"), type=dict[str, VolumeOwnershipRecord]
+            annotations_of(node).get(ORPHANS, "{}"), type=dict[str, LocalVolumeMetadata]
         )
     except msgspec.DecodeError:
         return {}

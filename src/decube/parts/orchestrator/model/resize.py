@@ -62,7 +62,7 @@ def may_pod_have_been_resized(generation: int) -> bool:
     return generation > 1
 
 
-def max_of_spec_and_status_resources(pod: Pod) -> tuple[ResourceList, ResourceList]:
+def resize_aware_requests_and_limits(pod: Pod) -> tuple[ResourceList, ResourceList]:
     """Return a pod's requests and limits, each the maximum of the values in spec and status.
 
     A pod that shrinks frees nothing until its node has resized it. Like `UseStatusResources`.

@@ -33,7 +33,7 @@ def format_resources(resources: ResourceList) -> dict[str, str]:
     return {name: str(resources[name]) for name in sorted(resources)}
 
 
-def resource_quantities_as_integers(resources: ResourceList) -> dict[str, int]:
+def resource_list_to_integers(resources: ResourceList) -> dict[str, int]:
     """Return the quantities as integers: CPU in millicores, all others in whole units."""
     return {
         name: quantity.milli_value if name == CPU else quantity.value
@@ -60,7 +60,7 @@ def add_resources(left: ResourceList, right: ResourceList) -> ResourceList:
     return sums
 
 
-def subtract_resources_keep_positive(left: ResourceList, right: ResourceList) -> ResourceList:
+def positive_resource_difference(left: ResourceList, right: ResourceList) -> ResourceList:
     """Return `left` minus `right`, only for the resources where the difference is positive."""
     differences = {}
     for name, quantity in left.items():

@@ -16,7 +16,7 @@ def kubelet_version(version: str) -> str:
     return f"{GIT_VERSION}.{version}"
 
 
-def decube_version_from_kubelet_version(kubelet_version: str) -> str | None:
+def parse_decube_agent_version(kubelet_version: str) -> str | None:
     """Return the version of DeCube's node agent that is embedded in a node's `kubeletVersion`.
 
     Returns "" if the node's agent is too old to report its version, and None without an agent.

@@ -100,7 +100,7 @@ def ephemeral_claim_name(pod_name: str, volume_name: str) -> str:
     return f"{pod_name}-{volume_name}"
 
 
-def is_claim_waiting_for_provisioner(claim: PersistentVolumeClaim, provisioner: str) -> bool:
+def claim_awaits_provisioner(claim: PersistentVolumeClaim, provisioner: str) -> bool:
     """Return whether an unbound claim is waiting for the given provisioner to create a volume."""
     is_responsible = annotations_of(claim).get(STORAGE_PROVISIONER) == provisioner
     return is_responsible and not claim["spec"].get("volumeName")

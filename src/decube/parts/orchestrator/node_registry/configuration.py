@@ -21,7 +21,7 @@ _DEFAULT_TIMEOUT_S: Final = 30.0
 _PORT_MAX: Final = 65_535
 
 
-class NodeInventoryEntry(msgspec.Struct, frozen=True):
+class ConfiguredNode(msgspec.Struct, frozen=True):
     """The name, IP and port of a node that the configuration file allows to send heartbeats."""
 
     name: str = ""
@@ -31,13 +31,13 @@ class NodeInventoryEntry(msgspec.Struct, frozen=True):
 
 class _NodeInventoryFile(msgspec.Struct, frozen=True, rename="camel"):
     listen_address: str = ""
-    nodes: tuple[NodeInventoryEntry, ...] = ()
+    nodes: tuple[ConfiguredNode, ...] = ()
 
 
 class NodeInventory(msgspec.Struct, frozen=True):
     """The nodes that may send heartbeats, by name, and the heartbeat timeout."""
 
-    nodes: dict[str, NodeInventoryEntry]
+    nodes: dict[str, ConfiguredNode]
     timeout_s: float = _DEFAULT_TIMEOUT_S
 
 
@@ -53,14 +53,14 @@ def read_node_inventory(environment: Mapping[str, str]) -> NodeInventory | None:
     if not config.nodes:
         raise Invalid(f"{path} has no nodes")
     for index, node in enumerate(config.nodes):
-        if problem := _node_entry_error_message(node):
+        if problem := _validate_configured_node(node):
             raise Invalid(f"{path}: nodes[{index}].{problem}")
     return NodeInventory(
         {node.name: node for node in config.nodes}, _heartbeat_timeout_s(environment)
     )
 
 
-def _node_entry_error_message(node: NodeInventoryEntry) -> str:
+def _validate_configured_node(node: ConfiguredNode) -> str:
     """Validate a node in the configuration file. Return the error message, or "" if valid."""
     if problem := formats.subdomain(node.name):
         return f"name: {problem}"

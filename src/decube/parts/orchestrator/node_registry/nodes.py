@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node, NodeCondition, NodeStatus, NodeSystemInfo
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.node_registry.configuration import NodeInventoryEntry
+    from decube.parts.orchestrator.node_registry.configuration import ConfiguredNode
 
 NEVER: Final = "0001-01-01T00:00:00Z"
 _TAINT: Final = {"key": "decube.io/heartbeats-only", "effect": "NoSchedule"}
@@ -67,7 +67,7 @@ def last_heartbeat_timestamp(node: Node) -> str:
 
 
 def to_node_status_response(
-    node: Node, registered: NodeInventoryEntry, state: str
+    node: Node, registered: ConfiguredNode, state: str
 ) -> NodeStatusResponse:
     """Convert a Node and its configured address to a response of the legacy node registry API."""
     status = node.get("status", {})
@@ -85,7 +85,7 @@ def to_node_status_response(
     )
 
 
-def new_node(registered: NodeInventoryEntry) -> Object:
+def new_node(registered: ConfiguredNode) -> Object:
     """Build the initial, tainted Node object for a node listed in the configuration file."""
     labels = {LABEL_HOSTNAME: registered.name}
     return {
@@ -95,7 +95,7 @@ def new_node(registered: NodeInventoryEntry) -> Object:
 
 
 def node_with_heartbeat_status(
-    node: Node, registered: NodeInventoryEntry, heartbeat: Heartbeat, now: datetime
+    node: Node, registered: ConfiguredNode, heartbeat: Heartbeat, now: datetime
 ) -> Node:
     """Return a Node with its status updated by a heartbeat."""
     timestamp, status = rfc3339(now), node.get("status", {})

@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.node_registry.configuration import (
+        ConfiguredNode,
         NodeInventory,
-        NodeInventoryEntry,
     )
     from decube.parts.orchestrator.registry.service import Registry
 
@@ -86,13 +86,13 @@ class NodeRegistryRoutes:
             return _json_response(_FORBIDDEN, {"error": message})
         set_object(scope, sent.name)
         try:
-            node = await self._write_heartbeat(user_of(scope), registered, sent)
+            node = await self._write_heartbeat_to_node_status(user_of(scope), registered, sent)
         except StatusError as error:
             return _json_response(error.code, {"error": error.message})
         return _json_response(_ACCEPTED, self._build_node_status_response(node, registered))
 
-    async def _write_heartbeat(
-        self, user: User, registered: NodeInventoryEntry, sent: Heartbeat
+    async def _write_heartbeat_to_node_status(
+        self, user: User, registered: ConfiguredNode, sent: Heartbeat
     ) -> Node:
         """Update a Node's status from a heartbeat, as the given user. Raises `StatusError`."""
         if await self._get_object_or_empty(LEASES, NODE_LEASE_NAMESPACE, sent.name):
@@ -107,7 +107,7 @@ class NodeRegistryRoutes:
         options = WriteOptions(user=user, manager=_MANAGER, subresource="status")
         return await self._registry.update(NODES, ("", sent.name), change, options)
 
-    async def _create_node_if_missing(self, user: User, registered: NodeInventoryEntry) -> None:
+    async def _create_node_if_missing(self, user: User, registered: ConfiguredNode) -> None:
         try:
             options = WriteOptions(user=user, manager=_MANAGER)
             await self._registry.create(NODES, new_node(registered), options)
@@ -127,7 +127,7 @@ class NodeRegistryRoutes:
             return cast(ObjectT, {})
 
     def _build_node_status_response(
-        self, node: Node, registered: NodeInventoryEntry
+        self, node: Node, registered: ConfiguredNode
     ) -> NodeStatusResponse:
         timestamp = last_heartbeat_timestamp(node)
         last_heartbeat = datetime.fromisoformat(timestamp) if timestamp else None

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     pod_requests,
     qos_class,
-    resource_quantities_as_integers,
+    resource_list_to_integers,
 )
 from decube.parts.orchestrator.model.sysctls import SAFE_SYSCTLS_SINCE
 from decube.parts.orchestrator.model.taints import (
@@ -88,10 +88,10 @@ def admit_pod(
     `node` is None for pods that the scheduler has bound, and for static pods.
     """
     return (
-        _reject_forbidden_sysctls(pod, allowed_unsafe_sysctls)
-        or _reject_os_mismatch(pod)
+        _check_sysctls_allowed(pod, allowed_unsafe_sysctls)
+        or _check_pod_os_matches_node(pod)
         or (None if node is None else _check_pod_fits_node(pod, active_pods, node))
-        or _reject_host_port_conflicts(pod, active_pods)
+        or _check_host_port_conflicts(pod, active_pods)
     )
 
 
@@ -100,10 +100,10 @@ def find_resource_shortages(
 ) -> list[ResourceShortage]:
     """Return a pod's requests that do not fit. Resources unknown to the node are ignored."""
     requests, in_use = (
-        pod_requests_with_pod_count(pod),
-        list(map(pod_requests_with_pod_count, active_pods)),
+        pod_requests_including_pod_slot(pod),
+        list(map(pod_requests_including_pod_slot, active_pods)),
     )
-    capacities = resource_quantities_as_integers(parse_resources(allocatable))
+    capacities = resource_list_to_integers(parse_resources(allocatable))
     candidates = (
         ResourceShortage(
             name, requests[name], sum(usage.get(name, 0) for usage in in_use), capacities[name]
@@ -113,14 +113,12 @@ def find_resource_shortages(
     return [shortage for shortage in candidates if shortage.requested and shortage.missing > 0]
 
 
-def pod_requests_with_pod_count(pod: Pod) -> dict[str, int]:
+def pod_requests_including_pod_slot(pod: Pod) -> dict[str, int]:
     """Return a pod's resource requests as integers, plus 1 of the node's `pods` resource."""
-    return {**resource_quantities_as_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
+    return {**resource_list_to_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
 
 
-def _reject_forbidden_sysctls(
-    pod: Pod, allowed_unsafe_sysctls: Iterable[str]
-) -> PodRejection | None:
+def _check_sysctls_allowed(pod: Pod, allowed_unsafe_sysctls: Iterable[str]) -> PodRejection | None:
     patterns = list(map(_normalize_sysctl, allowed_unsafe_sysctls))
     for sysctl in pod["spec"].get("securityContext", {}).get("sysctls", ()):
         name = _normalize_sysctl(sysctl["name"])
@@ -138,7 +136,7 @@ def _normalize_sysctl(name: str) -> str:
     return name.translate(_SWAP_SEPARATORS) if re.match(r"[^./]*/", name) else name
 
 
-def _reject_os_mismatch(pod: Pod) -> PodRejection | None:
+def _check_pod_os_matches_node(pod: Pod) -> PodRejection | None:
     if labels_of(pod).get(LABEL_OS, _OPERATING_SYSTEM) != _OPERATING_SYSTEM:
         message = f"Failed to admit pod as the `{LABEL_OS}` label doesn't match node label"
         return PodRejection("PodOSSelectorNodeLabelDoesNotMatch", message)
@@ -159,14 +157,10 @@ def _check_pod_fits_node(pod: Pod, active_pods: Iterable[Pod], node: Node) -> Po
             first = shortages[0]
             return PodRejection(f"OutOf{first.resource}", first.message)
     if not RequiredNodeAffinityMatcher(spec).matches(name_of(node), labels_of(node)):
-        return _predicate_failure_rejection(
-            "NodeAffinity", "didn't match Pod's node affinity/selector"
-        )
+        return _new_predicate_failure("NodeAffinity", "didn't match Pod's node affinity/selector")
     taints = untolerated_blocking_taints(taints_of(node), spec.get("tolerations", ()))
     if any(taint["effect"] == "NoExecute" for taint in taints):
-        return _predicate_failure_rejection(
-            "TaintToleration", "had taints that the pod didn't tolerate"
-        )
+        return _new_predicate_failure("TaintToleration", "had taints that the pod didn't tolerate")
     return None
 
 
@@ -183,14 +177,14 @@ def _check_node_pressure(pod: Pod, node: Node) -> PodRejection | None:
     return PodRejection("Evicted", message) if pressures else None
 
 
-def _reject_host_port_conflicts(pod: Pod, active_pods: Collection[Pod]) -> PodRejection | None:
+def _check_host_port_conflicts(pod: Pod, active_pods: Collection[Pod]) -> PodRejection | None:
     if any(
         _do_host_ports_conflict(requested, used)
         for requested in host_ports_of(pod["spec"])
         for other in active_pods
         for used in host_ports_of(other["spec"])
     ):
-        return _predicate_failure_rejection(
+        return _new_predicate_failure(
             "NodePorts", "didn't have free ports for the requested pod ports"
         )
     return None
@@ -204,5 +198,5 @@ def _do_host_ports_conflict(left: ContainerPort, right: ContainerPort) -> bool:
     )
 
 
-def _predicate_failure_rejection(name: str, detail: str) -> PodRejection:
+def _new_predicate_failure(name: str, detail: str) -> PodRejection:
     return PodRejection(name, f"Predicate {name} failed: node(s) {detail}")

@@ -18,11 +18,11 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     pod_cgroup_limits,
     pod_requests,
-    resource_quantities_as_integers,
+    resource_list_to_integers,
 )
 from decube.parts.orchestrator.node_state.admission import (
     ResourceShortage,
-    pod_requests_with_pod_count,
+    pod_requests_including_pod_slot,
 )
 
 if TYPE_CHECKING:
@@ -64,12 +64,12 @@ def resize_deferral_reason(
     `allocations` has all active pods of the node. Other pending resizes go first if they fit, and
     have a higher priority, the QoS class `Guaranteed`, or have waited longer.
     """
-    capacities = resource_quantities_as_integers(parse_resources(allocatable))
+    capacities = resource_list_to_integers(parse_resources(allocatable))
     used: Counter[str] = Counter()
     for allocation in allocations:
         used.update(allocation.requests)
     for candidate, allocated in sorted(allocations, key=_pending_resize_sort_key):
-        desired = pod_requests_with_pod_count(candidate)
+        desired = pod_requests_including_pod_slot(candidate)
         growth = Counter({name: desired.get(name, 0) for name in RESIZABLE_RESOURCES})
         growth -= Counter(allocated)
         shortages = (

@@ -40,7 +40,7 @@ _RULES_SKIPPED: Final = (
 _compilers: WeakKeyDictionary[CustomResourceVersion, RuleCompiler] = WeakKeyDictionary()
 
 
-async def finish_validation_with_cel(
+async def validate_cel_and_raise_errors(
     attributes: AdmissionAttributes, errors: FieldErrorList
 ) -> None:
     """Add CEL validation errors to `errors`, then raise a 422 `StatusError` if there are any."""
@@ -66,7 +66,7 @@ async def _evaluate_crd_validation_rules(
     if any(error.reason in _BLOCKING_REASONS for error in errors):
         errors.invalid("<nil>", None, _RULES_SKIPPED)
         return
-    from decube.parts.orchestrator.cel.execution import run_with_step_limit
+    from decube.parts.orchestrator.cel.execution import run_with_cpu_budget
     from decube.parts.orchestrator.registry.custom.rules.compiler import RuleCompiler
     from decube.parts.orchestrator.registry.custom.rules.validator import CelRuleValidator
 
@@ -77,7 +77,7 @@ async def _evaluate_crd_validation_rules(
         validator.validate_object(new, old)
         return validator
 
-    validator = await run_with_step_limit(validate)
+    validator = await run_with_cpu_budget(validate)
     errors += validator.errors
     attributes.options.add_warnings(validator.warnings)
 
@@ -112,7 +112,7 @@ async def _find_crd_cel_rule_errors(crd: Object) -> FieldErrorList:
     schemas = await offload(LARGE, _crd_schemas_with_cel_rules, crd)
     if not schemas:
         return FieldErrorList()
-    from decube.parts.orchestrator.cel.execution import run_with_step_limit
+    from decube.parts.orchestrator.cel.execution import run_with_cpu_budget
     from decube.parts.orchestrator.registry.custom.rules.definitions import find_cel_rule_errors
 
     def find_errors() -> FieldErrorList:
@@ -122,7 +122,7 @@ async def _find_crd_cel_rule_errors(crd: Object) -> FieldErrorList:
             for error in find_cel_rule_errors(schema, path)
         )
 
-    return await run_with_step_limit(find_errors, is_large=True)
+    return await run_with_cpu_budget(find_errors, is_large=True)
 
 
 def _crd_schemas_with_cel_rules(crd: Object) -> dict[str, StructuralSchema]:
@@ -145,9 +145,9 @@ async def _find_admission_cel_errors(item: Object) -> FieldErrorList:
     has_conditions = any(webhook.get("matchConditions") for webhook in item.get("webhooks") or ())
     if not has_conditions and not item["kind"].endswith("Policy"):
         return FieldErrorList()
-    from decube.parts.orchestrator.cel.execution import run_with_step_limit
+    from decube.parts.orchestrator.cel.execution import run_with_cpu_budget
     from decube.parts.orchestrator.registry.admission.expressions.definitions import (
         find_cel_compile_errors,
     )
 
-    return await run_with_step_limit(partial(find_cel_compile_errors, item))
+    return await run_with_cpu_budget(partial(find_cel_compile_errors, item))

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.model.kinds import NODES, RESOURCE_QUOTAS, SERVIC
 from decube.parts.orchestrator.model.metadata import Object, is_terminating, name_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
-from decube.parts.orchestrator.registry.cel_validation import finish_validation_with_cel
+from decube.parts.orchestrator.registry.cel_validation import validate_cel_and_raise_errors
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.field_manager import record_managed_fields_of_create
@@ -243,7 +243,7 @@ class ObjectCreator:
             weight, _prepare_and_validate_new_object, kind, item, options, self._networks
         )
         attributes.new = item
-        await finish_validation_with_cel(attributes, errors)
+        await validate_cel_and_raise_errors(attributes, errors)
         await self._admission.validate(attributes)
         # In Kubernetes this is an error of the storage: it comes last, and not in a dry run.
         if not options.is_dry_run and item["metadata"].pop("resourceVersion", "") not in ("", "0"):
@@ -321,7 +321,7 @@ def _prepare_and_validate_new_object(
     strategy, metadata = strategy_of(kind), item["metadata"]
     strategy.prepare_for_create(item)
     if options.user is not None:
-        strategy.record_requesting_user(item, options.user)
+        strategy.set_requester_identity(item, options.user)
     if strategy.has_generation:
         metadata["generation"] = 1
     errors = strategy.init_ip_families(item, None, networks)

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.registry.full_store import is_store_full_error
 from decube.parts.orchestrator.registry.reservations import (
     operations_to_release_ips_and_ports,
-    operations_to_release_ips_and_ports_by_name,
+    release_operations_for_undecodable,
 )
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
@@ -93,7 +93,7 @@ class ObjectDeleter:
                 item = _stub_for_undecodable_object(kind, row, reason, options)
                 await admit(item, is_readable=False)
                 write = Delete(KeyRange(row.key))
-                extra = await operations_to_release_ips_and_ports_by_name(self._store, kind, key)
+                extra = await release_operations_for_undecodable(self._store, kind, key)
             else:
                 item = decode_stored_object(kind, row.value, row.mod_revision)
                 check_preconditions(kind, item, options)
@@ -109,7 +109,7 @@ class ObjectDeleter:
             if write is None or options.dry_run:
                 return item, is_gone
             marked = (
-                await self._store_zero_grace_period(store, kind, row, item) if is_gone else None
+                await self._persist_zero_grace_period(store, kind, row, item) if is_gone else None
             )
             row = marked or row
             try:
@@ -135,7 +135,7 @@ class ObjectDeleter:
             row = outcome
         raise conflict(kind, key[1])
 
-    async def _store_zero_grace_period(
+    async def _persist_zero_grace_period(
         self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
     ) -> KeyValue | None:
         """Store a grace period of zero in a terminating pod, so that watches see it as MODIFIED.
@@ -172,7 +172,7 @@ class ObjectDeleter:
             return None
         if old_grace_s is None and "generation" in metadata:
             metadata["generation"] += 1
-        deadline, grace_s = _deletion_deadline_and_grace_s(metadata, grace_s, self._clock.now())
+        deadline, grace_s = _deletion_timestamp_and_grace_s(metadata, grace_s, self._clock.now())
         metadata |= {
             "deletionTimestamp": rfc3339(deadline),
             "deletionGracePeriodSeconds": grace_s,
@@ -206,7 +206,7 @@ def _stub_for_undecodable_object(
     return item
 
 
-def _deletion_deadline_and_grace_s(
+def _deletion_timestamp_and_grace_s(
     metadata: Object, grace_s: int, now: datetime
 ) -> tuple[datetime, int]:
     """Return the new `deletionTimestamp` and `deletionGracePeriodSeconds`, like `BeforeDelete`."""

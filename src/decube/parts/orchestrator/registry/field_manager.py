@@ -18,7 +18,7 @@ from decube.parts.orchestrator.registry.patches.managed.entries import (
 )
 from decube.parts.orchestrator.registry.patches.managed.field_sets import MEMBER, FieldSet
 from decube.parts.orchestrator.registry.patches.managed.shapes import merge_schema_of_type
-from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectMergeSchema
+from decube.parts.orchestrator.registry.patches.managed.typed_values import KindMergeSchema
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -77,7 +77,7 @@ def is_noop_update(new: Object, old: Object) -> bool:
     return {**new, "metadata": metadata} == old
 
 
-def merge_schema_of_kind(kind: ResourceKind) -> ObjectMergeSchema:
+def merge_schema_of_kind(kind: ResourceKind) -> KindMergeSchema:
     """Return the schema by which the `managedFields` of a kind are computed."""
     return (
         _built_in_merge_schema(kind)
@@ -87,9 +87,9 @@ def merge_schema_of_kind(kind: ResourceKind) -> ObjectMergeSchema:
 
 
 @cache
-def _built_in_merge_schema(kind: ResourceKind) -> ObjectMergeSchema:
+def _built_in_merge_schema(kind: ResourceKind) -> KindMergeSchema:
     struct = go_struct_name_of_kind(kind.api_version, kind.kind)
-    return ObjectMergeSchema(
+    return KindMergeSchema(
         merge_schema_of_type(struct),
         normalize_json_as_go_struct({}, struct, UnknownFieldCollector()),
     )

@@ -14,8 +14,8 @@ from decube.parts.orchestrator.model.finalizers import FOREGROUND
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES, ResourceKind
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
+    is_data_deletion_requested,
     is_local_volume,
-    is_volume_data_deletion_requested,
     volume_directory_state,
 )
 from decube.parts.orchestrator.model.metadata import Object, annotations_of
@@ -57,7 +57,7 @@ def is_update_needed_for_deletion(attributes: AdmissionAttributes, growth_bytes:
         )
         is_deleted = bool(old.get("deletionTimestamp"))
         return subresource in ("status", "finalize") and (is_deleted or is_release)
-    return _count_finalizers_and_owners(new) < _count_finalizers_and_owners(
+    return _count_deletion_blockers(new) < _count_deletion_blockers(
         old
     ) or _is_local_volume_deletion_update(attributes)
 
@@ -70,12 +70,12 @@ def _is_local_volume_deletion_update(attributes: AdmissionAttributes) -> bool:
         return False
     if attributes.options.user is None:
         return DELETED_CLAIM in annotations_of(new)
-    return is_volume_data_deletion_requested(old) and volume_directory_state(
+    return is_data_deletion_requested(old) and volume_directory_state(
         new
     ) != volume_directory_state(old)
 
 
-def _count_finalizers_and_owners(metadata: dict[str, Any]) -> int:
+def _count_deletion_blockers(metadata: dict[str, Any]) -> int:
     """Count the finalizers, owners and `blockOwnerDeletion` flags: each can delay a deletion."""
     owners = metadata.get("ownerReferences", ())
     blocked = sum(bool(owner.get("blockOwnerDeletion")) for owner in owners)

@@ -85,7 +85,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     )
     _reject_too_many_node_ports(len(added) + len(removed))
     holder = "{namespace}/{name}".format_map(item["metadata"]).encode()
-    addresses = _cluster_ips_in_reservation_names(added)
+    addresses = _cluster_ips_of_reservations(added)
     keys = (*map(_storage_key_of_reservation, added), *map(_ip_address_storage_key, addresses))
     writes = (
         *(Put(_storage_key_of_reservation(name), holder) for name in added),
@@ -99,7 +99,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
 
 def _newly_requested_cluster_ips(service: Service, held: set[str]) -> list[str]:
     """Return the cluster IPs in a Service's spec that are not yet reserved for it."""
-    return _cluster_ips_in_reservation_names(sorted(_reservation_names_of_service(service) - held))
+    return _cluster_ips_of_reservations(sorted(_reservation_names_of_service(service) - held))
 
 
 def _reject_too_many_node_ports(count: int) -> None:
@@ -120,7 +120,7 @@ def operations_to_release_ips_and_ports(kind: ResourceKind, item: Object) -> Ext
     return NO_EXTRA_OPERATIONS
 
 
-async def operations_to_release_ips_and_ports_by_name(
+async def release_operations_for_undecodable(
     store: Store, kind: ResourceKind, key: ObjectKey
 ) -> ExtraTxnOperations:
     """Return the writes that free the IPs, ports or pod CIDR of an undecodable Service or node."""
@@ -162,12 +162,12 @@ def _canonical_ip(address: str) -> str:
 def _operations_to_delete_reservations(names: list[str]) -> tuple[Operation, ...]:
     keys = (
         *map(_storage_key_of_reservation, names),
-        *map(_ip_address_storage_key, _cluster_ips_in_reservation_names(names)),
+        *map(_ip_address_storage_key, _cluster_ips_of_reservations(names)),
     )
     return tuple(Delete(KeyRange(key)) for key in keys)
 
 
-def _cluster_ips_in_reservation_names(names: list[str]) -> list[str]:
+def _cluster_ips_of_reservations(names: list[str]) -> list[str]:
     """Return the cluster IPs among reservations such as `cluster-ips/IP` and `node-ports/PORT`."""
     prefix = f"{CLUSTER_IPS}/"
     return [name.removeprefix(prefix) for name in names if name.startswith(prefix)]

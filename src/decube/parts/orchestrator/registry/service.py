@@ -36,7 +36,7 @@ from decube.parts.orchestrator.registry.admission.plugins.node_restriction impor
 )
 from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.binding import bind_pod_to_node
-from decube.parts.orchestrator.registry.cel_validation import finish_validation_with_cel
+from decube.parts.orchestrator.registry.cel_validation import validate_cel_and_raise_errors
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.creation import ObjectCreator
 from decube.parts.orchestrator.registry.decoding import decode_request_object
@@ -463,7 +463,7 @@ class Registry:
             self.networks,
             is_mutated=new is not unmutated,
         )
-        await finish_validation_with_cel(attributes, errors)
+        await validate_cel_and_raise_errors(attributes, errors)
         return new
 
 

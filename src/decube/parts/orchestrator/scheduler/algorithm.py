@@ -13,7 +13,7 @@ from decube.model.selector import Selector
 from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.parts.orchestrator.scheduler.framework import NO_NODES, FilterDiagnosis, Framework
 from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, PodSelector
-from decube.parts.orchestrator.scheduler.preemption import find_preemption_node_and_victims
+from decube.parts.orchestrator.scheduler.preemption import find_best_preemption_candidate
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -79,7 +79,7 @@ class SchedulingAlgorithm:
         """Choose a node for one pod, or try preemption. `nominatedNodeName` is not tried first."""
         cache = self._cache
         reservation = cache.remove_pod(pod.key)
-        plan = self._find_node_or_try_preemption(pod, reservation)
+        plan = self._run_scheduling_cycle(pod, reservation)
         assigned = cache.pods.get(pod.key)
         if reservation is not None and assigned is not None and assigned.node == reservation.node:
             cache.removals -= 1  # Nothing was freed.
@@ -127,7 +127,7 @@ class SchedulingAlgorithm:
             return SchedulingPlan(delayed=delayed, failures=plan.failures)
         return plan
 
-    def _find_node_or_try_preemption(
+    def _run_scheduling_cycle(
         self, pod: QueuedPod, reservation: AssignedPod | None
     ) -> SchedulingPlan:
         node, diagnosis = self._framework.find_best_node(pod.info)
@@ -155,7 +155,7 @@ class SchedulingAlgorithm:
             return SchedulingFailure(pod, f"{message} {_VICTIMS_TERMINATING}", reservation.node)
         if pod.info.spec.preemption_policy == "Never":
             return SchedulingFailure(pod, f"{message} {_POLICY_NEVER}")
-        preemption = find_preemption_node_and_victims(self._framework, pod.info, diagnosis)
+        preemption = find_best_preemption_candidate(self._framework, pod.info, diagnosis)
         if preemption.node:
             self._assume_pod_on_node(pod, preemption.node)
         message = f"{message} {preemption.message(node_count)}"

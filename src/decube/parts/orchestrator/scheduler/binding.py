@@ -8,7 +8,7 @@ import structlog
 
 from decube.kit.errors import DecubeError
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.events import EventRecord, EventRecorder, InvolvedObject
+from decube.parts.orchestrator.events import EventRecorder, InvolvedObject, PendingEvent
 from decube.parts.orchestrator.model.conditions import pod_condition_with_timestamps, with_condition
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
@@ -58,7 +58,7 @@ class Binder:
     async def bind_pods(self, bindings: Sequence[PodBinding], *, atomic: bool = False) -> list[int]:
         """Set `spec.nodeName` of pods. Return the revision of each write, 0 if it failed."""
         now = rfc3339(self._clock.now())
-        updates = [_new_pod_binding_update(binding, now) for binding in bindings]
+        updates = [_new_node_name_update(binding, now) for binding in bindings]
         together = atomic and len(updates) <= BATCH_SIZE_MAX  # The limit of one transaction.
         try:
             revisions = await self._registry.update_many(PODS, updates, atomic=together)
@@ -68,8 +68,8 @@ class Binder:
         for (pod, node), revision in zip(bindings, revisions, strict=True):
             if revision:
                 message = f"Successfully assigned {'/'.join(pod.key)} to {node}"
-                involved = _involved_object_for_pod(pod.key, pod.uid)
-                self._recorder.record(EventRecord(involved, "Scheduled", message, "Binding"))
+                involved = _pod_event_reference(pod.key, pod.uid)
+                self._recorder.record(PendingEvent(involved, "Scheduled", message, "Binding"))
         return revisions
 
     async def start_claim_binding(self, delayed: Sequence[PodAwaitingVolumeBinding]) -> None:
@@ -92,9 +92,9 @@ class Binder:
         now, updates = rfc3339(self._clock.now()), []
         for failure in failures:
             pod, message = failure.pod, failure.message
-            involved = _involved_object_for_pod(pod.key, pod.uid)
+            involved = _pod_event_reference(pod.key, pod.uid)
             self._recorder.record(
-                EventRecord(involved, "FailedScheduling", message, "Scheduling", "Warning")
+                PendingEvent(involved, "FailedScheduling", message, "Scheduling", "Warning")
             )
             if message != pod.message:
                 pod.message = message
@@ -152,11 +152,11 @@ class Binder:
             return
         message = f"Preempted by pod {failure.pod.uid} on node {failure.nominated_node}"
         self._recorder.record(
-            EventRecord(_involved_object_for_pod(key, uid), "Preempted", message, "Preempting")
+            PendingEvent(_pod_event_reference(key, uid), "Preempted", message, "Preempting")
         )
 
 
-def _new_pod_binding_update(binding: PodBinding, now: str) -> BatchUpdate:
+def _new_node_name_update(binding: PodBinding, now: str) -> BatchUpdate:
     """Return the storage update that sets a pod's `nodeName`, unless the binding conflicts."""
 
     def bind(pod: Pod) -> Pod | None:
@@ -200,5 +200,5 @@ def _status_with_condition(pod: Pod, condition: PodCondition, now: str) -> PodSt
     return {**status, "conditions": conditions}
 
 
-def _involved_object_for_pod(key: ObjectKey, uid: str) -> InvolvedObject:
+def _pod_event_reference(key: ObjectKey, uid: str) -> InvolvedObject:
     return InvolvedObject("v1", "Pod", *key, uid)

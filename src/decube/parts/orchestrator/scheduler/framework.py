@@ -128,7 +128,7 @@ class Framework:
 
     def find_best_node(self, pod: PodInfo) -> ScheduleResult:
         """Return the feasible node with the highest score. Ties are broken by round robin."""
-        version = self.cache.pods_version + self.cache.node_and_storage_change_count
+        version = self.cache.pods_version + self.cache.node_and_storage_generation
         failed_version, failed = self._failed.get(pod, (-1, None))
         if failed is not None and failed_version == version:
             return failed

@@ -28,7 +28,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     POD_COUNT,
     parse_resources,
     pod_requests,
-    resource_quantities_as_integers,
+    resource_list_to_integers,
 )
 from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 from decube.parts.orchestrator.scheduler.structs import TopologySpreadConstraint
@@ -124,7 +124,7 @@ class PodInfo:
         return self.spec.priority
 
     @property
-    def has_required_pod_affinity_or_spread(self) -> bool:
+    def has_hard_affinity_or_spread(self) -> bool:
         """Whether the pod has required pod affinity or a `DoNotSchedule` spread constraint."""
         return bool(self.required_affinity or self.hard_spread_constraints)
 
@@ -158,7 +158,7 @@ class PodInfoCache:
                 bool(metadata.deletion_timestamp),
                 _is_replica_set_pod(pod),
                 _pod_claim_names(pod),
-                _ephemeral_claim_names_and_owner_uids(pod),
+                _ephemeral_claim_owners(pod),
                 spec,
             )
         )
@@ -168,20 +168,20 @@ class PodInfoCache:
         if not may_pod_have_been_resized(metadata.generation):
             return info
         # A pod that shrinks frees nothing until its node has resized it.
-        requests = _max_of_spec_and_status_requests(info.requests, pod.status)
+        requests = _effective_requests_during_resize(info.requests, pod.status)
         if requests == info.requests:
             return info
         signature += self._encoder.encode(requests)
         return self._infos.setdefault(signature, replace(info, requests=requests))
 
 
-def _max_of_spec_and_status_requests(
+def _effective_requests_during_resize(
     desired: Mapping[str, int], status: PodStatus
 ) -> dict[str, int]:
     """Return the maximum of a pod's desired, allocated and actuated requests."""
     requests = dict(desired)
     for reported in (status.allocated_resources, status.resources.requests):
-        for name, amount in resource_quantities_as_integers(parse_resources(reported)).items():
+        for name, amount in resource_list_to_integers(parse_resources(reported)).items():
             requests[name] = max(amount, requests.get(name, 0))
     return requests
 
@@ -196,11 +196,11 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
         labels=pod.metadata.labels,
         spec=spec,
         is_terminating=bool(pod.metadata.deletion_timestamp),
-        requests={**resource_quantities_as_integers(pod_requests(api_spec)), POD_COUNT: 1},
+        requests={**resource_list_to_integers(pod_requests(api_spec)), POD_COUNT: 1},
         non_zero_requests=(non_zero[CPU].milli_value, non_zero[MEMORY].value),
         host_ports=_pod_host_ports(spec),
         claims=_pod_claim_names(pod),
-        ephemeral_claims=_ephemeral_claim_names_and_owner_uids(pod),
+        ephemeral_claims=_ephemeral_claim_owners(pod),
         required_affinity=tuple(_parse_affinity_term(term, pod) for term in affinity.required),
         required_anti_affinity=tuple(
             _parse_affinity_term(term, pod) for term in anti_affinity.required
@@ -236,7 +236,7 @@ def _pod_claim_names(pod: Pod) -> tuple[str, ...]:
     )
 
 
-def _ephemeral_claim_names_and_owner_uids(pod: Pod) -> tuple[tuple[str, str], ...]:
+def _ephemeral_claim_owners(pod: Pod) -> tuple[tuple[str, str], ...]:
     return tuple(
         [
             (ephemeral_claim_name(pod.metadata.name, volume.name), pod.metadata.uid)

@@ -53,7 +53,7 @@ class _PreemptionCandidate(NamedTuple):
     budget_violations: int
 
 
-def find_preemption_node_and_victims(
+def find_best_preemption_candidate(
     framework: Framework, pod: PodInfo, diagnosis: FilterDiagnosis
 ) -> PreemptionResult:
     """Find the node where evicting lower-priority pods makes room at the lowest cost.
@@ -67,7 +67,7 @@ def find_preemption_node_and_victims(
         reasons[_NO_VICTIMS] = len(resolvable)
         return PreemptionResult("", [], +reasons)
     if _has_only_resource_constraints(cache, pod):
-        select_victims, attempts_max = _select_victims_by_resource_requests, len(resolvable)
+        select_victims, attempts_max = _select_victims_by_requests, len(resolvable)
     else:
         select_victims, attempts_max = _select_victims_by_dry_run, _DRY_RUNS_MAX
     candidates: list[_PreemptionCandidate] = []
@@ -98,7 +98,7 @@ def _has_only_resource_constraints(cache: SchedulerCache, pod: PodInfo) -> bool:
         any(existing.is_required_anti_affinity for existing, _ in terms)
         or pod.host_ports
         or pod.claims
-        or pod.has_required_pod_affinity_or_spread
+        or pod.has_hard_affinity_or_spread
         or pod.required_anti_affinity
     )
 
@@ -137,7 +137,7 @@ def _select_victims_by_dry_run(
     many as possible.
     """
     cache = framework.cache
-    with cache.ignore_simulated_pod_changes():
+    with cache.preemption_dry_run():
         for key, _ in potential:
             cache.remove_pod(key)
         diagnosis = framework.run_filters(pod)
@@ -152,7 +152,7 @@ def _select_victims_by_dry_run(
     return victims, diagnosis.rejection_reasons_for_node(row)
 
 
-def _select_victims_by_resource_requests(
+def _select_victims_by_requests(
     framework: Framework, pod: PodInfo, row: int, potential: Victims
 ) -> tuple[Victims, list[str]]:
     """Select the pods to preempt on a node by adding up requests, without running the filters."""

@@ -123,7 +123,7 @@ class SchedulingQueue:
             self._flushed_s = self._clock.monotonic_s()
         for pod in list(self._unschedulable.values()):
             if (
-                pod.info.has_required_pod_affinity_or_spread
+                pod.info.has_hard_affinity_or_spread
                 or pod.info.pod_group_name
                 or not only_pod_dependent
             ):

@@ -111,7 +111,7 @@ class Scheduler:
     def _requeue_unschedulable_pods(self) -> None:
         """Requeue the unschedulable pods that recent cluster events may have made schedulable."""
         cache = self._cache
-        capacity_version = cache.removals + cache.node_and_storage_change_count
+        capacity_version = cache.removals + cache.node_and_storage_generation
         if capacity_version != self._capacity_version:
             self._queue.requeue_unschedulable()
         elif cache.pods_version != self._pods_version:
@@ -131,10 +131,10 @@ class Scheduler:
             elif (group := (pod.info.namespace, pod.info.pod_group_name)) not in scheduled_groups:
                 scheduled_groups.add(group)
                 members = self._queue.pop_pod_group_members(*group)
-                await self._bind_pods_and_report_failures(
+                await self._run_binding_cycle(
                     self._choose_nodes_for_pods(members, is_group=True), atomic=True
                 )
-        await self._bind_pods_and_report_failures(plan)
+        await self._run_binding_cycle(plan)
 
     def _choose_nodes_for_pods(self, pods: list[QueuedPod], *, is_group: bool) -> SchedulingPlan:
         """Choose nodes for one pod or one gang of pods. An exception fails only these pods."""
@@ -155,9 +155,7 @@ class Scheduler:
             self._handlers.mark_pod_assumed(binding.pod)
         return plan
 
-    async def _bind_pods_and_report_failures(
-        self, plan: SchedulingPlan, *, atomic: bool = False
-    ) -> None:
+    async def _run_binding_cycle(self, plan: SchedulingPlan, *, atomic: bool = False) -> None:
         """Write the pod bindings and failures. Pods whose binding fails go to the backoff queue."""
         revisions = await self._binder.bind_pods(plan.bindings, atomic=atomic)
         for (pod, _), revision in zip(plan.bindings, revisions, strict=True):

@@ -56,12 +56,12 @@ class NftablesChangeSet:
         """Record the nftables changes for an added, changed or removed Service address."""
         self._update_verdict_map("services", address, _nft_verdict(old), _nft_verdict(new))
         old, new = old or _NO_FRONTEND, new or _NO_FRONTEND
-        self._update_endpoint_maps(address, 0, old, new)
+        self._update_nft_endpoint_elements(address, 0, old, new)
         if old.external_endpoints is not None or new.external_endpoints is not None:
-            views = _frontend_for_external_traffic(old), _frontend_for_external_traffic(new)
+            views = _with_external_endpoints(old), _with_external_endpoints(new)
             verdicts = (_nft_verdict(view, is_external=True) for view in views)
             self._update_verdict_map("services_for_others", address, *verdicts)
-            self._update_endpoint_maps(
+            self._update_nft_endpoint_elements(
                 address, EXTERNAL_OFFSET, *(view or _NO_FRONTEND for view in views)
             )
         if old.source_ranges or new.source_ranges:
@@ -114,19 +114,21 @@ class NftablesChangeSet:
                 self.new_chains_script += nft_load_balancing_chain_script(self.family, chain)
             self.added.setdefault(map_name, []).append(f"{address} : {new}")
 
-    def _update_endpoint_maps(
+    def _update_nft_endpoint_elements(
         self, address: str, first_index: int, old: ServiceFrontend, new: ServiceFrontend
     ) -> None:
         if not (old.affinity_timeout_s or new.affinity_timeout_s):
-            self._diff_endpoints_by_index(address, first_index, old.endpoints, new.endpoints)
+            self._diff_endpoints_without_affinity(
+                address, first_index, old.endpoints, new.endpoints
+            )
             return
-        old_slots, old_ids = _endpoint_map_elements(address, first_index, old)
-        new_slots, new_ids = _endpoint_map_elements(address, first_index, new)
+        old_slots, old_ids = _nft_elements_for_endpoints(address, first_index, old)
+        new_slots, new_ids = _nft_elements_for_endpoints(address, first_index, new)
         self.removed_slots += sorted(old_slots - new_slots)
         self.added_slots += sorted(new_slots - old_slots)
         self.update_set("endpoint_ids", old_ids, new_ids)
 
-    def _diff_endpoints_by_index(
+    def _diff_endpoints_without_affinity(
         self, address: str, first_index: int, old: tuple[str, ...], new: tuple[str, ...]
     ) -> None:
         if old == new:
@@ -143,7 +145,7 @@ class NftablesChangeSet:
                     self.added_slots.append((address, index, new_endpoint))
 
 
-def _endpoint_map_elements(
+def _nft_elements_for_endpoints(
     address: str, first_index: int, frontend: ServiceFrontend
 ) -> tuple[set[Slot], list[str]]:
     """Return a Service address's elements of the nftables maps `endpoints` and `endpoint_ids`.
@@ -166,7 +168,7 @@ def _endpoint_map_elements(
     )
 
 
-def _frontend_for_external_traffic(frontend: ServiceFrontend) -> ServiceFrontend | None:
+def _with_external_endpoints(frontend: ServiceFrontend) -> ServiceFrontend | None:
     """Return a copy with the endpoints for external clients, None if these are not separate."""
     if frontend.external_endpoints is None:
         return None

@@ -13,8 +13,8 @@ from decube.parts.orchestrator.model.networks import HEADLESS_LABEL
 from decube.parts.orchestrator.model.nodes import LABEL_ZONE
 from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
 from decube.parts.orchestrator.service_proxy.frontends import (
-    LocalNodeInfo,
-    build_frontends_and_local_ips,
+    ProxyNodeConfig,
+    build_service_frontends,
     canonical_ips_of_family,
     proxied_cluster_ip,
     validate_frontends,
@@ -42,7 +42,7 @@ class DesiredProxyState:
 
     def __init__(self, node: str, family: IpFamily = IPV4) -> None:
         self.family = family
-        self.node = LocalNodeInfo(node, family)
+        self.node = ProxyNodeConfig(node, family)
         self.frontends: dict[str, ServiceFrontend] = {}
         self.local_ips: Counter[str] = Counter()
         """The IPs of the endpoints on this node, each with the number of its Services."""
@@ -134,7 +134,7 @@ class DesiredProxyState:
         """Whether any Service changed since its addresses and endpoints were last computed."""
         return bool(self._dirty)
 
-    def recompute_dirty_service_batch(self) -> KeysView[str]:
+    def process_next_dirty_services(self) -> KeysView[str]:
         """Recompute the endpoints of a batch of changed Services. Return the changed addresses."""
         changed: dict[str, None] = {}
         for key in list(islice(self._dirty, _BATCH_SIZE)):
@@ -176,7 +176,7 @@ class DesiredProxyState:
         self.invalid.pop(key, None)
         service, slices = self._services.get(key), self._slices.slices_of_service(key)
         try:
-            frontends, local_ips = build_frontends_and_local_ips(service, slices, self.node)
+            frontends, local_ips = build_service_frontends(service, slices, self.node)
             validate_frontends(frontends, self.family)
         except ValueError as error:
             self.invalid[key] = str(error)

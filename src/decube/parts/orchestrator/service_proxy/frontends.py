@@ -34,7 +34,7 @@ _ADDRESS: Final = {
 """Matches a frontend or endpoint, much faster than `ipaddress`. `canonical_ip` has parsed IPv6."""
 
 
-class LocalNodeInfo(NamedTuple):
+class ProxyNodeConfig(NamedTuple):
     """The name, zone, addresses and `podCIDRs` of the proxy's node, for one IP family."""
 
     name: str
@@ -67,8 +67,8 @@ DROPPING_FRONTEND: Final = ServiceFrontend((), has_cluster_endpoints=True)
 """Drops the connections of all clients."""
 
 
-def build_frontends_and_local_ips(
-    service: Service | None, slices: Collection[EndpointSlice], node: LocalNodeInfo
+def build_service_frontends(
+    service: Service | None, slices: Collection[EndpointSlice], node: ProxyNodeConfig
 ) -> tuple[dict[str, ServiceFrontend], set[str]]:
     """Return the endpoints for each address of a Service, and its endpoint IPs on this node.
 
@@ -130,7 +130,7 @@ def _affinity_timeout_s(spec: ServiceSpec) -> int:
 
 
 def _external_frontends(
-    service: Service, port: ServicePort, frontend: ServiceFrontend, node: LocalNodeInfo
+    service: Service, port: ServicePort, frontend: ServiceFrontend, node: ProxyNodeConfig
 ) -> Iterator[tuple[str, ServiceFrontend]]:
     """Yield the address and frontend for a port's external IPs, node port and load balancer IPs."""
     spec = service["spec"]
@@ -151,7 +151,7 @@ def _external_frontends(
         yield ip + suffix, frontend
 
 
-def _load_balancer_frontend_ips(service: Service, node: LocalNodeInfo) -> tuple[str, ...]:
+def _load_balancer_frontend_ips(service: Service, node: ProxyNodeConfig) -> tuple[str, ...]:
     """Return a Service's ingress IPs, plus the node's IPs if `loadBalancerClass` is unset."""
     ingresses = service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
     ips = [

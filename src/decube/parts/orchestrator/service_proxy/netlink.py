@@ -112,8 +112,8 @@ def encode_nftables_batch(deltas: Iterable[NftablesChangeSet]) -> NetlinkBatch:
     messages = [encode_message(_NFNL_MSG_BATCH_BEGIN, NLM_F_REQUEST, 0, _BATCH_HEADER)]
     for delta in deltas:
         family = delta.family
-        removed_slots = _encode_endpoint_map_keys(family, delta.removed_slots)
-        added_slots = _encode_endpoint_map_elements(family, delta.added_slots)
+        removed_slots = _encode_nft_endpoint_deletions(family, delta.removed_slots)
+        added_slots = _encode_nft_endpoint_additions(family, delta.added_slots)
         for message_type, flags, sets, slots in (
             (_NFT_MSG_DELSETELEM, NLM_F_REQUEST, delta.removed, removed_slots),
             (_NFT_MSG_NEWSETELEM, NLM_F_REQUEST | NLM_F_CREATE, delta.added, added_slots),
@@ -122,7 +122,7 @@ def encode_nftables_batch(deltas: Iterable[NftablesChangeSet]) -> NetlinkBatch:
                 (name, [_encode_set_element(name, text) for text in sets[name]]) for name in sets
             ]
             for name, elements in (*encoded, ("endpoints", slots)):
-                for payload in _split_set_elements_into_payloads(family, name, elements):
+                for payload in _chunk_set_elements(family, name, elements):
                     messages.append(encode_message(message_type, flags, len(messages), payload))
     last = len(messages) - 1
     message_type, flags = struct.unpack_from("=HH", messages[last], 4)
@@ -197,7 +197,7 @@ def _encode_table_message_header(family: IpFamily) -> bytes:
     return nfgenmsg + encode_string_attribute(_NFTA_TABLE_NAME, TABLE_NAME)
 
 
-def _split_set_elements_into_payloads(
+def _chunk_set_elements(
     family: IpFamily, set_name: str, elements: Sequence[bytes]
 ) -> Iterator[bytes]:
     """Split the encoded elements of an nftables set into payloads that each fit one message."""
@@ -226,7 +226,7 @@ def _encode_set_element(set_name: str, element: str) -> bytes:
     return _encode_set_element_header(len(key), len(data)) + key + data
 
 
-def _encode_endpoint_map_keys(family: IpFamily, slots: Iterable[Slot]) -> list[bytes]:
+def _encode_nft_endpoint_deletions(family: IpFamily, slots: Iterable[Slot]) -> list[bytes]:
     """Encode the keys to delete from the nftables map of Service endpoints."""
     prefix = _encode_set_element_header(_IP_BYTES[family] + 3 * _FIELD_BYTES, 0)
     return [
@@ -235,7 +235,7 @@ def _encode_endpoint_map_keys(family: IpFamily, slots: Iterable[Slot]) -> list[b
     ]
 
 
-def _encode_endpoint_map_elements(family: IpFamily, slots: Iterable[Slot]) -> list[bytes]:
+def _encode_nft_endpoint_additions(family: IpFamily, slots: Iterable[Slot]) -> list[bytes]:
     """Encode the elements to add to the nftables map of Service endpoints."""
     ip_bytes, socket_family, elements = _IP_BYTES[family], _SOCKET_FAMILIES[family], []
     data_header = _encode_map_value_header(ip_bytes + _FIELD_BYTES)

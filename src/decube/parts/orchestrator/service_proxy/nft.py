@@ -87,10 +87,10 @@ async def remove_service_proxy_rules() -> None:
     with suppress(Unavailable):  # A kernel without IPv6 has no such routes.
         await run_program("ip", "-6", "route", "flush", "table", "local", "proto", ROUTE_PROTOCOL)
     if is_nft_installed():
-        await delete_tables_of_both_families(TABLE_NAME)
+        await delete_ipv4_and_ipv6_tables(TABLE_NAME)
 
 
-async def delete_tables_of_both_families(name: str) -> None:
+async def delete_ipv4_and_ipv6_tables(name: str) -> None:
     """Delete the `ip` and `ip6` nftables tables with this name, if any. Raises `Unavailable`."""
     await commit_transaction([nft_delete_table_script(IPV4, name)])
     with suppress(Unavailable):  # A kernel without IPv6 has no such table.

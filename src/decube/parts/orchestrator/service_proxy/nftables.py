@@ -82,7 +82,7 @@ class NftablesProxier:
                 await self._sync_rules_once(desired)
         except Unavailable:
             while desired.is_dirty:
-                desired.recompute_dirty_service_batch()
+                desired.process_next_dirty_services()
             await self._diagnose_rejected_rules(desired, desired.frontends)
             await self._sync_rules_once(desired)
         if self._stale_udp:
@@ -167,15 +167,15 @@ class NftablesProxier:
             addresses = {*self._frontends, *desired.frontends}
             self._stale_udp.update(address for address in addresses if _UDP in address)
             self._frontends, self._sets, self._chains = {}, {}, set(INITIAL_CHAINS)
-        yield self._diff_and_cache_nft_set(desired.family, "pod_ranges", desired.node.pod_cidrs)
+        yield self._plan_nft_set_update(desired.family, "pod_ranges", desired.node.pod_cidrs)
         if is_full_sync:
-            yield self._diff_and_cache_frontends(desired.frontends, desired)
+            yield self._plan_service_address_updates(desired.frontends, desired)
         while desired.is_dirty:
-            yield self._diff_and_cache_frontends(desired.recompute_dirty_service_batch(), desired)
+            yield self._plan_service_address_updates(desired.process_next_dirty_services(), desired)
         hairpins = (f"{ip} . {ip}" for ip in +desired.local_ips)
-        yield self._diff_and_cache_nft_set(desired.family, "local_endpoints", hairpins)
+        yield self._plan_nft_set_update(desired.family, "local_endpoints", hairpins)
 
-    def _diff_and_cache_nft_set(
+    def _plan_nft_set_update(
         self, family: IpFamily, name: str, elements: Iterable[str]
     ) -> NftablesChangeSet:
         """Diff an nftables set against its last synced elements, and remember the new ones."""
@@ -184,7 +184,7 @@ class NftablesProxier:
         delta.update_set(name, old, self._sets[name])
         return delta
 
-    def _diff_and_cache_frontends(
+    def _plan_service_address_updates(
         self, addresses: Iterable[str], desired: DesiredProxyState
     ) -> NftablesChangeSet:
         """Diff Service addresses against their last synced endpoints, and remember the new ones."""

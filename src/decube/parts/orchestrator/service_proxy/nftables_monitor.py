@@ -66,13 +66,13 @@ def mark_nftables_transaction_as_own() -> Iterator[None]:
     if monitor is None:
         yield
         return
-    monitor.begin_transaction()
+    monitor.pause_for_own_transaction()
     is_committed = False
     try:
         yield
         is_committed = True
     finally:
-        monitor.end_transaction(is_committed=is_committed)
+        monitor.resume_after_own_transaction(is_committed=is_committed)
 
 
 class _NftablesMonitor:
@@ -101,14 +101,14 @@ class _NftablesMonitor:
         if self._suspicion is not None:
             self._suspicion.cancel()
 
-    def begin_transaction(self) -> None:
+    def pause_for_own_transaction(self) -> None:
         self._open_transactions += 1
         if self._open_transactions == 1:
             self._paused_at_s = self._loop.time()
             self._subscription.pause()
             self._subscription.deliver_pending()
 
-    def end_transaction(self, *, is_committed: bool) -> None:
+    def resume_after_own_transaction(self, *, is_committed: bool) -> None:
         self._open_transactions -= 1
         self._generation += is_committed
         if self._open_transactions or self._is_closed:

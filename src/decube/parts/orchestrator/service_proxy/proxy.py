@@ -96,7 +96,7 @@ class ServiceProxy:
             stack.callback(self._health.close)
             await self._listen_on_proxy_health_ports()
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._watch_node_for_health_check(), name="proxy-watch")
+                tasks.create_task(self._sync_node_to_health_server(), name="proxy-watch")
                 for watch in (
                     self._apply_informer_changes(self._nodes, DesiredProxyState.update_node),
                     self._apply_informer_changes(
@@ -120,19 +120,19 @@ class ServiceProxy:
     ) -> None:
         async for changes in informer.changes():
             for proxy in self._proxies:
-                update(proxy.desired, map(_filter_by_service_proxy_name_label, changes))
+                update(proxy.desired, map(_hide_if_owned_by_other_proxy, changes))
             self._unsynced.discard(informer)
             self._request_sync()
 
     async def _listen_on_proxy_health_ports(self) -> None:
         await self._health.listen()
-        self._problems.report_or_clear_problem(
+        self._problems.set_per_object_errors(
             _HEALTH_PORT_BUSY,
             self._health.errors_by_port,
             "Services work, but load balancers cannot check this proxy until the port is free",
         )
 
-    async def _watch_node_for_health_check(self) -> None:
+    async def _sync_node_to_health_server(self) -> None:
         async for changes in self._nodes.changes():
             self._health.update_node(changes)
 
@@ -193,7 +193,7 @@ class ServiceProxy:
             for proxy in self._proxies
             for (namespace, name), message in proxy.errors_by_service.items()
         }
-        self._problems.report_or_clear_problem(_NOT_SERVED, errors)
+        self._problems.set_per_object_errors(_NOT_SERVED, errors)
 
 
 class _SingleStackProxy:
@@ -248,7 +248,7 @@ class _SingleStackProxy:
         return errors | desired.invalid
 
 
-def _filter_by_service_proxy_name_label(change: Change[ObjectT]) -> Change[ObjectT]:
+def _hide_if_owned_by_other_proxy(change: Change[ObjectT]) -> Change[ObjectT]:
     """Turn a watch event into a deletion if the `service-proxy-name` label names another proxy."""
     if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
         return Change(change.key, None)

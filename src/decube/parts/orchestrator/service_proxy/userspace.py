@@ -48,7 +48,7 @@ class UserspaceProxier:
     async def sync(self, desired: DesiredProxyState) -> None:
         """Listen on exactly the Service addresses that have endpoints. Raises `Unavailable`."""
         while desired.is_dirty:
-            desired.recompute_dirty_service_batch()
+            desired.process_next_dirty_services()
         served = {address for address, frontend in desired.frontends.items() if frontend.endpoints}
         for address in self._listeners.keys() - served:
             self._listeners.pop(address).close()

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     POD_COUNT,
     parse_resources,
     pod_requests,
-    resource_quantities_as_integers,
+    resource_list_to_integers,
 )
 from decube.parts.orchestrator.simulation.cluster import SimulatedNodePool
 
@@ -90,7 +90,7 @@ async def run_simulation(
     try:
         pods, started_s = Informer(api, PODS), time.monotonic()
         await create_objects()
-        changed_s = await _wait_until_pods_stop_changing(pods)
+        changed_s = await _wait_until_pods_settle(pods)
         nodes, _ = await api.list(NODES, {})
         return SimulationResult(
             summarize_cluster_allocation(nodes, pods.objects.values()), changed_s - started_s
@@ -104,9 +104,7 @@ def summarize_cluster_allocation(
 ) -> ClusterAllocationSummary:
     """Count pods by phase, and compare their requests with the nodes' allocatable resources."""
     allocatable = {
-        name_of(node): resource_quantities_as_integers(
-            parse_resources(node["status"]["allocatable"])
-        )
+        name_of(node): resource_list_to_integers(parse_resources(node["status"]["allocatable"]))
         for node in nodes
     }
     requested = {name: Counter[str]() for name in allocatable}
@@ -118,7 +116,7 @@ def summarize_cluster_allocation(
         node = pod["spec"].get("nodeName", "")
         if node in requested and not is_terminal(pod):
             requested[node].update(
-                {**resource_quantities_as_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
+                {**resource_list_to_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
             )
     return ClusterAllocationSummary(
         nodes=len(allocatable),
@@ -134,7 +132,7 @@ def summarize_cluster_allocation(
     )
 
 
-async def _wait_until_pods_stop_changing(pods: Informer[Pod]) -> float:
+async def _wait_until_pods_settle(pods: Informer[Pod]) -> float:
     """Wait until no pod is starting or changing, and return the time of the last change."""
     changed_s = time.monotonic()
 

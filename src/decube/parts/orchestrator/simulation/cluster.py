@@ -29,7 +29,7 @@ from decube.parts.orchestrator.simulation.kubelet import SimulatedKubelet
 from decube.parts.orchestrator.simulation.metrics import report_usage_periodically
 from decube.parts.orchestrator.simulation.nodes import (
     SimulatedNodeTemplate,
-    assign_node_address_indexes,
+    allocate_pod_cidr_indexes,
     new_node,
     node_name,
     node_status,
@@ -86,7 +86,7 @@ class SimulatedNodePool:
         """
         self._shape = msgspec.structs.replace(self._shape, ip_families=await self._ip_families())
         existing, _ = await self._api.list(NODES, {})
-        self._indexes = assign_node_address_indexes(self._names, existing)
+        self._indexes = allocate_pod_cidr_indexes(self._names, existing)
         names = iter(self._names)
 
         async def run_node_registration_worker() -> None:

@@ -81,9 +81,7 @@ class SimulatedKubelet:
         """Sync pods until cancelled. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._watch_pods(), name="simulated-pods-watch")
-            tasks.create_task(
-                self._enqueue_pods_with_expired_timers(), name="simulated-pods-timers"
-            )
+            tasks.create_task(self._run_requeue_timer_loop(), name="simulated-pods-timers")
             for index in range(_WORKERS):
                 tasks.create_task(self._run_pod_sync_worker(), name=f"simulated-pods-{index}")
 
@@ -126,7 +124,7 @@ class SimulatedKubelet:
         heapq.heappush(self._timers, (due_s, key))
         self._timers_changed.set()
 
-    async def _enqueue_pods_with_expired_timers(self) -> None:
+    async def _run_requeue_timer_loop(self) -> None:
         """Pass each pod whose timer has expired to the workers."""
         while True:
             wait_s = self._timers[0][0] - self._clock.monotonic_s() if self._timers else _IDLE_S

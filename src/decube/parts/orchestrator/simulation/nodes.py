@@ -54,7 +54,7 @@ def node_name(shape: SimulatedNodeTemplate, number: int) -> str:
     return f"{shape.name}-{number}"
 
 
-def assign_node_address_indexes(names: Iterable[str], existing: Iterable[Node]) -> dict[str, int]:
+def allocate_pod_cidr_indexes(names: Iterable[str], existing: Iterable[Node]) -> dict[str, int]:
     """Give each simulated node a unique index, which determines its IP and pod CIDR.
 
     Keeps the index of an existing Node, as read from its pod CIDR.
@@ -78,7 +78,7 @@ def pod_ip_prefix(index: int) -> str:
     return f"10.{128 + index // 256}.{index % 256}"
 
 
-def simulated_ip_per_family(ipv4: str, families: Sequence[str]) -> list[str]:
+def ipv4_to_dual_stack_ips(ipv4: str, families: Sequence[str]) -> list[str]:
     """Return a simulated address in each IP family: 10.128.3.7 is also fd51:10:128:3::7."""
     return [
         ipv4 if family == IPV4 else str(IPv6Address("fd51:{}:{}:{}::{}".format(*ipv4.split("."))))
@@ -91,7 +91,7 @@ def new_node(shape: SimulatedNodeTemplate, name: str, index: int, now: datetime)
     zone = shape.zones[index % len(shape.zones)]
     pod_cidrs = [
         f"{address}/{64 if ':' in address else 24}"
-        for address in simulated_ip_per_family(f"{pod_ip_prefix(index)}.0", shape.ip_families)
+        for address in ipv4_to_dual_stack_ips(f"{pod_ip_prefix(index)}.0", shape.ip_families)
     ]
     return {
         "metadata": {
@@ -120,7 +120,7 @@ def node_status(shape: SimulatedNodeTemplate, name: str, index: int, now: dateti
     ready = ("Ready", "True", "KubeletReady", "is posting ready status")
     internal_ips: list[NodeAddress] = [
         {"type": "InternalIP", "address": address}
-        for address in simulated_ip_per_family(host_ip(index), shape.ip_families)
+        for address in ipv4_to_dual_stack_ips(host_ip(index), shape.ip_families)
     ]
     memory_ki = shape.memory_gib * 1024 * 1024
     capacity = {

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.simulation.pod_resize import resized_pod_status
 from decube.parts.orchestrator.simulation.pod_status import (
     SimulatedPodState,
     pod_status,
-    refreshed_running_pod_status,
+    refresh_running_pod_status,
 )
 
 if TYPE_CHECKING:
@@ -61,13 +61,13 @@ def next_pod_transition(
     if has_no_containers(pod):
         return PodTransition()
     if is_terminating(pod):
-        return _transition_for_terminating_pod(pod, now)
+        return _sync_terminating_pod(pod, now)
     if is_terminal(pod):
         return PodTransition()
     if pod.get("status", {}).get("containerStatuses"):
-        changed, requeue_after_s = _transition_for_running_pod(pod, addresses, now)
+        changed, requeue_after_s = _sync_running_pod(pod, addresses, now)
     else:
-        changed, requeue_after_s = _transition_for_new_pod(pod, addresses, now)
+        changed, requeue_after_s = _sync_pending_pod(pod, addresses, now)
         if changed is None:
             return PodTransition(None, requeue_after_s)
     status = resized_pod_status(pod, (changed or pod)["status"], resize_deferral, rfc3339(now))
@@ -75,7 +75,7 @@ def next_pod_transition(
     return PodTransition(None if is_unchanged else {**pod, "status": status}, requeue_after_s)
 
 
-def _transition_for_terminating_pod(pod: Pod, now: datetime) -> PodTransition:
+def _sync_terminating_pod(pod: Pod, now: datetime) -> PodTransition:
     metadata = pod["metadata"]
     grace_s = metadata.get("deletionGracePeriodSeconds", 0)
     if not grace_s:
@@ -84,7 +84,7 @@ def _transition_for_terminating_pod(pod: Pod, now: datetime) -> PodTransition:
     default_s = _DEFAULT_STOP_S if phase_of(pod) == "Running" else 0.0
     stop_s = (
         grace_s
-        if _is_annotated_to_hang(pod)
+        if _should_simulate_hang(pod)
         else min(_parse_seconds_annotation(pod, _STOP_SECONDS, default_s), grace_s)
     )
     remaining_s = (deadline - now).total_seconds() - grace_s + stop_s
@@ -93,8 +93,8 @@ def _transition_for_terminating_pod(pod: Pod, now: datetime) -> PodTransition:
     return PodTransition({**pod, "metadata": {**metadata, "deletionGracePeriodSeconds": 0}})
 
 
-def _transition_for_new_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
-    if _is_annotated_to_hang(pod):
+def _sync_pending_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+    if _should_simulate_hang(pod):
         return PodTransition(
             _pod_with_simulated_status(pod, addresses, SimulatedPodState("Pending"), now)
         )
@@ -104,18 +104,16 @@ def _transition_for_new_pod(pod: Pod, addresses: PodAddresses, now: datetime) ->
     if remaining_s > 0:
         return PodTransition(requeue_after_s=remaining_s)
     started = _pod_with_simulated_status(pod, addresses, SimulatedPodState("Running"), now)
-    return PodTransition(
-        started, _transition_for_running_pod(started, addresses, now).requeue_after_s
-    )
+    return PodTransition(started, _sync_running_pod(started, addresses, now).requeue_after_s)
 
 
-def _transition_for_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+def _sync_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
     """Keep a started pod's status current, and end its containers after their run duration."""
     container, run_s = pod["status"]["containerStatuses"][0], _container_run_duration_s(pod)
     running, restarts = container["state"].get("running"), container.get("restartCount", 0)
     if running is None:
-        return _transition_for_crash_looping_pod(pod, addresses, now)
-    status = refreshed_running_pod_status(pod, now)
+        return _sync_crash_looping_pod(pod, addresses, now)
+    status = refresh_running_pod_status(pod, now)
     if status != pod["status"]:
         return PodTransition({**pod, "status": status}, None if run_s is None else 0.0)
     if run_s is None:
@@ -130,9 +128,7 @@ def _transition_for_running_pod(pod: Pod, addresses: PodAddresses, now: datetime
     return PodTransition(_pod_with_simulated_status(pod, addresses, state, now), requeue_after_s)
 
 
-def _transition_for_crash_looping_pod(
-    pod: Pod, addresses: PodAddresses, now: datetime
-) -> PodTransition:
+def _sync_crash_looping_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
     """Restart exited containers after the `CrashLoopBackOff` delay."""
     container = pod["status"]["containerStatuses"][0]
     terminated = container.get("lastState", {}).get("terminated")
@@ -184,7 +180,7 @@ def _container_exit_code(pod: Pod) -> int:
     return predicted.code if predicted else 0
 
 
-def _is_annotated_to_hang(pod: Pod) -> bool:
+def _should_simulate_hang(pod: Pod) -> bool:
     return annotations_of(pod).get(_OUTCOME) == "hang"
 
 

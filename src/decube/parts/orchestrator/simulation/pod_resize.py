@@ -14,9 +14,9 @@ from decube.parts.orchestrator.model.resize import (
 )
 from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
-    resource_quantities_as_integers,
+    resource_list_to_integers,
 )
-from decube.parts.orchestrator.node_state.admission import pod_requests_with_pod_count
+from decube.parts.orchestrator.node_state.admission import pod_requests_including_pod_slot
 from decube.parts.orchestrator.node_state.resize import (
     PodResizeState,
     PodResourceAllocation,
@@ -33,10 +33,10 @@ _POD_LEVEL_FIELDS: Final = ("allocatedResources", "resources")
 
 def pod_with_allocated_requests(pod: Pod) -> PodResourceAllocation:
     """Return a pod with the requests that its status reports as allocated."""
-    requests = pod_requests_with_pod_count(pod)
+    requests = pod_requests_including_pod_slot(pod)
     if _may_have_pending_resize(pod):
         allocated = parse_resources(pod["status"].get("allocatedResources"))
-        requests = dict.fromkeys(requests, 0) | resource_quantities_as_integers(allocated)
+        requests = dict.fromkeys(requests, 0) | resource_list_to_integers(allocated)
     return PodResourceAllocation(pod, requests)
 
 
@@ -45,7 +45,7 @@ def does_resize_increase_requests(pod: Pod) -> bool:
     if not _may_have_pending_resize(pod):
         return False
     desired, allocated = (
-        pod_requests_with_pod_count(pod),
+        pod_requests_including_pod_slot(pod),
         pod_with_allocated_requests(pod).requests,
     )
     return any(desired.get(name, 0) > allocated.get(name, 0) for name in RESIZABLE_RESOURCES)

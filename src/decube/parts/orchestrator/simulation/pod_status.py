@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.conditions import (
     with_condition,
 )
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar
-from decube.parts.orchestrator.simulation.nodes import simulated_ip_per_family
+from decube.parts.orchestrator.simulation.nodes import ipv4_to_dual_stack_ips
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -60,14 +60,14 @@ def pod_status(
     timestamp, spec, old = rfc3339(now), pod["spec"], pod.get("status", {})
     status = cast("PodStatus", {name: old[name] for name in _PRESERVED_FIELDS if name in old})
     status["phase"] = state.phase
-    host_ips = simulated_ip_per_family(addresses.host_ip, addresses.families)
+    host_ips = ipv4_to_dual_stack_ips(addresses.host_ip, addresses.families)
     status["hostIP"], status["hostIPs"] = host_ips[0], [{"ip": ip} for ip in host_ips]
     status.setdefault("startTime", timestamp)
     status |= _observed_generation_field(pod)
     has_started = state.phase != "Pending"
     if has_started:
         pod_ip = addresses.host_ip if spec.get("hostNetwork") else addresses.pod_ip
-        pod_ips = simulated_ip_per_family(pod_ip, addresses.families)
+        pod_ips = ipv4_to_dual_stack_ips(pod_ip, addresses.families)
         status["podIP"], status["podIPs"] = pod_ips[0], [{"ip": ip} for ip in pod_ips]
     status["conditions"] = _pod_conditions(pod, state, timestamp)
     if spec.get("initContainers"):
@@ -86,7 +86,7 @@ def pod_status(
     return status
 
 
-def refreshed_running_pod_status(pod: Pod, now: datetime) -> PodStatus:
+def refresh_running_pod_status(pod: Pod, now: datetime) -> PodStatus:
     """Return a running pod's status, updated for readiness gates and new ephemeral containers."""
     timestamp, status = rfc3339(now), pod["status"] | _observed_generation_field(pod)
     status["conditions"] = _pod_conditions(pod, _RUNNING, timestamp)

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.volumes import (
     IS_DEFAULT_STORAGE_CLASS,
-    is_claim_waiting_for_provisioner,
+    claim_awaits_provisioner,
     new_provisioned_volume,
     provisioned_volume_name,
     should_delete_volume,
@@ -67,7 +67,7 @@ async def run_provisioner(api: KubernetesClient) -> None:
 async def _provision_volumes(api: KubernetesClient) -> None:
     async for changes in Informer(api, PERSISTENT_VOLUME_CLAIMS).changes():
         for _, claim in changes:
-            if claim and is_claim_waiting_for_provisioner(claim, _PROVISIONER):
+            if claim and claim_awaits_provisioner(claim, _PROVISIONER):
                 with _log_and_suppress_api_errors():
                     await api.create(PERSISTENT_VOLUMES, "", _new_volume_for_claim(claim))
 

@@ -143,7 +143,7 @@ def domain_prefixed_path_error(value: str) -> str:
     return subdomain(domain)
 
 
-def predicate_from_parser(parse: Callable[[str], object]) -> Callable[[str], bool]:
+def parser_to_validity_check(parse: Callable[[str], object]) -> Callable[[str], bool]:
     """Turn a parser that raises `ValueError` into a function that says if a string is valid."""
 
     def check(text: str) -> bool:

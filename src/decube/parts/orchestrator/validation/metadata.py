@@ -11,7 +11,7 @@ from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
-    enumerate_with_duplicate_flag,
+    enumerate_marking_duplicates,
     validate_enum,
     validate_format,
     validate_required_string_format,
@@ -129,14 +129,14 @@ def validate_object_meta(
         errors.invalid("metadata.finalizers", finalizers, detail)
 
 
-def is_unqualified_custom_finalizer(name: str) -> bool:
+def is_finalizer_missing_domain(name: str) -> bool:
     """Return whether a finalizer name is neither a standard one nor domain-qualified."""
     return "/" not in name and name not in (NAMESPACE_FINALIZER, ORPHAN, FOREGROUND)
 
 
 def validate_finalizer_has_domain(name: str, path: str, errors: FieldErrorList) -> None:
     """Validate that a finalizer is standard or qualified, like `validateKubeFinalizerName`."""
-    if is_unqualified_custom_finalizer(name):
+    if is_finalizer_missing_domain(name):
         detail = "name is neither a standard finalizer name nor is it fully qualified"
         errors.invalid(path, name, detail)
 
@@ -194,7 +194,7 @@ def validate_object_meta_update(
 def validate_conditions(conditions: Sequence[Condition], path: str, errors: FieldErrorList) -> None:
     """Validate a list of `metav1.Condition`, like `ValidateConditions`."""
     types = (condition["type"] for condition in conditions)
-    for index, name, is_repeated in enumerate_with_duplicate_flag(types):
+    for index, name, is_repeated in enumerate_marking_duplicates(types):
         condition, field_path = conditions[index], f"{path}[{index}]"
         if is_repeated:
             errors.duplicate(field_path, name)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER, all_containers
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.containers import (
-    ContainerValidationContext,
+    PodFieldsForValidation,
     set_container_defaults,
     validate_containers,
 )
@@ -96,7 +96,7 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     """Validate a defaulted pod spec, like `ValidatePodSpec`."""
     volumes = validate_volumes(spec.get("volumes", []), f"{path}.volumes", errors)
     claims = {claim["name"] for claim in spec.get("resourceClaims", ())}
-    validate_containers(ContainerValidationContext(volumes, spec, claims), path, errors)
+    validate_containers(PodFieldsForValidation(volumes, spec, claims), path, errors)
     validate_resource_requirements(
         spec.get("resources", {}), f"{path}.resources", errors, validate_pod_resource_name
     )

@@ -204,7 +204,7 @@ def validate_pod_update(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
             errors.forbidden(f"spec.{field}", "pod updates may not add or remove containers")
             return
     _validate_active_deadline_update(new, old, errors)
-    _validate_only_added_tolerations(new, old, errors)
+    _validate_tolerations_only_added(new, old, errors)
     gates = {gate["name"] for gate in old.get("schedulingGates", ())}
     for index, gate in enumerate(new.get("schedulingGates", ())):
         if gate["name"] not in gates:
@@ -247,7 +247,7 @@ def _validate_active_deadline_update(new: PodSpec, old: PodSpec, errors: FieldEr
         errors.invalid(path, new[name], "must be less than or equal to previous value")
 
 
-def _validate_only_added_tolerations(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> None:
+def _validate_tolerations_only_added(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> None:
     def tolerations_ignoring_duration(spec: PodSpec) -> set[frozenset[tuple[str, object]]]:
         return {
             frozenset(field for field in toleration.items() if field[0] != "tolerationSeconds")

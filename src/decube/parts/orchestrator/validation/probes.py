@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final, Literal
 
 from decube.parts.orchestrator.validation.values import (
-    validate_non_negative,
+    validate_non_negative_fields,
     validate_port,
     validate_port_number_or_name,
 )
@@ -82,7 +82,7 @@ def validate_probes_and_hooks(
 
 def _validate_probe(probe: Probe, name: str, path: str, errors: FieldErrorList) -> None:
     _validate_probe_or_hook_handler(probe, None, path, errors)
-    validate_non_negative(probe, _NUMERIC_FIELDS, path, errors)
+    validate_non_negative_fields(probe, _NUMERIC_FIELDS, path, errors)
     grace_s = probe.get("terminationGracePeriodSeconds")
     if grace_s is not None:
         field_path = f"{path}.terminationGracePeriodSeconds"

@@ -9,7 +9,7 @@ from decube.parts.orchestrator.validation.values import (
     validate_enum,
     validate_relative_path,
     validate_unix_id,
-    validate_unix_ids,
+    validate_unix_id_fields,
 )
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ _IPC_SYSCTLS: Final = re.compile(r"(kernel[./](shm|msg|sem)|fs[./]mqueue[./]).*"
 def validate_pod_security_context(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     """Validate a pod's `securityContext`, and its use of host namespaces."""
     context, context_path = spec.get("securityContext", {}), f"{path}.securityContext"
-    validate_unix_ids(context, ("fsGroup", "runAsUser", "runAsGroup"), context_path, errors)
+    validate_unix_id_fields(context, ("fsGroup", "runAsUser", "runAsGroup"), context_path, errors)
     for index, group in enumerate(context.get("supplementalGroups", ())):
         validate_unix_id(group, f"{context_path}.supplementalGroups[{index}]", errors)
     _validate_sysctls(context, spec, f"{context_path}.sysctls", errors)
@@ -79,7 +79,7 @@ def validate_container_security_context(
     context: SecurityContext, path: str, errors: FieldErrorList, *, has_host_users: bool
 ) -> None:
     """Validate a container's `securityContext`, like `ValidateSecurityContext`."""
-    validate_unix_ids(context, ("runAsUser", "runAsGroup"), path, errors)
+    validate_unix_id_fields(context, ("runAsUser", "runAsGroup"), path, errors)
     proc_mount = context.get("procMount", "Default")
     if proc_mount not in _PROC_MOUNTS:
         errors.unsupported(f"{path}.procMount", proc_mount, _PROC_MOUNTS)

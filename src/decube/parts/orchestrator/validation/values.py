@@ -89,7 +89,7 @@ def validate_port_number_or_name(port: int | str, path: str, errors: FieldErrorL
         validate_port_name(port, path, errors)
 
 
-def validate_non_negative(
+def validate_non_negative_fields(
     struct: Mapping[str, Any], fields: tuple[str, ...], path: str, errors: FieldErrorList
 ) -> None:
     """Validate that the named integer fields are not negative, like `ValidateNonnegativeField`."""
@@ -98,7 +98,7 @@ def validate_non_negative(
             errors.invalid(f"{path}.{field}", struct[field], NOT_NEGATIVE)
 
 
-def validate_unix_ids(
+def validate_unix_id_fields(
     struct: Mapping[str, Any], fields: tuple[str, ...], path: str, errors: FieldErrorList
 ) -> None:
     """Validate the named fields, where they are set, as Unix user or group IDs."""
@@ -136,7 +136,7 @@ def ip_address_error(address: str) -> str:
         socket.inet_pton(socket.AF_INET, address)
         return ""
     try:
-        parsed = ipaddress.ip_address(_blank_out_zoned_ipv6(address))
+        parsed = ipaddress.ip_address(_empty_if_ipv6_has_zone(address))
     except ValueError:
         if re.fullmatch(r"\d{1,9}(\.\d{1,9}){3}", address, re.ASCII) and all(
             int(octet) <= 255  # noqa: PLR2004 - a byte
@@ -155,7 +155,7 @@ def validate_cidr(cidr: str, path: str, errors: FieldErrorList) -> None:
     try:
         # `int` alone would also accept a sign, spaces and underscores.
         bits = int(length) if length.isascii() and length.isdigit() else -1
-        network = ipaddress.ip_network((_blank_out_zoned_ipv6(address), bits), strict=False)
+        network = ipaddress.ip_network((_empty_if_ipv6_has_zone(address), bits), strict=False)
     except ValueError:
         example = "(e.g. 10.9.8.0/24 or 2001:db8::/64)"
         errors.invalid(path, cidr, f"must be a valid CIDR value, {example}")
@@ -172,7 +172,7 @@ def validate_one_per_ip_family(
         errors.invalid(path, addresses, f"may specify no more than one {noun} for each IP family")
 
 
-def _blank_out_zoned_ipv6(address: str) -> str:
+def _empty_if_ipv6_has_zone(address: str) -> str:
     """Return "" for an IP with a zone (`fe80::1%eth0`), which Python parses but the API rejects."""
     return "" if "%" in address else address
 
@@ -197,7 +197,7 @@ def validate_path_has_no_backsteps(file_path: str, path: str, errors: FieldError
         errors.invalid(path, file_path, "must not contain '..'")
 
 
-def enumerate_with_duplicate_flag(values: Iterable[T]) -> Iterator[tuple[int, T, bool]]:
+def enumerate_marking_duplicates(values: Iterable[T]) -> Iterator[tuple[int, T, bool]]:
     """Like `enumerate`, but also yield whether each value has occurred before."""
     seen: set[T] = set()
     for index, value in enumerate(values):

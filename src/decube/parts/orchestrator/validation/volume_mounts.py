@@ -47,7 +47,7 @@ def validate_volume_mounts(
             detail = "must not already exist as a path in volumeDevices"
             errors.invalid(f"{entry_path}.mountPath", mount_path, detail)
         _validate_sub_path(mount, entry_path, f"{path}.volumeMounts", errors)
-        _validate_mount_modes(mount, container, f"{path}.volumeMounts", errors)
+        _validate_propagation_and_read_only(mount, container, f"{path}.volumeMounts", errors)
     if devices:
         _validate_volume_devices(container, volumes, f"{path}.volumeDevices", errors)
 
@@ -74,7 +74,7 @@ def _validate_sub_path(
         validate_relative_path(expression, f"{path}.subPathExpr", errors)
 
 
-def _validate_mount_modes(
+def _validate_propagation_and_read_only(
     mount: VolumeMount, container: Container | EphemeralContainer, path: str, errors: FieldErrorList
 ) -> None:
     """Validate `mountPropagation` and `recursiveReadOnly`."""

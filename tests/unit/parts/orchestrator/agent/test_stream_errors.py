@@ -6,7 +6,7 @@ import pytest
 
 from decube.containers.client import ContainerRuntime
 from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.agent.streams.server import clarify_runtime_unreachable_error
+from decube.parts.orchestrator.agent.streams.server import translate_cri_connection_error
 
 
 async def test_only_an_unreachable_runtime_is_explained(tmp_path: Path) -> None:
@@ -14,6 +14,6 @@ async def test_only_an_unreachable_runtime_is_explained(tmp_path: Path) -> None:
     with pytest.raises(Unavailable) as failed:
         await runtime.version()
     await runtime.close()
-    assert 'runtime of node "m2"' in clarify_runtime_unreachable_error(failed.value, "m2").message
+    assert 'runtime of node "m2"' in translate_cri_connection_error(failed.value, "m2").message
     other = Unavailable("the pod refuses the connection")
-    assert clarify_runtime_unreachable_error(other, "m2") is other
+    assert translate_cri_connection_error(other, "m2") is other

@@ -6,7 +6,7 @@ import threading
 
 import pytest
 
-from decube.parts.orchestrator.cel.execution import run_with_step_limit
+from decube.parts.orchestrator.cel.execution import run_with_cpu_budget
 from decube.parts.orchestrator.cel.kubernetes.environment import BASE_ENVIRONMENT, CALL_COST_MAX
 from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
 from decube.parts.orchestrator.cel.language.program import (
@@ -125,7 +125,7 @@ async def test_only_long_evaluations_leave_the_event_loop() -> None:
             assert program.evaluate({"self": list(range(count))}, CALL_COST_MAX).value is True
             return threading.current_thread()
 
-        return await run_with_step_limit(work)
+        return await run_with_cpu_budget(work)
 
     assert await thread_of_evaluation(10) is threading.current_thread()
     assert await thread_of_evaluation(150) is not threading.current_thread()

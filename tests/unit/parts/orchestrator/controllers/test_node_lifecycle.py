@@ -9,9 +9,9 @@ from tests.support.orchestrator.controllers import Json, snapshot_of
 from decube.parts.orchestrator.controllers.node_lifecycle.controller import NodeLifecycleController
 from decube.parts.orchestrator.controllers.node_lifecycle.health import (
     NODE_MONITOR_GRACE_S,
+    EvictionTaintDecision,
     NodeHealth,
     NodeHealthTracker,
-    TaintDecision,
     ZoneEvictionLimiter,
 )
 from decube.parts.orchestrator.controllers.node_lifecycle.monitor import (
@@ -166,16 +166,16 @@ def test_failed_nodes_evict_their_pods_one_after_the_other() -> None:
 
     zones = ZoneEvictionLimiter()
     nodes = [*zone("a", 9, 2), *zone("b", 3, 3)]
-    assert zones.choose_nodes_to_taint(nodes, 0) == TaintDecision(("a0", "b0"))
-    assert zones.choose_nodes_to_taint(nodes, 5) == TaintDecision()
-    assert zones.choose_nodes_to_taint(nodes, 10) == TaintDecision(("a0", "b0"))
+    assert zones.choose_nodes_to_taint(nodes, 0) == EvictionTaintDecision(("a0", "b0"))
+    assert zones.choose_nodes_to_taint(nodes, 5) == EvictionTaintDecision()
+    assert zones.choose_nodes_to_taint(nodes, 10) == EvictionTaintDecision(("a0", "b0"))
     # Most nodes of a zone have failed.
-    assert zones.choose_nodes_to_taint(zone("a", 9, 5), 100) == TaintDecision()
-    assert zones.choose_nodes_to_taint(zone("a", 60, 40), 109) == TaintDecision()
-    assert zones.choose_nodes_to_taint(zone("a", 60, 40), 110) == TaintDecision(("a0",))
-    assert zones.choose_nodes_to_taint([*zone("a", 2, 2), *zone("b", 3, 3)], 300) == TaintDecision(
-        is_full_disruption=True
-    )
+    assert zones.choose_nodes_to_taint(zone("a", 9, 5), 100) == EvictionTaintDecision()
+    assert zones.choose_nodes_to_taint(zone("a", 60, 40), 109) == EvictionTaintDecision()
+    assert zones.choose_nodes_to_taint(zone("a", 60, 40), 110) == EvictionTaintDecision(("a0",))
+    assert zones.choose_nodes_to_taint(
+        [*zone("a", 2, 2), *zone("b", 3, 3)], 300
+    ) == EvictionTaintDecision(is_full_disruption=True)
 
 
 def test_pods_of_a_deleted_node_are_removed() -> None:

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     pod_limits,
     pod_requests,
-    resource_quantities_as_integers,
+    resource_list_to_integers,
 )
 from decube.parts.orchestrator.scheduler.pod_info import PodInfoCache
 from decube.parts.orchestrator.scheduler.structs import Pod
@@ -77,7 +77,7 @@ def test_the_scheduler_counts_the_same_requests(case: str) -> None:
     """It counted a pod-level limit as the request, so the pod did not fit on a small node."""
     spec, expected = CASES[case]
     pod_info = PodInfoCache().get_or_create(msgspec.convert({"spec": spec}, Pod))
-    assert pod_info.requests == resource_quantities_as_integers(
+    assert pod_info.requests == resource_list_to_integers(
         parse_resources({**expected, "pods": "1"})
     )
 

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.kinds import (
     RESOURCE_QUOTAS,
     SERVICE_ACCOUNTS,
 )
-from decube.parts.orchestrator.model.resize import max_of_spec_and_status_resources
+from decube.parts.orchestrator.model.resize import resize_aware_requests_and_limits
 from decube.parts.orchestrator.model.resource_lists import format_resources
 from decube.parts.orchestrator.registry.options import WriteOptions
 
@@ -127,7 +127,7 @@ async def test_a_pod_that_shrinks_reserves_what_it_still_has() -> None:
         await create_pod(registry)
         await write(registry, PODS, "status", "status", resources=SMALL)
         pod = await resize(registry, containers=[container({"limits": {"cpu": "50m"}})])
-        assert list(map(format_resources, max_of_spec_and_status_resources(pod))) == [
+        assert list(map(format_resources, resize_aware_requests_and_limits(pod))) == [
             *SMALL.values()
         ]
 

@@ -37,15 +37,15 @@ def desired() -> DesiredProxyState:
 
 def test_only_changed_addresses_are_reported(desired: DesiredProxyState) -> None:
     desired.update_services(changes(service(), service("other", "10.96.0.11")))
-    assert desired.recompute_dirty_service_batch() == {WEB, "10.96.0.11 . 6 . 80"}
+    assert desired.process_next_dirty_services() == {WEB, "10.96.0.11 . 6 . 80"}
     assert desired.frontends[WEB].endpoints == (f"{OWN} . 8080", f"{OTHER} . 8080")
     desired.update_services(changes(service()))
-    assert not desired.recompute_dirty_service_batch()
+    assert not desired.process_next_dirty_services()
     desired.update_endpoint_slices([Change(("default", "web-a"), None)])
-    assert desired.recompute_dirty_service_batch() == {WEB}
+    assert desired.process_next_dirty_services() == {WEB}
     assert desired.frontends[WEB] == ServiceFrontend(())
     desired.update_services([Change(("default", "web"), None)])
-    assert desired.recompute_dirty_service_batch() == {WEB}
+    assert desired.process_next_dirty_services() == {WEB}
     assert WEB not in desired.frontends
 
 
@@ -59,7 +59,7 @@ def test_only_changed_addresses_are_reported(desired: DesiredProxyState) -> None
 )
 def test_some_services_need_no_rules(desired: DesiredProxyState, made: dict[str, object]) -> None:
     desired.update_services(changes(made))
-    assert not desired.recompute_dirty_service_batch()
+    assert not desired.process_next_dirty_services()
 
 
 def test_endpoints_of_several_slices_and_named_ports_are_joined(desired: DesiredProxyState) -> None:
@@ -69,7 +69,7 @@ def test_endpoints_of_several_slices_and_named_ports_are_joined(desired: Desired
     second["ports"] = [{"name": "a", "port": 3}]
     desired.update_endpoint_slices(changes(first, second))
     desired.update_services(changes(service(ports=ports)))
-    desired.recompute_dirty_service_batch()
+    desired.process_next_dirty_services()
     found = {address: frontend.endpoints for address, frontend in desired.frontends.items()}
     assert found == {
         f"{ADDRESS} . 6 . 80": (f"{OWN} . 1", f"{OTHER} . 3"),
@@ -83,11 +83,11 @@ def test_an_address_belongs_to_the_older_of_two_services(desired: DesiredProxySt
     new["spec"] |= {"clusterIP": "10.96.0.11", "clusterIPs": ["10.96.0.11"]}
     new["metadata"]["creationTimestamp"] = "2026-01-02T00:00:00Z"
     desired.update_services(changes(new, old))
-    desired.recompute_dirty_service_batch()
+    desired.process_next_dirty_services()
     assert desired.frontends[shared].endpoints
     desired.update_services([Change(("default", "web"), None)])
-    assert desired.recompute_dirty_service_batch() == {WEB, shared}
-    assert desired.recompute_dirty_service_batch() == {shared}
+    assert desired.process_next_dirty_services() == {WEB, shared}
+    assert desired.process_next_dirty_services() == {shared}
     assert desired.frontends[shared] == ServiceFrontend(())
     assert not desired.is_dirty
 
@@ -95,9 +95,9 @@ def test_an_address_belongs_to_the_older_of_two_services(desired: DesiredProxySt
 def test_a_new_address_of_the_node_moves_node_ports(desired: DesiredProxyState) -> None:
     ports = [{"port": 80, "nodePort": 30080}]
     desired.update_services(changes(service(type="NodePort", ports=ports)))
-    assert desired.recompute_dirty_service_batch() == {WEB, "10.99.0.1 . 6 . 30080"}
+    assert desired.process_next_dirty_services() == {WEB, "10.99.0.1 . 6 . 30080"}
     desired.update_node(changes(node("one", "10.99.0.7", "10.244.1.0/24")))
-    assert desired.recompute_dirty_service_batch() == {
+    assert desired.process_next_dirty_services() == {
         "10.99.0.1 . 6 . 30080",
         "10.99.0.7 . 6 . 30080",
     }
@@ -126,11 +126,11 @@ def test_hints_narrow_the_endpoints(
     endpoints = (endpoint(f"10.244.3.{index}") | extra for index, extra in enumerate(all_hints))
     desired.update_endpoint_slices(changes(slice_of("web", *endpoints)))
     desired.update_services(changes(service()))
-    desired.recompute_dirty_service_batch()
+    desired.process_next_dirty_services()
     own = node("one", "10.99.0.1", "10.244.1.0/24")
     own["metadata"]["labels"] = {"topology.kubernetes.io/zone": "a"}
     desired.update_node(changes(own))
-    desired.recompute_dirty_service_batch()
+    desired.process_next_dirty_services()
     assert desired.frontends[WEB].endpoints == tuple(f"10.244.3.{at} . 8080" for at in expected)
 
 
@@ -147,7 +147,7 @@ def test_each_family_has_its_own_frontends_and_source_ranges() -> None:
         desired.update_node(changes(own))
         desired.update_services(changes(both, single))
         desired.update_endpoint_slices(changes(*slices))
-        desired.recompute_dirty_service_batch()
+        desired.process_next_dirty_services()
         frontends[family] = desired.frontends
     assert frontends[IPV4].keys() == {WEB, "10.99.0.1 . 6 . 80", "10.96.0.21 . 6 . 80"}
     assert frontends[IPV4][WEB].endpoints == (f"{OWN} . 8080",)
@@ -162,5 +162,5 @@ def test_a_slice_that_is_labelled_as_headless_is_ignored(desired: DesiredProxySt
     headless["metadata"]["labels"]["service.kubernetes.io/headless"] = ""
     desired.update_services(changes(service()))
     desired.update_endpoint_slices(changes(headless))
-    desired.recompute_dirty_service_batch()
+    desired.process_next_dirty_services()
     assert desired.frontends[WEB] == ServiceFrontend(())

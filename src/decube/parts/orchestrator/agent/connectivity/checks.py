@@ -22,8 +22,8 @@ from decube.parts.orchestrator.agent.connectivity.temporary_pod_network import (
 )
 from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config
 from decube.parts.orchestrator.agent.network.firewall.controller import (
-    describe_firewall_fix,
     find_chains_blocking_pods,
+    format_firewall_fix_hint,
     read_host_firewall_state,
 )
 from decube.parts.orchestrator.agent.network.firewall.traffic import (
@@ -91,7 +91,7 @@ async def run_connectivity_checks(
             # The trial network has opened what an agent would.
             closed = [c for c in chains if is_live or not (opens_firewall and c.is_managed)]
     for (name, hooks), result in zip(_HOOKS.items(), results, strict=True):
-        remedy = describe_firewall_fix(chain for chain in closed if chain.hook in hooks)
+        remedy = format_firewall_fix_hint(chain for chain in closed if chain.hook in hooks)
         remedy = remedy or f"let the firewall accept the packets of decube0 in the hook {hooks[0]}"
         if is_live:
             yield name, result, f"start the agent if it is stopped; {remedy}; {_CONDITIONS_HINT}"

@@ -207,7 +207,7 @@ async def _probe_test_service(client: ConnectivityTestPod, address: str, pod_ip:
     attempts_left = _SERVICE_ATTEMPTS
     while True:
         attempts_left -= 1
-        _update_test_service_nftables_rules(address, None, frontend)
+        _update_test_service_rules(address, None, frontend)
         try:
             return await probe_tcp_connection(client, address, SERVICE_PORT)
         except Unavailable:
@@ -220,13 +220,13 @@ async def _probe_test_service(client: ConnectivityTestPod, address: str, pod_ip:
 def _remove_test_service(address: str, frontend: ServiceFrontend) -> bool:
     """Remove the nftables rules of the temporary test Service. Return whether they existed."""
     try:
-        _update_test_service_nftables_rules(address, frontend, None)
+        _update_test_service_rules(address, frontend, None)
     except Unavailable:
         return False
     return True
 
 
-def _update_test_service_nftables_rules(
+def _update_test_service_rules(
     address: str, old: ServiceFrontend | None, new: ServiceFrontend | None
 ) -> None:
     delta = NftablesChangeSet(ip_family_of(address), set(INITIAL_CHAINS))

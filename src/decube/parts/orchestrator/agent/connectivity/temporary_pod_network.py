@@ -119,8 +119,8 @@ async def probe_temporary_pod_network(
             ):
                 attempts = (
                     probes.probe_pod_to_pod_connection(client, server),
-                    _probe_through_test_proxier(client, server, networks),
-                    _start_and_probe_test_dns_server(client, networks),
+                    _probe_service_proxy(client, server, networks),
+                    _probe_temporary_dns_server(client, networks),
                     _probe_stub_api_server(client, networks),
                 )
                 return await asyncio.gather(*map(probes.run_connectivity_probe, attempts))
@@ -130,7 +130,7 @@ async def probe_temporary_pod_network(
 
 async def _set_up_pod_network(networks: ClusterNetworks, directory: Path) -> None:
     cni = CniPaths(directory, directory)
-    config = pod_network.PodNetworkConfig(_first_node_pod_cidrs(networks), networks, cni)
+    config = pod_network.PodNetworkConfig(_first_node_subnets(networks), networks, cni)
     await pod_network.load_bridge_netfilter()
     await reconcile_host_network_once(
         lambda _: pod_network.plan_loopback_cluster_ips(networks),
@@ -139,7 +139,7 @@ async def _set_up_pod_network(networks: ClusterNetworks, directory: Path) -> Non
     )
 
 
-def _first_node_pod_cidrs(networks: ClusterNetworks) -> tuple[str, ...]:
+def _first_node_subnets(networks: ClusterNetworks) -> tuple[str, ...]:
     return tuple(
         f"{cidr.partition('/')[0]}/{node_prefix_length(cidr)}" for cidr in networks.pod_cidrs
     )
@@ -183,17 +183,17 @@ async def _dump_host_firewall_rules(*, has_firewalld: bool) -> list[tuple[str, s
     return rulesets
 
 
-async def _probe_through_test_proxier(
+async def _probe_service_proxy(
     client: ConnectivityTestPod, server: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
-    for pod_cidr in _first_node_pod_cidrs(networks):
+    for pod_cidr in _first_node_subnets(networks):
         desired = DesiredProxyState("trial", ip_family_of(pod_cidr))
         desired.node = desired.node._replace(pod_cidrs=(pod_cidr,))
         await NftablesProxier().sync(desired)
     return await probe_service_cluster_ip(client, server, networks)
 
 
-async def _start_and_probe_test_dns_server(
+async def _probe_temporary_dns_server(
     client: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
     api_service: Service = {

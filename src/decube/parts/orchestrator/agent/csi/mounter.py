@@ -24,15 +24,15 @@ from decube.parts.orchestrator.agent.csi.client import (
 from decube.parts.orchestrator.agent.csi.paths import CsiDirectoryLayout, CsiVolumeData
 from decube.parts.orchestrator.agent.csi.registration import CsiDriverRegistry, CsiNodeWriter
 from decube.parts.orchestrator.agent.csi.volume_spec import (
+    driver_token_requests,
     inline_volume_spec,
+    passes_tokens_in_csi_secrets,
     pending_resize_capacity,
     persistent_volume_spec,
     pod_info_volume_attributes,
     requires_republish,
     supports_fs_group,
-    token_audiences_and_expirations,
     volume_capability,
-    wants_tokens_in_secrets,
 )
 from decube.parts.orchestrator.agent.fs_group import apply_fs_group
 from decube.parts.orchestrator.agent.mounts import make_mount_shared
@@ -174,7 +174,7 @@ class CsiMounter:
     ) -> tuple[dict[str, str], dict[str, str]]:
         """Return the tokens that a CSIDriver requests, as (volume attributes, CSI secrets)."""
         tokens = {}
-        for audience, expiration_s in token_audiences_and_expirations(driver):
+        for audience, expiration_s in driver_token_requests(driver):
             token = await self._references.get_service_account_token(pod, audience, expiration_s)
             tokens[audience] = {
                 "token": token.token,
@@ -183,7 +183,7 @@ class CsiMounter:
         if not tokens:
             return {}, {}
         entry = {_TOKENS_KEY: msgspec.json.encode(tokens).decode()}
-        return ({}, entry) if wants_tokens_in_secrets(driver) else (entry, {})
+        return ({}, entry) if passes_tokens_in_csi_secrets(driver) else (entry, {})
 
     async def _get_publish_context(self, record: CsiVolumeData) -> dict[str, str]:
         """Return a VolumeAttachment's `attachmentMetadata`. Raises `Unavailable` if unattached."""
@@ -270,12 +270,12 @@ class CsiMounter:
 
     def uids_of_pods_with_volumes(self) -> set[str]:
         """Return the uids of the pods that have CSI volumes."""
-        return {uid for uid, _ in self._paths.read_own_volume_data_files()}
+        return {uid for uid, _ in self._paths.read_decube_volume_data_files()}
 
     async def _report_volumes_in_use(self) -> None:
         names = {
             csi_volume_name_in_node_status(record.volume_handle, record.driver_name)
-            for _, record in self._paths.read_own_volume_data_files()
+            for _, record in self._paths.read_decube_volume_data_files()
             if record.attachment_id
         }
         await self._node_writer.write_volumes_in_use(sorted(names))

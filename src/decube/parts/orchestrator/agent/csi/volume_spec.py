@@ -148,7 +148,7 @@ def pod_info_volume_attributes(
     }
 
 
-def token_audiences_and_expirations(driver: CSIDriver | None) -> list[tuple[str, int]]:
+def driver_token_requests(driver: CSIDriver | None) -> list[tuple[str, int]]:
     """Return the audience and `expirationSeconds` of each of a driver's `tokenRequests`."""
     return [
         (request["audience"], request.get("expirationSeconds", _DEFAULT_TOKEN_EXPIRATION_S))
@@ -156,7 +156,7 @@ def token_audiences_and_expirations(driver: CSIDriver | None) -> list[tuple[str,
     ]
 
 
-def wants_tokens_in_secrets(driver: CSIDriver | None) -> bool:
+def passes_tokens_in_csi_secrets(driver: CSIDriver | None) -> bool:
     """Return a CSIDriver's `serviceAccountTokenInSecrets`: whether tokens go in CSI `secrets`."""
     return bool(_csi_driver_spec(driver).get("serviceAccountTokenInSecrets"))
 

@@ -46,18 +46,18 @@ class KubeletApiHandler:
             self._node, self._usage, self._volumes, self._options.data
         )
         self._routes: dict[str, Callable[[Request], Awaitable[Response]]] = {
-            "/allocatedPods": self._get_allocated_pods,
-            "/configz": self._get_kubelet_config,
-            "/healthz": self._get_health,
-            "/healthz/ping": self._get_health,
-            "/metrics": self._get_kubelet_metrics,
-            "/metrics/cadvisor": self._get_cadvisor_metrics,
-            "/metrics/probes": self._get_probe_metrics,
-            "/metrics/resource": self._get_resource_metrics,
-            "/metrics/slis": self._get_sli_metrics,
-            "/pods": self._get_pods,
-            "/runningpods": self._get_running_pods,
-            "/stats/summary": self._get_stats_summary,
+            "/allocatedPods": self._serve_allocated_pods,
+            "/configz": self._serve_configz,
+            "/healthz": self._serve_healthz,
+            "/healthz/ping": self._serve_healthz,
+            "/metrics": self._serve_kubelet_metrics,
+            "/metrics/cadvisor": self._serve_cadvisor_metrics,
+            "/metrics/probes": self._serve_probe_metrics,
+            "/metrics/resource": self._serve_resource_metrics,
+            "/metrics/slis": self._serve_sli_metrics,
+            "/pods": self._serve_pods,
+            "/runningpods": self._serve_running_pods,
+            "/stats/summary": self._serve_stats_summary,
         }
 
     async def handle(self, request: Request) -> Response:
@@ -68,7 +68,7 @@ class KubeletApiHandler:
         if f"{request.path}/".startswith("/logs/"):
             return await node_log_response(request)
         if request.path.startswith("/allocatedPods/"):
-            return self._get_allocated_pod(request.path.removeprefix("/allocatedPods/"))
+            return self._serve_allocated_pod(request.path.removeprefix("/allocatedPods/"))
         if request.path not in self._routes:
             raise NotFound(f"the kubelet API has only /logs/, {', '.join(self._routes)}")
         return await self._routes[request.path](request)
@@ -76,38 +76,38 @@ class KubeletApiHandler:
     def _list_pods(self) -> list[Pod]:
         return [worker.pod for worker in self._pods.workers() if not worker.is_gone]
 
-    async def _get_health(self, _: Request) -> Response:
+    async def _serve_healthz(self, _: Request) -> Response:
         return Response(HTTPStatus.OK, b"ok", _TEXT)
 
-    async def _get_sli_metrics(self, _: Request) -> Response:
+    async def _serve_sli_metrics(self, _: Request) -> Response:
         page, labels = MetricsPage(), {"name": "ping", "type": "healthz"}
         page.add("kubernetes_healthcheck", "1 if a health check passes", [(labels, 1)])
         return _metrics_response(page)
 
-    async def _get_kubelet_metrics(self, _: Request) -> Response:
+    async def _serve_kubelet_metrics(self, _: Request) -> Response:
         page = await kubelet_metrics_page(self._node, self._list_pods(), self._volumes)
         return _metrics_response(page)
 
-    async def _get_cadvisor_metrics(self, _: Request) -> Response:
+    async def _serve_cadvisor_metrics(self, _: Request) -> Response:
         return _metrics_response(cadvisor_metrics_page(await self._usage.measure()))
 
-    async def _get_resource_metrics(self, _: Request) -> Response:
+    async def _serve_resource_metrics(self, _: Request) -> Response:
         return _metrics_response(resource_metrics_page(await self._usage.measure()))
 
-    async def _get_probe_metrics(self, _: Request) -> Response:
+    async def _serve_probe_metrics(self, _: Request) -> Response:
         return _metrics_response(probe_metrics_page(self._node.prober, self._list_pods()))
 
-    async def _get_stats_summary(self, request: Request) -> Response:
+    async def _serve_stats_summary(self, request: Request) -> Response:
         is_brief = request.query.get("only_cpu_and_memory") == "true"
         return json_response(await self._summaries.get(only_cpu_and_memory=is_brief))
 
-    async def _get_pods(self, _: Request) -> Response:
+    async def _serve_pods(self, _: Request) -> Response:
         return _pod_list_response(self._list_pods())
 
-    async def _get_allocated_pods(self, _: Request) -> Response:
+    async def _serve_allocated_pods(self, _: Request) -> Response:
         return _pod_list_response(self._list_allocated_pods())
 
-    def _get_allocated_pod(self, identity: str) -> Response:
+    def _serve_allocated_pod(self, identity: str) -> Response:
         """Respond with a pod and its allocated resources, found by uid or `NAMESPACE/NAME`."""
         for pod in self._list_allocated_pods():
             if identity in (uid_of(pod), "/".join(key_of(pod))):
@@ -119,7 +119,7 @@ class KubeletApiHandler:
         workers = (worker for worker in self._pods.workers() if worker.is_active)
         return [{**worker.allocated_pod, "status": {}} for worker in workers]
 
-    async def _get_running_pods(self, _: Request) -> Response:
+    async def _serve_running_pods(self, _: Request) -> Response:
         """Return the pods as the runtime knows them: only their names and running containers."""
         runtime = self._node.runtime
         pods: dict[str, Pod] = {
@@ -142,7 +142,7 @@ class KubeletApiHandler:
                 containers.append({"name": instance.name, "image": image})
         return _pod_list_response(list(pods.values()))
 
-    async def _get_kubelet_config(self, _: Request) -> Response:
+    async def _serve_configz(self, _: Request) -> Response:
         """Serve `/configz`: the agent's settings in the form of a `KubeletConfiguration`."""
         node, options = self._node, self._options
         config: dict[str, Any] = {

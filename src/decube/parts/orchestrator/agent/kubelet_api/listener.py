@@ -66,7 +66,7 @@ class KubeletPortListener:
         """Serve the kubelet API on its port until cancelled, waiting if the port is in use."""
         loop = asyncio.get_running_loop()
         try:
-            with await self._listen_when_port_is_free(host, port) as listener:
+            with await self._listen_with_retry(host, port) as listener:
                 while True:
                     try:
                         connection, _ = await loop.sock_accept(listener)
@@ -81,7 +81,7 @@ class KubeletPortListener:
         finally:
             await cancel_and_wait(*self._connections)
 
-    async def _listen_when_port_is_free(self, host: str, port: int) -> socket.socket:
+    async def _listen_with_retry(self, host: str, port: int) -> socket.socket:
         if host == ALL_INTERFACES and IPV6 in self._node.config.networks.families:
             host = "::" if socket.has_dualstack_ipv6() else host
         family, is_reported = socket.AF_INET6 if ":" in host else socket.AF_INET, False
@@ -118,9 +118,9 @@ class KubeletPortListener:
         if first_byte != _TLS_HANDSHAKE_RECORD:
             await self._plain.serve(*await _wrap_socket_in_streams(connection, None))
         else:
-            await self._serve_tls_unless_overloaded(connection)
+            await self._serve_tls_connection(connection)
 
-    async def _serve_tls_unless_overloaded(self, connection: socket.socket) -> None:
+    async def _serve_tls_connection(self, connection: socket.socket) -> None:
         address, counts = connection.getpeername()[0], self._tls_connections_by_address
         if (
             counts.total() >= _TLS_CONNECTIONS_MAX

@@ -35,7 +35,7 @@ _OWN_LINK_NAME: Final = re.compile(r"decube[0-9]+")
 async def remove_pod_network_from_host(cni_directory: Path, networks: ClusterNetworks) -> None:
     """Delete the agent's CNI configuration, routes, devices and rules. Raises `Unavailable`."""
     (cni_directory / CNI_CONFIG_FILE).unlink(missing_ok=True)
-    own = _find_agent_network_objects(await observe_network(), networks)
+    own = _find_agent_routes_and_interfaces(await observe_network(), networks)
     errors = await apply_network_changes([NetworkChange("delete", target) for target in own])
     if is_nft_installed():
         await remove_network_policy_tables()
@@ -46,7 +46,7 @@ async def remove_pod_network_from_host(cni_directory: Path, networks: ClusterNet
         raise Unavailable("; ".join(errors.values()))
 
 
-def _find_agent_network_objects(
+def _find_agent_routes_and_interfaces(
     observed: ObservedNetwork, networks: ClusterNetworks
 ) -> list[NetworkObject]:
     protocols = (PEER_ROUTE_PROTOCOL, BRIDGE_ROUTE_PROTOCOL)

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.agent.network.firewall.controller import (
 from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.agent.network.paths.controller import (
     InterNodeRouteController,
-    NodeRoutingInputs,
+    NodeTopologySnapshot,
 )
 from decube.parts.orchestrator.agent.network.paths.membership import PeerNodeTracker
 from decube.parts.orchestrator.agent.network.paths.plan import tunnel_port
@@ -67,7 +67,7 @@ class NodeConnectivityManager:
         )
         self._update_routes_and_firewall()
 
-    def components(self) -> dict[NodeProblem, Callable[[], Awaitable[None]]]:
+    def supervised_tasks(self) -> dict[NodeProblem, Callable[[], Awaitable[None]]]:
         """Return the background tasks, each keyed by the Node condition that reports its crash."""
         return {
             NodeProblem(NETWORK_DEGRADED, "RoutesCrashed"): self._membership.run,
@@ -95,7 +95,7 @@ class NodeConnectivityManager:
     def _update_routes_and_firewall(self) -> None:
         mode, peers = self._membership.mode, self._membership.peers
         self.paths.update(
-            NodeRoutingInputs(self._addresses.addresses, self._pod_cidrs.cidrs, mode, peers)
+            NodeTopologySnapshot(self._addresses.addresses, self._pod_cidrs.cidrs, mode, peers)
         )
         if mode is not None:
             ips = tuple(sorted({ip for peer in peers.values() for ip in peer.addresses}))

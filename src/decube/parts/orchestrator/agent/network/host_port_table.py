@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX, nft
 from decube.parts.orchestrator.model.pods import host_ports_of
 from decube.parts.orchestrator.service_proxy.nft import (
     commit_transaction,
-    delete_tables_of_both_families,
+    delete_ipv4_and_ipv6_tables,
 )
 
 if TYPE_CHECKING:
@@ -83,7 +83,7 @@ def host_port_nft_script(
 
 async def remove_host_port_rules() -> None:
     """Delete the `hostPort` nftables tables, and unused `portmap` ones. Raises `Unavailable`."""
-    await delete_tables_of_both_families(TABLE_NAME)
+    await delete_ipv4_and_ipv6_tables(TABLE_NAME)
     for family, syntax in NFTABLES_SYNTAX.items():
         with suppress(Unavailable):  # There is no such table.
             rules = await run_program("nft", "list", "table", syntax.ip, _PORTMAP_TABLE)

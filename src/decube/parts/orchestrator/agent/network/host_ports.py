@@ -97,10 +97,10 @@ class HostPortController:
 
     async def run(self) -> None:
         """Keep the `hostPort` rules loaded until cancelled, and leave them in place."""
-        await self._saved.restore_rules_until_synced(self._wait_until_running_pods_are_tracked())
-        await run_all(self._keep_rules_loaded(), self._saved.run_save_loop())
+        await self._saved.restore_rules_until_synced(self._wait_for_initial_pod_sync())
+        await run_all(self._run_sync_loop_with_monitor(), self._saved.run_save_loop())
 
-    async def _keep_rules_loaded(self) -> None:
+    async def _run_sync_loop_with_monitor(self) -> None:
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
             try:
@@ -130,7 +130,7 @@ class HostPortController:
         else:
             self._problems.clear(_FAILED)
 
-    async def _wait_until_running_pods_are_tracked(self) -> None:
+    async def _wait_for_initial_pod_sync(self) -> None:
         """Wait until `track_pod` was called for all running pods, lest a sync close their ports."""
         backoff = Backoff(_RELISTS, clock=self._clock)
         while True:

@@ -150,7 +150,7 @@ class NetworkManager:
             components[NodeProblem(NETWORK_DEGRADED, "ModulesCrashed")] = (
                 self._keep_br_netfilter_loaded
             )
-            components |= self._connector.components()
+            components |= self._connector.supervised_tasks()
             components[NodeProblem(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
         async with asyncio.TaskGroup() as tasks:
             for crash, run in components.items():
@@ -196,14 +196,12 @@ class NetworkManager:
             )
         impact = "pods cannot reach DNS and the API"
         self._reconciler.add(
-            DesiredNetworkProvider(
-                _LOCAL_ADDRESSES_FAILED, impact, self._plan_api_and_dns_cluster_ips
-            )
+            DesiredNetworkProvider(_LOCAL_ADDRESSES_FAILED, impact, self._plan_loopback_cluster_ips)
         )
         with suppress(Unavailable):  # It fails again as a component, which is reported.
             await self._reconciler.reconcile()
 
-    def _plan_api_and_dns_cluster_ips(self, observed: ObservedNetwork) -> DesiredNetwork:
+    def _plan_loopback_cluster_ips(self, observed: ObservedNetwork) -> DesiredNetwork:
         ips = (self._networks.api_address, self._networks.dns_address)
         UplinkConflictChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(ips)
         return pod_network.plan_loopback_cluster_ips(self._networks)

@@ -48,23 +48,23 @@ class LocalNetwork(NamedTuple):
 def read_local_networks() -> list[LocalNetwork]:
     """Return the host's attached and routed subnets, or none if netlink is forbidden. Blocks."""
     try:
-        return extract_local_networks(read_host_network())
+        return list_host_subnets(read_host_network())
     except OSError:
         return []
 
 
-def extract_local_networks(observed: ObservedNetwork) -> list[LocalNetwork]:
+def list_host_subnets(observed: ObservedNetwork) -> list[LocalNetwork]:
     """Return the subnets of the host's addresses and routes, except those that the agent added."""
     found = [
         LocalNetwork(str(ip_network(address.cidr, strict=False)), address.link)
         for address in observed.addresses
-        if _is_non_agent_network(address.link, address.cidr)
+        if _is_preexisting_host_subnet(address.link, address.cidr)
     ]
     attached = {network.cidr for network in found}
     found += [
         LocalNetwork(route.destination, route.link, is_attached=False)
         for route in observed.routes
-        if _is_non_agent_network(route.link, route.destination)
+        if _is_preexisting_host_subnet(route.link, route.destination)
         and route.protocol not in (PEER_ROUTE_PROTOCOL, BRIDGE_ROUTE_PROTOCOL)
         and route.destination not in attached
     ]
@@ -83,7 +83,7 @@ def find_cidr_overlaps(
         local: overlap
         for local in local_networks
         if (overlap := networks.find_overlap(local.cidr))
-        and (local.is_attached or not _covers_cluster_network(local.cidr, networks))
+        and (local.is_attached or not _is_supernet_of_cluster_cidr(local.cidr, networks))
     }
 
 
@@ -98,7 +98,7 @@ class NetworkOverlapDetector:
         self, observed: ObservedNetwork, pod_cidrs: Sequence[str], node_addresses: Sequence[str]
     ) -> None:
         """Compare the host's networks with the cluster's, and with this node's `pod_cidrs`."""
-        overlaps = find_cidr_overlaps(self._networks, extract_local_networks(observed))
+        overlaps = find_cidr_overlaps(self._networks, list_host_subnets(observed))
         if not self._problems.owns_network:
             # The devices and routes of another CNI plugin look like networks of the machine.
             overlaps = {
@@ -106,13 +106,13 @@ class NetworkOverlapDetector:
                 for local, overlap in overlaps.items()
                 if any(_cidr_contains(local.cidr, address) for address in node_addresses)
             }
-        self._problems.report_or_clear_problem(
+        self._problems.set_per_object_errors(
             _NETWORKS_OVERLAP,
             {str(local): f"it overlaps {overlap}" for local, overlap in overlaps.items()},
             "pods cannot reach the machines there: renumber it, or create the cluster with another "
             "orchestrator.pod_network or orchestrator.service_network",
         )
-        self._problems.report_or_clear_problem(
+        self._problems.set_per_object_errors(
             _POD_CIDR_OVERLAPS,
             {
                 str(local): f"it is in this node's podCIDR {', '.join(pod_cidrs)}"
@@ -123,7 +123,7 @@ class NetworkOverlapDetector:
         )
 
 
-def _is_non_agent_network(link: str, cidr: str) -> bool:
+def _is_preexisting_host_subnet(link: str, cidr: str) -> bool:
     """Return whether a CIDR is the host's own: not the agent's, loopback, link-local, catch-all."""
     return (
         link not in ("", "lo")
@@ -133,7 +133,7 @@ def _is_non_agent_network(link: str, cidr: str) -> bool:
     )
 
 
-def _covers_cluster_network(cidr: str, networks: ClusterNetworks) -> bool:
+def _is_supernet_of_cluster_cidr(cidr: str, networks: ClusterNetworks) -> bool:
     own_cidrs = (*networks.pod_cidrs, *networks.service_cidrs)
     return any(cidr != own and _cidr_contains(cidr, own) for own in own_cidrs)
 

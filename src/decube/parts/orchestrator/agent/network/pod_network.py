@@ -27,7 +27,7 @@ from decube.parts.orchestrator.agent.network.desired import (
     Route,
     Sysctl,
 )
-from decube.parts.orchestrator.agent.network.overlaps import extract_local_networks
+from decube.parts.orchestrator.agent.network.overlaps import list_host_subnets
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -95,7 +95,7 @@ def plan_pod_bridge(config: PodNetworkConfig, observed: ObservedNetwork) -> Desi
     ]
     # The host's own connections to Services need a route before nftables can DNAT them. That of
     # a LAN with the same CIDR will do, and replacing it would cut the machine off.
-    lans = {network.cidr for network in extract_local_networks(observed) if network.is_attached}
+    lans = {network.cidr for network in list_host_subnets(observed) if network.is_attached}
     service_cidrs = (cidr for cidr in config.networks.service_cidrs if cidr not in lans)
     destinations = [*config.pod_cidrs, *service_cidrs]
     sysctls = list(_plan_ipv4_sysctls(observed)) if IPV4 in config.networks.families else []

@@ -111,12 +111,12 @@ class NetworkPolicyController:
                 uid: old for uid, old in self._pods.items() if set(ips).isdisjoint(old.ips)
             }
             self._pods[uid_of(pod)] = new
-            self._invalidate_nftables_chains()
+            self._invalidate_desired_chains()
 
     def untrack_pod(self, uid: str) -> None:
         """Remove the NetworkPolicy rules of a deleted pod."""
         if self._pods.pop(uid, None) is not None:
-            self._invalidate_nftables_chains()
+            self._invalidate_desired_chains()
 
     async def enforce_policies_for_pod(self, uid: str, *, can_wait: bool) -> None:
         """Load a pod's NetworkPolicy rules before its containers start. Raises `Unavailable`.
@@ -187,7 +187,7 @@ class NetworkPolicyController:
                 await backoff.pause()
             else:
                 self._mark_watch_synced("pods")
-                self._invalidate_nftables_chains()
+                self._invalidate_desired_chains()
                 return
 
     async def _watch_policies(self) -> None:
@@ -197,7 +197,7 @@ class NetworkPolicyController:
                 if policy is not None and (parsed := parse_network_policy(policy, self._families)):
                     self._policies[key] = parsed
             self._mark_watch_synced("policies")
-            self._invalidate_nftables_chains()
+            self._invalidate_desired_chains()
 
     async def _watch_peer_pod_addresses(self) -> None:
         backoff, failures = Backoff(_BACKOFF, clock=self._clock), 0
@@ -238,7 +238,7 @@ class NetworkPolicyController:
         if not self._unsynced:
             self._has_synced.set()
 
-    def _invalidate_nftables_chains(self) -> None:
+    def _invalidate_desired_chains(self) -> None:
         self._desired.clear()
         self._needs_sync.set()
 
@@ -264,7 +264,7 @@ class NetworkPolicyController:
             else:
                 backoff.reset()
                 self._problems.clear(_RULES_FAILED)
-                self._problems.report_or_clear_problem(
+                self._problems.set_per_object_errors(
                     _RULE_SKIPPED, self._errors_by_network_policy()
                 )
 

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX, nft
 from decube.parts.orchestrator.service_proxy.nft import (
     bisect_failing_transaction,
     commit_transaction,
-    delete_tables_of_both_families,
+    delete_ipv4_and_ipv6_tables,
 )
 
 if TYPE_CHECKING:
@@ -188,10 +188,10 @@ class NetworkPolicyNftablesTable:
             current = self._group_elements.get(name, set())
             if name not in self._sets:
                 yield self._nft_add_set_command(group)
-                yield from self._nft_set_element_command("add", name, current)
+                yield from self._nft_add_or_delete_elements("add", name, current)
             elif changed := toggled.get(name):
-                yield from self._nft_set_element_command("delete", name, changed - current)
-                yield from self._nft_set_element_command("add", name, changed & current)
+                yield from self._nft_add_or_delete_elements("delete", name, changed - current)
+                yield from self._nft_add_or_delete_elements("add", name, changed & current)
         for name, chain in chains.items():
             if name not in self._chains:
                 yield from self._nft_add_chain_commands(name, self._rules_accepted_by_nft(chain))
@@ -213,8 +213,8 @@ class NetworkPolicyNftablesTable:
         for name, new in pod_elements.items():
             old = self._pod_elements.get(name, {})
             stale_keys = [old[ip].partition(" : ")[0] for ip in old if new.get(ip) != old[ip]]
-            yield from self._nft_set_element_command("delete", name, stale_keys)
-            yield from self._nft_set_element_command(
+            yield from self._nft_add_or_delete_elements("delete", name, stale_keys)
+            yield from self._nft_add_or_delete_elements(
                 "add", name, set(new.values()) - set(old.values())
             )
         self._pod_elements = pod_elements
@@ -230,7 +230,7 @@ class NetworkPolicyNftablesTable:
             yield f"add rule {self._table} {chain} {expression} accept\n"
         yield f"add rule {self._table} {chain} drop\n"
 
-    def _nft_set_element_command(
+    def _nft_add_or_delete_elements(
         self, action: str, name: str, elements: Iterable[str]
     ) -> Iterator[str]:
         if listed := ", ".join(sorted(elements)):
@@ -239,7 +239,7 @@ class NetworkPolicyNftablesTable:
 
 async def remove_network_policy_tables() -> None:
     """Delete the nftables tables of NetworkPolicies. Raises `Unavailable`."""
-    await delete_tables_of_both_families(TABLE_NAME)
+    await delete_ipv4_and_ipv6_tables(TABLE_NAME)
 
 
 def _nft_empty_table_script(family: IpFamily) -> str:

@@ -119,12 +119,12 @@ class HostNetworkReconciler:
             self._has_failed = False
             for contribution, outcome in zip(contributions, outcomes, strict=True):
                 if outcome.desired is not None or outcome.errors:
-                    await self._finish_provider_sync(contribution, outcome.errors)
-            self._update_watched_files_and_links(
-                [outcome for outcome in outcomes if outcome.desired]
-            )
+                    await self._run_provider_hook_and_report(contribution, outcome.errors)
+            self._update_drift_watch_list([outcome for outcome in outcomes if outcome.desired])
 
-    async def _finish_provider_sync(self, part: DesiredNetworkProvider, errors: list[str]) -> None:
+    async def _run_provider_hook_and_report(
+        self, part: DesiredNetworkProvider, errors: list[str]
+    ) -> None:
         """Run a provider's `configure` hook, then report its errors on the Node or clear them."""
         if part.configure is not None:
             try:
@@ -137,7 +137,7 @@ class HostNetworkReconciler:
         else:
             self._problems.clear(part.problem)
 
-    def _update_watched_files_and_links(self, outcomes: Iterable[_NetworkDiff]) -> None:
+    def _update_drift_watch_list(self, outcomes: Iterable[_NetworkDiff]) -> None:
         """Record which files to poll for changes, and on which links to watch neighbour entries."""
         self._polled_contents, self._links_with_neighbours = {}, set()
         for outcome in outcomes:
@@ -150,7 +150,7 @@ class HostNetworkReconciler:
 
     def _on_netlink_notification(self, notification: NetlinkMessage) -> None:
         # Ordinary traffic changes the neighbours of the other links all the time.
-        index = rtnetlink.link_index_of_neighbour_event(notification)
+        index = rtnetlink.parse_neighbour_event_ifindex(notification)
         if index is None or index in self._links_with_neighbours:
             self.request_sync()
 

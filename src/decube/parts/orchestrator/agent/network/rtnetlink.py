@@ -101,7 +101,7 @@ def read_host_network() -> ObservedNetwork:
         )
 
 
-def link_index_of_neighbour_event(notification: NetlinkMessage) -> int | None:
+def parse_neighbour_event_ifindex(notification: NetlinkMessage) -> int | None:
     """Return the interface index in a neighbour or FDB notification, None for other messages."""
     if notification.type not in (_RTM_NEWNEIGH, _RTM_DELNEIGH, _RTM_GETNEIGH):
         return None

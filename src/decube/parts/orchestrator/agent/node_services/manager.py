@@ -86,7 +86,7 @@ class NodeServiceManager:
             problems=self._problems,
             domain=self._networks.cluster_domain,
             zone_file=self._directory / ZONE_FILE,
-            bind=self._dup_shared_socket,
+            bind=self._get_or_bind_listening_socket,
         ).run()
 
     async def relay_to_api_servers(self) -> None:
@@ -94,7 +94,9 @@ class NodeServiceManager:
         cluster_ip = self._networks.api_address
         while True:
             try:
-                listener = self._dup_shared_socket(socket.SOCK_STREAM, cluster_ip, API_PORT)
+                listener = self._get_or_bind_listening_socket(
+                    socket.SOCK_STREAM, cluster_ip, API_PORT
+                )
             except OSError as error:
                 address = Address(cluster_ip, API_PORT)
                 message = f"pods cannot reach the API at {address}: {system_reason(error)}"
@@ -103,10 +105,10 @@ class NodeServiceManager:
             else:
                 self._problems.clear(_API_RELAY_FAILED)
                 await relay_api_connections(
-                    listener, self._servers.addresses, self._report_rejected_connection
+                    listener, self._servers.addresses, self._report_api_proxy_overload
                 )
 
-    def _report_rejected_connection(self, reason: str) -> None:
+    def _report_api_proxy_overload(self, reason: str) -> None:
         """Set a Node condition for one minute when the API proxy rejects a connection."""
         if _API_RELAY_FULL not in self._problems.messages:
             self._problems.report(_API_RELAY_FULL, f"connections to the API are rejected: {reason}")
@@ -129,7 +131,7 @@ class NodeServiceManager:
 
         Raises `OSError`.
         """
-        loop, control = asyncio.get_running_loop(), self._open_control_socket()
+        loop, control = asyncio.get_running_loop(), self._open_handover_listener()
         self._is_standby_outdated.clear()
         servers = frozenset(self._servers.addresses.all())
         process = self._start_idle_standby_process(control)
@@ -139,7 +141,7 @@ class NodeServiceManager:
                 self._problems.clear(_NO_STANDBY)
                 self._stop_previous_standby_process()
                 loop.add_reader(exited.fileno(), self._is_standby_outdated.set)
-                loop.add_reader(control.fileno(), _reject_handover_request, control)
+                loop.add_reader(control.fileno(), _reject_socket_handover, control)
                 try:
                     await wait_for_any(
                         self._is_standby_outdated.wait(), self._servers.wait_for_change(servers)
@@ -184,7 +186,9 @@ class NodeServiceManager:
             self._handover.dismiss()
             self._handover = None
 
-    def _dup_shared_socket(self, kind: socket.SocketKind, address: str, port: int) -> socket.socket:
+    def _get_or_bind_listening_socket(
+        self, kind: socket.SocketKind, address: str, port: int
+    ) -> socket.socket:
         """Return a `dup` of a socket shared with the standby process. Raises `OSError`.
 
         The first call for an address binds the socket, unless it was inherited.
@@ -194,7 +198,7 @@ class NodeServiceManager:
             self._is_standby_outdated.set()
         return self._sockets[kind, address, port].dup()
 
-    def _open_control_socket(self) -> socket.socket:
+    def _open_handover_listener(self) -> socket.socket:
         if self._control is None:
             with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as control:
                 control.settimeout(0)
@@ -214,6 +218,6 @@ class NodeServiceManager:
             inherited.close()
 
 
-def _reject_handover_request(control: socket.socket) -> None:
+def _reject_socket_handover(control: socket.socket) -> None:
     with suppress(OSError):
         control.accept()[0].close()

@@ -72,7 +72,7 @@ class _StandbyDnsAndApiProxy:
             asyncio.create_task(self._serve_inherited_socket(shared, resolver))
             for shared in self._sockets
         ]
-        tasks.append(asyncio.create_task(self._wait_until_standby_can_exit()))
+        tasks.append(asyncio.create_task(self._wait_for_no_pods_or_new_agent()))
         dismissal = asyncio.create_task(self._is_dismissed.wait())
         await asyncio.wait((*tasks, dismissal), return_when=asyncio.FIRST_COMPLETED)
         await cancel_and_wait(*tasks, dismissal)
@@ -90,7 +90,7 @@ class _StandbyDnsAndApiProxy:
 
     async def _serve_inherited_socket(self, shared: socket.socket, resolver: Resolver) -> None:
         if shared.family == socket.AF_UNIX:
-            await self._accept_handover_requests(shared)
+            await self._serve_socket_handover(shared)
         elif shared.type == socket.SOCK_DGRAM:
             await UdpListener(shared, resolver).run()
         elif shared.getsockname()[1] == DNS_PORT:
@@ -99,7 +99,7 @@ class _StandbyDnsAndApiProxy:
             servers = FailoverList(ServerAddress(*server) for server in self._config.servers)
             await relay_api_connections(shared, servers)
 
-    async def _accept_handover_requests(self, control: socket.socket) -> None:
+    async def _serve_socket_handover(self, control: socket.socket) -> None:
         while True:
             connection, _ = await asyncio.get_running_loop().sock_accept(control)
             task = asyncio.create_task(self._send_sockets_to_new_agent(connection))
@@ -115,7 +115,7 @@ class _StandbyDnsAndApiProxy:
                 connection.detach()  # It stays open, so that its end shows this process's exit.
                 self._is_dismissed.set()
 
-    async def _wait_until_standby_can_exit(self) -> None:
+    async def _wait_for_no_pods_or_new_agent(self) -> None:
         """Wait until the node has no pods, or an agent starts that does not take the sockets."""
         checks_with_other_agent = 0
         while has_pods(self._directory) and checks_with_other_agent <= 1:

@@ -210,7 +210,7 @@ class PodWorkerDependencies:
         Unless `is_forced`, makes `resourceVersion` a precondition, so as not to overwrite an
         eviction or a condition that a controller has set.
         """
-        api_pod = self.static_pods.static_pod_with_mirror_uid(pod)
+        api_pod = self.static_pods.substitute_mirror_pod_uid(pod)
         if api_pod is None:
             return {**pod, "status": status}
         has_version = "resourceVersion" in api_pod["metadata"]
@@ -234,7 +234,7 @@ class PodWorkerDependencies:
         with suppress(NotFound, Conflict):
             await force_delete_terminated_pod(self._api, pod)
 
-    def remove_pod_logs_and_cached_state(self, pod: Pod) -> None:
+    def clean_up_terminated_pod(self, pod: Pod) -> None:
         """Remove the logs and the in-memory state of a terminated pod."""
         uid = uid_of(pod)
         self.prober.remove_pod(uid)

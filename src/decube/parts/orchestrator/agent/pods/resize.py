@@ -65,7 +65,7 @@ class PodResizer:
         """Return a pod with the resources that the node has allocated to it."""
         return pod_with_resources(pod, self._allocation.resources)
 
-    def pod_limits(self, pod: Pod) -> Resources:
+    def current_pod_cgroup_limits(self, pod: Pod) -> Resources:
         """Return the pod cgroup's CPU and memory settings, allowing for an ongoing resize."""
         limits, resize = pod_cgroup_resources(self.allocated_pod(pod)), self._allocation.resize
         return limits if resize is None else resize.pod_limits_during_resize(limits)
@@ -96,7 +96,7 @@ class PodResizer:
     async def sync(self, pod: Pod, state: PodRuntimeState) -> float | None:
         """Allocate and actuate a pod's desired resources. Return the delay until the next try."""
         clock = self._node.clock
-        self._allocate_resources_if_they_fit(pod, state)
+        self._admit_or_defer_resize(pod, state)
         self._allocation.prune_exited_containers(state)
         if clock.monotonic_s() >= self._retry_at_s:
             try:
@@ -112,7 +112,7 @@ class PodResizer:
             return max(0.0, self._retry_at_s - clock.monotonic_s())
         return _DEFERRAL_REQUEUE_S if self.deferral else None
 
-    def _allocate_resources_if_they_fit(self, pod: Pod, state: PodRuntimeState) -> None:
+    def _admit_or_defer_resize(self, pod: Pod, state: PodRuntimeState) -> None:
         """Allocate the desired resources if they fit, like `handlePodResourcesResize`."""
         generation = pod["metadata"].get("generation", 0)
         is_new, self._observed_generation = generation != self._observed_generation, generation

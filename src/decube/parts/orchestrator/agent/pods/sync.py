@@ -43,8 +43,8 @@ from decube.parts.orchestrator.agent.runtime.state import (
     PodRuntimeState,
     WaitingReason,
 )
-from decube.parts.orchestrator.agent.volumes.manager import ContainerMountInputs
-from decube.parts.orchestrator.agent.volumes.sources import mounts_need_runtime_features
+from decube.parts.orchestrator.agent.volumes.manager import ContainerMountOptions
+from decube.parts.orchestrator.agent.volumes.sources import uses_optional_mount_features
 from decube.parts.orchestrator.model.metadata import uid_of
 
 if TYPE_CHECKING:
@@ -137,8 +137,8 @@ class PodSyncer:
             self._runtime_handler = await self._node.references.get_runtime_class_handler(pod)
         config = sandbox_config(pod, attempt, self._node.config, self._runtime_handler)
         try:
-            return await self._node.isolation.set_up_cgroup_and_user_namespace(
-                pod, config, self._resizer.pod_limits(pod)
+            return await self._node.isolation.set_up_sandbox_isolation(
+                pod, config, self._resizer.current_pod_cgroup_limits(pod)
             )
         except PodConfigError as error:
             name = pod["spec"]["containers"][0]["name"]
@@ -229,9 +229,9 @@ class PodSyncer:
         environment = service_links | self._variables[name]
         running = {instance.name for instance in state.containers if instance.state == "running"}
         features = RuntimeFeatures()
-        if mounts_need_runtime_features(pod, container):
+        if uses_optional_mount_features(pod, container):
             features = await node.runtime.features(self._runtime_handler or "")
-        context = ContainerMountInputs(environment, features, running)
+        context = ContainerMountOptions(environment, features, running)
         mounts = await node.volumes.prepare_container_mounts(pod, container, context)
         target_id = _ephemeral_container_target_id(action.target_container_name, state)
         return ContainerInputs(environment, mounts, target_id, image_user)

@@ -7,7 +7,7 @@ import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.containers.cgroups import PodCgroup
-from decube.parts.orchestrator.agent.runtime.state import containers_and_sidecars_to_stop
+from decube.parts.orchestrator.agent.runtime.state import containers_in_termination_order
 from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.metadata import uid_of
 
@@ -71,7 +71,7 @@ async def stop_pod(
         node.events.record_pod_event(pod, "Killing", f"Stopping container {name}", container=name)
         await stop_container(node, pod, instance, deadline_s - asyncio.get_running_loop().time())
 
-    containers, sidecars = containers_and_sidecars_to_stop(pod, state)
+    containers, sidecars = containers_in_termination_order(pod, state)
     await asyncio.gather(*map(record_event_and_stop_container, containers))
     for sidecar in sidecars:
         await record_event_and_stop_container(sidecar)

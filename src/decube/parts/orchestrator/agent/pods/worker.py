@@ -28,8 +28,8 @@ from decube.parts.orchestrator.agent.pods.termination import (
 )
 from decube.parts.orchestrator.agent.runtime.plan import (
     PodAction,
-    has_pod_lost_its_sandbox,
     has_pod_succeeded,
+    is_started_pod_missing_sandbox,
     plan_pod_sync,
 )
 from decube.parts.orchestrator.agent.runtime.reported_state import add_containers_from_pod_status
@@ -38,7 +38,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
     PodRuntimeState,
 )
 from decube.parts.orchestrator.agent.runtime.status import (
-    PodStatusInputs,
+    PodStatusObservations,
     crash_loop_backoff_reason,
     generate_pod_status,
 )
@@ -254,7 +254,7 @@ class PodWorker:
         self.has_stopped.clear()
         if not await self._admit_or_fail_pod(state):
             return _REJECTED_STATIC_POD_REQUEUE_S if self.is_static else None
-        if not self.is_static and has_pod_lost_its_sandbox(self.pod, state):
+        if not self.is_static and is_started_pod_missing_sandbox(self.pod, state):
             self.kill(_LOST)
             return 0.0
         resize_after_s = (
@@ -349,7 +349,7 @@ class PodWorker:
         if self.is_deleted or (self._kill_request is not None and self._kill_request.is_eviction):
             for sandbox in state.sandboxes:
                 await node.runtime.remove_sandbox(sandbox.id)
-            node.remove_pod_logs_and_cached_state(self.pod)
+            node.clean_up_terminated_pod(self.pod)
         if self.is_gone:
             return _REMOVED
         # The worker remains while finalizers keep the pod, because it knows the final status.
@@ -457,7 +457,7 @@ class PodWorker:
         started, ready = self._sync_probes(state)
         if self._kill_request is not None:
             ready = frozenset()  # Only this takes a pod that is not deleted out of its Services.
-        inputs = PodStatusInputs(
+        inputs = PodStatusObservations(
             node.addresses.addresses,
             ips,
             self._waiting_reasons,

@@ -38,7 +38,7 @@ class SandboxIsolationManager:
         self._runtime = runtime
         self._pods_directory = pods_directory
 
-    async def set_up_cgroup_and_user_namespace(
+    async def set_up_sandbox_isolation(
         self, pod: Pod, sandbox: SandboxConfig, limits: Resources
     ) -> SandboxConfig:
         """Set up the pod's cgroup and user namespace IDs, and return `sandbox` with both.

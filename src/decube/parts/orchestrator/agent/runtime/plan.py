@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_round
 from decube.parts.orchestrator.agent.runtime.state import (
     PodRuntimeState,
-    containers_and_sidecars_to_stop,
+    containers_in_termination_order,
     restart_backoff_s,
 )
 from decube.parts.orchestrator.model.pods import is_sidecar, is_terminal
@@ -100,7 +100,7 @@ def plan_pod_sync(
         if instance is None or instance.state == "created":
             target = ephemeral.get("targetContainerName", "")
             planner.actions.append(StartContainerAction(ephemeral, instance, target))
-    if planner.plan_kills_for_restart_all() and planner.plan_init_containers():
+    if planner.plan_restart_all_containers() and planner.plan_init_containers():
         planner.plan_regular_containers()
     return PodSyncPlan(planner.actions, planner.requeue_after_s, tuple(planner.backing_off))
 
@@ -115,7 +115,7 @@ def _plan_new_sandbox(state: PodRuntimeState, reason: str) -> PodSyncPlan:
 
 def _plan_finished_pod_teardown(pod: Pod, state: PodRuntimeState) -> PodSyncPlan:
     """Plan to stop a finished pod's containers, then its sidecars in turn, then its sandbox."""
-    containers, sidecars = containers_and_sidecars_to_stop(pod, state)
+    containers, sidecars = containers_in_termination_order(pod, state)
     if running := containers or sidecars[:1]:
         return PodSyncPlan(
             [StopContainerAction(instance, "is no longer needed") for instance in running]
@@ -142,12 +142,12 @@ class _ContainerActionPlanner:
         self._pod = pod
         self._state = state
         self._round = current_restart_round(pod, state)
-        self._state_of_round = self._round.drop_earlier_restart_rounds(state)
+        self._state_of_round = self._round.filter_to_current_round(state)
         self._sandbox_id = sandbox_id
         self._probe_result = probe_result
         self._now_ns = now_ns
 
-    def plan_kills_for_restart_all(self) -> bool:
+    def plan_restart_all_containers(self) -> bool:
         """Plan to kill containers for `RestartAllContainers`. Return whether new ones can start."""
         ephemeral = {other["name"] for other in self._pod["spec"].get("ephemeralContainers", ())}
         outdated = [
@@ -160,7 +160,7 @@ class _ContainerActionPlanner:
         reason = "restarts with all containers of the pod"
         self.actions += (StopContainerAction(instance, reason, 0) for instance in outdated)
         trigger = self._round.trigger
-        return not outdated and (trigger is None or not self._delay_restart_if_in_backoff(trigger))
+        return not outdated and (trigger is None or not self._apply_crash_loop_backoff(trigger))
 
     def plan_init_containers(self) -> bool:
         """Plan init containers and sidecars. Return whether the regular containers can start."""
@@ -171,14 +171,14 @@ class _ContainerActionPlanner:
             later = (*init_containers[index + 1 :], *spec["containers"])
             is_done = any(map(self._latest_container_in_sandbox, later))
             if is_sidecar(container):
-                if not self._plan_container_start_or_stop(container, "Always") and not is_done:
+                if not self._plan_container_action(container, "Always") and not is_done:
                     return False
                 continue
             instance = self._latest_container_in_sandbox(container)
             if is_done or (instance and instance.state == "exited" and not instance.exit_code):
                 continue
             # If it had failed and could not restart, the pod would be finished already.
-            self._plan_container_start_or_stop(container, "OnFailure")
+            self._plan_container_action(container, "OnFailure")
             return False
         return True
 
@@ -187,9 +187,9 @@ class _ContainerActionPlanner:
         policy = self._pod["spec"].get("restartPolicy", "Always")
         for container in self._pod["spec"]["containers"]:
             if not _has_exited_permanently(container, policy, self._state_of_round):
-                self._plan_container_start_or_stop(container, policy)
+                self._plan_container_action(container, policy)
 
-    def _plan_container_start_or_stop(self, container: Container, policy: str) -> bool:
+    def _plan_container_action(self, container: Container, policy: str) -> bool:
         """Plan to start, restart or stop a container. Return whether it is `started`."""
         instance = self._latest_container_in_sandbox(container)
         if instance is not None and instance.state == "running":
@@ -208,7 +208,7 @@ class _ContainerActionPlanner:
             or self._state.restart_reason_for_spec_change(container, instance)
             or (
                 should_restart_container(container, policy, instance.exit_code)
-                and not self._delay_restart_if_in_backoff(instance)
+                and not self._apply_crash_loop_backoff(instance)
             )
         ):
             previous = self._state.latest_container_instance(container["name"])
@@ -217,7 +217,7 @@ class _ContainerActionPlanner:
             )
         return False
 
-    def _delay_restart_if_in_backoff(self, exited: ContainerInstance) -> bool:
+    def _apply_crash_loop_backoff(self, exited: ContainerInstance) -> bool:
         """Return whether a container is in restart backoff, and if so, requeue for when it ends."""
         elapsed_s = (self._now_ns - exited.finished_ns) / _NS_PER_S
         remaining_s = restart_backoff_s(exited) - elapsed_s
@@ -248,7 +248,7 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
     """Return whether a pod's phase is terminal, or its exited containers make it terminal."""
     if is_terminal(pod):
         return True  # A controller can set the phase while containers still run.
-    spec, state = pod["spec"], current_restart_round(pod, state).drop_earlier_restart_rounds(state)
+    spec, state = pod["spec"], current_restart_round(pod, state).filter_to_current_round(state)
     policy = spec.get("restartPolicy", "Always")
     for container in spec.get("initContainers", ()):
         instance = state.latest_container_instance(container["name"])
@@ -268,7 +268,7 @@ def has_pod_succeeded(pod: Pod, state: PodRuntimeState) -> bool:
     )
 
 
-def has_pod_lost_its_sandbox(pod: Pod, state: PodRuntimeState) -> bool:
+def is_started_pod_missing_sandbox(pod: Pod, state: PodRuntimeState) -> bool:
     """Return whether a started pod with `restartPolicy: Never` has no sandbox on this node.
 
     Detects a pod that has already finished, but whose older status was restored from a backup.

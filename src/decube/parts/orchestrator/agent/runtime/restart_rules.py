@@ -35,7 +35,7 @@ class RestartAllContainersRound(NamedTuple):
         """Return whether a container instance started in this `RestartAllContainers` round."""
         return _container_restart_round(instance) == self.number
 
-    def drop_earlier_restart_rounds(self, state: PodRuntimeState) -> PodRuntimeState:
+    def filter_to_current_round(self, state: PodRuntimeState) -> PodRuntimeState:
         """Return a pod's state without the containers from before `RestartAllContainers`."""
         return state._replace(containers=list(filter(self.includes, state.containers)))
 

@@ -100,7 +100,7 @@ def restart_backoff_s(instance: ContainerInstance) -> int:
     return 0 if failures <= 1 else min(_BACKOFF_INITIAL_S * 2 ** (failures - 2), _BACKOFF_MAX_S)
 
 
-def containers_and_sidecars_to_stop(
+def containers_in_termination_order(
     pod: Pod, state: PodRuntimeState
 ) -> tuple[list[ContainerInstance], list[ContainerInstance]]:
     """Return a pod's running non-sidecar containers, and its running sidecars in reverse order."""

@@ -49,7 +49,7 @@ _ConditionUpdate = tuple[str, bool, "PodCondition"]
 """The type of a condition, whether it is true, and its `reason` and `message`."""
 
 
-class PodStatusInputs(NamedTuple):
+class PodStatusObservations(NamedTuple):
     """The IPs, waiting reasons and probe results from which a pod's status is generated.
 
     `waiting_reasons` is keyed by container name; `started` and `ready` hold container ids.
@@ -67,13 +67,13 @@ class PodStatusInputs(NamedTuple):
 
 
 def generate_pod_status(
-    pod: Pod, state: PodRuntimeState, inputs: PodStatusInputs, now: datetime
+    pod: Pod, state: PodRuntimeState, inputs: PodStatusObservations, now: datetime
 ) -> PodStatus:
     """Return the new status of a pod."""
     spec, old = pod["spec"], pod.get("status", {})
     terminal_phase = _terminal_phase(pod, state, inputs)
     is_over = bool(terminal_phase) or inputs.is_stopping
-    restarting = [] if is_over else _containers_awaiting_restart_all(pod, state)
+    restarting = [] if is_over else _containers_pending_restart(pod, state)
     waiting_reasons = {**dict.fromkeys(restarting, _RESTARTING_ALL), **inputs.waiting_reasons}
     inputs = inputs._replace(waiting_reasons={} if is_over else waiting_reasons)
     init_statuses = [
@@ -87,7 +87,7 @@ def generate_pod_status(
     ]
     incomplete = _incomplete_init_containers(pod, state, init_statuses)
     if terminal_phase and not incomplete:
-        statuses = list(map(_mark_waiting_container_terminated, statuses))
+        statuses = list(map(_terminate_unstarted_status, statuses))
     fields = _PRESERVED_TERMINAL_FIELDS if is_terminal(pod) else _PRESERVED_FIELDS
     status: PodStatus = {
         **cast("PodStatus", {name: value for name, value in old.items() if name in fields}),
@@ -125,7 +125,7 @@ def crash_loop_backoff_reason(instance: ContainerInstance, pod: Pod) -> WaitingR
     return WaitingReason("CrashLoopBackOff", message)
 
 
-def _containers_awaiting_restart_all(pod: Pod, state: PodRuntimeState) -> list[str]:
+def _containers_pending_restart(pod: Pod, state: PodRuntimeState) -> list[str]:
     """Return the containers that have yet to start again after `RestartAllContainers`."""
     if not has_restart_all_containers_rule(pod):
         return []
@@ -154,7 +154,7 @@ def _incomplete_init_containers(
     ]
 
 
-def _terminal_phase(pod: Pod, state: PodRuntimeState, inputs: PodStatusInputs) -> str:
+def _terminal_phase(pod: Pod, state: PodRuntimeState, inputs: PodStatusObservations) -> str:
     """Return `Succeeded` or `Failed` like the kubelet's `getPhase`, or "" for an active pod.
 
     A phase becomes terminal only when no container runs, and then never changes.
@@ -185,7 +185,7 @@ def _pending_or_running_phase(statuses: list[ContainerStatus]) -> str:
 
 
 def _container_status(
-    container: Container, state: PodRuntimeState, inputs: PodStatusInputs, default_reason: str
+    container: Container, state: PodRuntimeState, inputs: PodStatusObservations, default_reason: str
 ) -> ContainerStatus:
     """Return one entry of a pod's `containerStatuses`, from the container's runtime state."""
     name = container["name"]
@@ -236,7 +236,7 @@ def _volume_mount_status(mount: VolumeMount, instance: ContainerInstance) -> Vol
 
 
 def _init_container_status(
-    container: Container, state: PodRuntimeState, inputs: PodStatusInputs
+    container: Container, state: PodRuntimeState, inputs: PodStatusObservations
 ) -> ContainerStatus:
     """Return an init container's status, which is ready after exit 0 except for sidecars."""
     status = _container_status(container, state, inputs, "PodInitializing")
@@ -246,7 +246,7 @@ def _init_container_status(
 
 
 def _ephemeral_container_status(
-    container: Container, state: PodRuntimeState, inputs: PodStatusInputs
+    container: Container, state: PodRuntimeState, inputs: PodStatusObservations
 ) -> ContainerStatus:
     """Return the status of an ephemeral container, which has no probes and is never ready."""
     status = _container_status(container, state, inputs, "ContainerCreating")
@@ -254,7 +254,7 @@ def _ephemeral_container_status(
     return {**status, "ready": False}
 
 
-def _mark_waiting_container_terminated(status: ContainerStatus) -> ContainerStatus:
+def _terminate_unstarted_status(status: ContainerStatus) -> ContainerStatus:
     """Mark a container that never started in a terminal pod as terminated, like `TerminatePod`."""
     if "waiting" in status["state"]:
         return {**status, "state": {"terminated": STATUS_UNKNOWN}}
@@ -268,7 +268,7 @@ def _waiting_container_state(waiting: WaitingReason) -> ContainerState:
 
 
 def _terminated_container_state(
-    instance: ContainerInstance, inputs: PodStatusInputs
+    instance: ContainerInstance, inputs: PodStatusObservations
 ) -> ContainerStateTerminated:
     if instance.state != "exited":
         return STATUS_UNKNOWN

@@ -43,7 +43,7 @@ _DECODER: Final = msgspec.json.Decoder(PodStreamRequest)
 _log = structlog.get_logger("decube.agent")
 
 
-def clarify_runtime_unreachable_error(error: DecubeError, node_name: str) -> DecubeError:
+def translate_cri_connection_error(error: DecubeError, node_name: str) -> DecubeError:
     """Return a user-friendly error if `error` means that the CRI is unreachable, else `error`."""
     if not is_unreachable(error):
         return error
@@ -147,7 +147,7 @@ class PodStreamingServer:
                         await proxy_to_cri_streaming_server(request, self._node, connection)
                 except DecubeError as error:
                     await connection.send_error(
-                        clarify_runtime_unreachable_error(error, self._node.name)
+                        translate_cri_connection_error(error, self._node.name)
                     )
         except (OSError, DecubeError, EOFError, MalformedMessage) as error:
             _log.debug("a stream ended early", kind=request.kind, error=str(error))

@@ -29,10 +29,10 @@ from decube.parts.orchestrator.model.local_volumes import (
     NODE_LABEL,
     ORPHANS,
     STATE,
+    LocalVolumeMetadata,
     VolumeDirectoryState,
-    VolumeOwnershipRecord,
+    is_data_deletion_requested,
     is_local_volume,
-    is_volume_data_deletion_requested,
     local_volume_generation,
     node_name_of_volume,
     orphaned_volume_directories,
@@ -82,7 +82,7 @@ class LocalPersistentVolumeManager:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._dirty: set[str] = set()
         self._changed = asyncio.Event()
-        self._orphans: dict[str, VolumeOwnershipRecord] = {}
+        self._orphans: dict[str, LocalVolumeMetadata] = {}
         self._missing: dict[str, str] = {}
         self._failures: dict[str, str] = {}
 
@@ -155,9 +155,9 @@ class LocalPersistentVolumeManager:
             name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
             for name, record in self._orphans.items()
         }
-        self._problems.report_or_clear_problem(_ORPHANED, claims, _ORPHAN_REMEDY)
-        self._problems.report_or_clear_problem(_MISSING, self._missing, _MISSING_REMEDY)
-        self._problems.report_or_clear_problem(_FAILED, self._failures)
+        self._problems.set_per_object_errors(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.set_per_object_errors(_MISSING, self._missing, _MISSING_REMEDY)
+        self._problems.set_per_object_errors(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""
@@ -165,12 +165,12 @@ class LocalPersistentVolumeManager:
             for _ in range(_CONFLICTS_MAX):
                 with suppress(Conflict):
                     await self._sync_volume_directory(
-                        name, await self._find_persistent_volume_of_this_node(name), pod_uid
+                        name, await self._get_local_persistent_volume(name), pod_uid
                     )
                     return
             raise Conflict(f"the volume {name} changes too often")
 
-    async def _find_persistent_volume_of_this_node(self, name: str) -> PersistentVolume | None:
+    async def _get_local_persistent_volume(self, name: str) -> PersistentVolume | None:
         """Get a local PersistentVolume by name; None if it is missing or on another node."""
         try:
             volume = await self._api.get(PERSISTENT_VOLUMES, "", name)
@@ -188,7 +188,7 @@ class LocalPersistentVolumeManager:
         self._missing.pop(name, None)
         if volume is None:
             if exists:
-                self._orphans[name] = record or VolumeOwnershipRecord()
+                self._orphans[name] = record or LocalVolumeMetadata()
             return
         plan = compute_desired_directory_state(volume, record, exists=exists, pod_uid=pod_uid)
         if plan.state == VolumeDirectoryState.DELETED:
@@ -221,12 +221,12 @@ class DesiredVolumeDirectoryState(NamedTuple):
     """Whether a local PersistentVolume's directory should exist, and the metadata to save."""
 
     state: VolumeDirectoryState
-    record: VolumeOwnershipRecord | None = None
+    record: LocalVolumeMetadata | None = None
 
 
 def compute_desired_directory_state(
     volume: PersistentVolume,
-    record: VolumeOwnershipRecord | None,
+    record: LocalVolumeMetadata | None,
     *,
     exists: bool,
     pod_uid: str = "",
@@ -236,7 +236,7 @@ def compute_desired_directory_state(
     current = ownership_record_of_volume(volume)
     last = record or replace(current, policy="Delete")
     is_restored = generation < last.generation
-    if is_volume_data_deletion_requested(volume):
+    if is_data_deletion_requested(volume):
         return DesiredVolumeDirectoryState(
             VolumeDirectoryState.KEPT if exists and is_restored else VolumeDirectoryState.DELETED
         )
@@ -260,7 +260,7 @@ class LocalVolumeDirectoryStore:
     """The directories of local-path PersistentVolumes. All methods block, and raise `OSError`.
 
     In the agent's data directory, `storage/NAME/` holds the files of a volume, and
-    `storage-records/NAME.json` its `VolumeOwnershipRecord`.
+    `storage-records/NAME.json` its `LocalVolumeMetadata`.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -304,16 +304,16 @@ class LocalVolumeDirectoryStore:
         for path in self._volumes.glob(f"{_DELETED_PREFIX}*"):
             shutil.rmtree(path)
 
-    def read_ownership_record(self, name: str) -> VolumeOwnershipRecord | None:
+    def read_ownership_record(self, name: str) -> LocalVolumeMetadata | None:
         """Return the saved metadata of a local volume, None if it is missing or unreadable."""
         try:
             return msgspec.json.decode(
-                self._ownership_record_file(name).read_bytes(), type=VolumeOwnershipRecord
+                self._ownership_record_file(name).read_bytes(), type=LocalVolumeMetadata
             )
         except (FileNotFoundError, msgspec.DecodeError):
             return None
 
-    def save_ownership_record(self, name: str, record: VolumeOwnershipRecord) -> None:
+    def save_ownership_record(self, name: str, record: LocalVolumeMetadata) -> None:
         """Replace the metadata file of a local volume."""
         self._records.mkdir(mode=0o700, exist_ok=True)
         replace_file(self._ownership_record_file(name), msgspec.json.encode(record))

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.agent.volumes.devices import (
 )
 from decube.parts.orchestrator.agent.volumes.nfs import NfsExport, ensure_nfs_mounted, nfs_export
 from decube.parts.orchestrator.agent.volumes.pod_directories import PodDirectoryStore
-from decube.parts.orchestrator.agent.volumes.projected import is_projected_from_api_objects
+from decube.parts.orchestrator.agent.volumes.projected import is_atomic_writer_volume
 from decube.parts.orchestrator.agent.volumes.projected_manager import ProjectedVolumeManager
 from decube.parts.orchestrator.agent.volumes.sources import (
     allows_selinux_relabel,
@@ -62,7 +62,7 @@ _NO_IMAGE_MOUNTS: Final = (
 )
 
 
-class ContainerMountInputs(NamedTuple):
+class ContainerMountOptions(NamedTuple):
     """The env vars, runtime features and running containers that a container's mounts depend on."""
 
     environment: Mapping[str, str]
@@ -123,18 +123,18 @@ class VolumeManager:
             for pod in list(self._pods.values()):
                 for volume in pod["spec"].get("volumes", ()):
                     try:
-                        await self._remount_or_expand_volume(pod, volume)
+                        await self._refresh_volume(pod, volume)
                     except DecubeError as error:
                         message = f'volume "{volume["name"]}" cannot be remounted: {error.message}'
                         self._events.record_pod_event(pod, "FailedMount", message, is_warning=True)
 
-    async def _remount_or_expand_volume(self, pod: Pod, volume: Volume) -> None:
+    async def _refresh_volume(self, pod: Pod, volume: Volume) -> None:
         if uid_of(pod) not in self._pods:
             return  # It has ended meanwhile.
         if "csi" in volume:
             await self._csi.mount_inline_volume(pod, volume, is_remount=True)
         elif claim := pvc_name_of_pod_volume(pod, volume):
-            persistent = await self._get_persistent_volume(pod, claim)
+            persistent = await self._get_bound_persistent_volume(pod, claim)
             if is_local_volume(persistent) or not {"csi", "local"} & persistent["spec"].keys():
                 return
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
@@ -206,7 +206,7 @@ class VolumeManager:
             elif "nfs" in bound.volume["spec"]:
                 await self._mount_nfs(pod, volume, _nfs_export_of_claim(volume, bound.volume))
             else:
-                await self._prepare_local_or_host_path_volume(pod, volume, bound.volume)
+                await self._set_up_node_local_pv(pod, volume, bound.volume)
 
     async def _mount_nfs(self, pod: Pod, volume: Volume, export: NfsExport) -> Path:
         """Mount a pod's NFS volume unless it is already mounted, and return its host path."""
@@ -214,14 +214,14 @@ class VolumeManager:
         await self._directories.modify(uid_of(pod), partial(ensure_nfs_mounted, export, path))
         return path
 
-    async def _prepare_local_or_host_path_volume(
+    async def _set_up_node_local_pv(
         self, pod: Pod, volume: Volume, persistent: PersistentVolume
     ) -> None:
         """Prepare a `local` or `hostPath` persistent volume, and apply `fsGroup`."""
         if is_local_volume(persistent):
             await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
         containers = [container["name"] for container in all_containers(pod["spec"])]
-        if volume["name"] not in _volumes_mounted_by_containers(pod, containers):
+        if volume["name"] not in _mounted_volume_names(pod, containers):
             return  # A raw or unused device must not be formatted.
         path = await self._mount_if_block_device(pod, volume, persistent)
         security = pod["spec"].get("securityContext", {})
@@ -245,7 +245,7 @@ class VolumeManager:
         return path
 
     async def prepare_container_mounts(
-        self, pod: Pod, container: Container, context: ContainerMountInputs
+        self, pod: Pod, container: Container, context: ContainerMountOptions
     ) -> tuple[Mount, ...]:
         """Return a container's mounts and devices, like `makeMounts`.
 
@@ -274,7 +274,7 @@ class VolumeManager:
             if default.path not in paths
         ]
         for mount, outer in zip(container.get("volumeMounts", ()), mounts, strict=False):
-            if is_projected_from_api_objects(volumes[mount["name"]]):
+            if is_atomic_writer_volume(volumes[mount["name"]]):
                 create_nested_mount_points(outer, mounts)
         return tuple(mounts)
 
@@ -284,7 +284,7 @@ class VolumeManager:
         container: Container,
         index: int,
         volume: Volume,
-        context: ContainerMountInputs,
+        context: ContainerMountOptions,
     ) -> Mount:
         """Convert a `volumeMounts` entry to a CRI mount, bind-mounting its `subPath` if any."""
         spec, name = container["volumeMounts"][index], volume["name"]
@@ -308,8 +308,8 @@ class VolumeManager:
         if allows_selinux_relabel(volume, persistent) and supports_selinux_labels(source):
             mount = replace(mount, needs_relabel=True)
         async with AsyncExitStack() as held:
-            if is_projected_from_api_objects(volume):
-                is_in_use = name in _volumes_mounted_by_containers(pod, context.running_containers)
+            if is_atomic_writer_volume(volume):
+                is_in_use = name in _mounted_volume_names(pod, context.running_containers)
                 hold = self._projected.lock_volume_for_mount(pod, name, is_in_use=is_in_use)
                 await held.enter_async_context(hold)
             if not sub_path:
@@ -369,7 +369,7 @@ class VolumeManager:
         """Return the host path of a volume. Raises `PodConfigError`."""
         if "hostPath" in volume:
             return Path(volume["hostPath"]["path"])
-        if "emptyDir" in volume or is_projected_from_api_objects(volume):
+        if "emptyDir" in volume or is_atomic_writer_volume(volume):
             return self.pod_volume_directory(pod, volume["name"])
         if "nfs" in volume:
             return await self._mount_nfs(pod, volume, nfs_export(volume["nfs"]))
@@ -380,7 +380,7 @@ class VolumeManager:
         kind = next((name for name in volume if name != "name"), "none")
         raise PodConfigError(f"volume {volume['name']}: this node does not support {kind}")
 
-    async def _get_persistent_volume(self, pod: Pod, claim: str) -> PersistentVolume:
+    async def _get_bound_persistent_volume(self, pod: Pod, claim: str) -> PersistentVolume:
         """Return the PersistentVolume bound to a pod's PVC, cached after the first request."""
         by_claim = self._claims.setdefault(uid_of(pod), {})
         if claim not in by_claim:
@@ -391,7 +391,7 @@ class VolumeManager:
 
     async def _resolve_pvc_host_path(self, pod: Pod, volume: Volume, claim: str) -> Path:
         """Return the host path of a claim's PersistentVolume."""
-        persistent = await self._get_persistent_volume(pod, claim)
+        persistent = await self._get_bound_persistent_volume(pod, claim)
         name = name_of(persistent)
         if "csi" in persistent["spec"]:
             return self._csi.mounted_target_path(uid_of(pod), name)
@@ -406,7 +406,7 @@ class VolumeManager:
         """Return the host path and plugin of a running pod's mounted PVC. Raises `DecubeError`."""
         if uid_of(pod) not in self._pods:
             raise PodConfigError(f"volume {volume['name']} is not mounted")
-        persistent = await self._get_persistent_volume(pod, claim)
+        persistent = await self._get_bound_persistent_volume(pod, claim)
         spec = persistent["spec"]
         if "csi" in spec:
             path = self._csi.mounted_target_path(uid_of(pod), name_of(persistent))
@@ -452,7 +452,7 @@ def _nfs_export_of_claim(volume: Volume, persistent: PersistentVolume) -> NfsExp
     return nfs_export(spec["nfs"], spec.get("mountOptions", ()), is_read_only=is_read_only)
 
 
-def _volumes_mounted_by_containers(pod: Pod, container_names: Collection[str]) -> set[str]:
+def _mounted_volume_names(pod: Pod, container_names: Collection[str]) -> set[str]:
     return {
         mount["name"]
         for container in all_containers(pod["spec"])

@@ -87,7 +87,7 @@ class PodCertificateManager:
 
     async def run(self, on_issued: Callable[[], None]) -> None:
         """Request a certificate, and renew it at `beginRefreshAt`, until cancelled or denied."""
-        key, status = await self._request_until_issued_or_denied()
+        key, status = await self._request_certificate_with_retry()
         while (decision := status["conditions"][0])["type"] == "Issued":
             self._files = self._key_and_certificate_files(
                 key, b"".join(normalize_pem_certificates(status["certificateChain"]))
@@ -98,10 +98,10 @@ class PodCertificateManager:
             due = datetime.fromisoformat(status["beginRefreshAt"]) + spread
             await self._sleep_until(max(due, self._clock.now() + _REFRESH_INTERVAL_MIN))
             warnings = asyncio.create_task(
-                self._warn_of_expiry(status), name="pod-certificate-expiry"
+                self._schedule_expiry_warnings(status), name="pod-certificate-expiry"
             )
             try:
-                key, status = await self._request_until_issued_or_denied()
+                key, status = await self._request_certificate_with_retry()
             finally:
                 await cancel_and_wait(warnings)
         outcome = "was denied" if decision["type"] == "Denied" else "failed"
@@ -119,7 +119,7 @@ class PodCertificateManager:
         )
         return {path: content for path, content in contents if path}
 
-    async def _request_until_issued_or_denied(self) -> tuple[bytes, PodCertificateRequestStatus]:
+    async def _request_certificate_with_retry(self) -> tuple[bytes, PodCertificateRequestStatus]:
         """Retry a PodCertificateRequest until it is decided. Return the new key and the status."""
         backoff, key, proof = Backoff(_RETRY_BACKOFF, clock=self._clock), b"", ""
         while True:
@@ -175,7 +175,7 @@ class PodCertificateManager:
         signer = request["spec"]["signerName"]
         raise Unavailable(f"the signer {signer} has not responded: check that it runs")
 
-    async def _warn_of_expiry(self, status: PodCertificateRequestStatus) -> None:
+    async def _schedule_expiry_warnings(self, status: PodCertificateRequestStatus) -> None:
         overdue = datetime.fromisoformat(status["beginRefreshAt"]) + _OVERDUE_AFTER
         for moment, reason, message in (
             (overdue, "CertificateOverdueForRefresh", "PodCertificate refresh overdue"),

@@ -82,13 +82,13 @@ class PodDirectoryStore:
         """Unmount everything in a pod's directories. Raises `Internal`."""
         if pending := [task for task, owner in self._operations.items() if owner == uid]:
             await asyncio.wait(pending)
-        await self._modify_each_directory_of_pod(uid, unmount_all_below)
+        await self._apply_to_pod_directories(uid, unmount_all_below)
 
     async def remove(self, uid: str) -> None:
         """Remove a pod's directories. Raises `Internal`."""
-        await self._modify_each_directory_of_pod(uid, remove_pod_directory)
+        await self._apply_to_pod_directories(uid, remove_pod_directory)
 
-    async def _modify_each_directory_of_pod(self, uid: str, change: Callable[[Path], None]) -> None:
+    async def _apply_to_pod_directories(self, uid: str, change: Callable[[Path], None]) -> None:
         for root in _ROOTS:
             await self.modify(uid, partial(change, self._data / root / uid))
 

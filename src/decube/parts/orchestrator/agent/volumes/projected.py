@@ -62,7 +62,7 @@ class VolumeSourceSelector(NamedTuple):
     field_selector: str
 
 
-def is_projected_from_api_objects(volume: Volume) -> bool:
+def is_atomic_writer_volume(volume: Volume) -> bool:
     """Return whether a volume is a `configMap`, `secret`, `downwardAPI` or `projected` one."""
     return any(source in volume for source in _PROJECTED_SOURCES)
 
@@ -106,9 +106,7 @@ async def build_projected_volume_files(
     `certificates` are the files of its `podCertificate` sources.
     """
     sources, mode = _projection_sources_and_mode(volume)
-    files = {
-        path: _file_restricted_to_pod_user(pod, data, mode) for path, data in certificates.items()
-    }
+    files = {path: _file_with_pod_ownership(pod, data, mode) for path, data in certificates.items()}
     for source in sources:
         files |= await _files_of_projection_source(pod, source, mode, references)
     return files
@@ -141,7 +139,7 @@ async def _files_of_projection_source(
         token = await references.get_service_account_token(
             pod, *_token_audience_and_expiration(request)
         )
-        return {request["path"]: _file_restricted_to_pod_user(pod, token.token.encode(), mode)}
+        return {request["path"]: _file_with_pod_ownership(pod, token.token.encode(), mode)}
     if "downwardAPI" in source:
         return {
             item["path"]: ProjectedFile(
@@ -162,7 +160,7 @@ async def _files_of_projection_source(
     if bundle := source.get("clusterTrustBundle"):
         found = await references.list_cluster_trust_bundles(_trust_bundle_field_selector(bundle))
         return {
-            bundle.get("path", ""): _file_restricted_to_pod_user(
+            bundle.get("path", ""): _file_with_pod_ownership(
                 pod, trust_bundles_to_pem(bundle, found), mode
             )
         }
@@ -173,7 +171,7 @@ async def _files_of_projection_source(
     return {}
 
 
-def _file_restricted_to_pod_user(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
+def _file_with_pod_ownership(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
     """Return a projected file, made private if the pod has a common `runAsUser` or an `fsGroup`."""
     user = common_run_as_user(pod)
     is_private = user >= 0 or pod_fs_group(pod) >= 0

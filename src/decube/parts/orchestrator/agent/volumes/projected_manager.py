@@ -31,7 +31,7 @@ from decube.parts.orchestrator.agent.volumes.projected import (
     VolumeSourceSelector,
     build_projected_volume_files,
     has_volume_files,
-    is_projected_from_api_objects,
+    is_atomic_writer_volume,
     token_requests_of_volume,
     watched_sources_of_volume,
     write_volume_files_atomically,
@@ -104,7 +104,7 @@ class ProjectedVolumeManager:
             self._volumes[uid_of(pod)] = {
                 spec["name"]: self._new_volume(pod, spec)
                 for spec in pod["spec"].get("volumes", ())
-                if is_projected_from_api_objects(spec)
+                if is_atomic_writer_volume(spec)
             }
             self._needs_sync.set()
             return
@@ -290,7 +290,7 @@ class ProjectedVolumeManager:
                     pod, volume.spec, self._references, certificates
                 )
                 if uid in self._volumes:
-                    write = partial(_write_files, volume, path, files, self._clock.now())
+                    write = partial(_write_volume_files, volume, path, files, self._clock.now())
                     await self._directories.modify(uid, partial(write, is_in_use=is_in_use))
             except DecubeError as error:
                 volume.last_error = error.message
@@ -300,7 +300,7 @@ class ProjectedVolumeManager:
             volume.last_error = ""
 
 
-def _write_files(
+def _write_volume_files(
     volume: _ProjectedVolume,
     path: Path,
     files: Mapping[str, ProjectedFile],

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from decube.parts.orchestrator.agent.fs_group import pod_fs_group
 from decube.parts.orchestrator.agent.mounts import mount_hugetlbfs, mount_tmpfs
 from decube.parts.orchestrator.agent.references import PodConfigError
-from decube.parts.orchestrator.agent.volumes.projected import is_projected_from_api_objects
+from decube.parts.orchestrator.agent.volumes.projected import is_atomic_writer_volume
 from decube.parts.orchestrator.model.local_volumes import is_local_volume
 from decube.parts.orchestrator.model.metadata import labels_of, name_of
 from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
@@ -50,7 +50,7 @@ _HOST_PATH_CHECKS: Final[dict[str, Callable[[int], bool]]] = {
 def is_volume_read_only(volume: Volume) -> bool:
     """Return whether a volume is read-only regardless of its mounts."""
     source = volume.get("persistentVolumeClaim") or volume.get("csi") or volume.get("nfs")
-    is_never_writable = "image" in volume or is_projected_from_api_objects(volume)
+    is_never_writable = "image" in volume or is_atomic_writer_volume(volume)
     return bool(source and source.get("readOnly")) or is_never_writable
 
 
@@ -82,7 +82,7 @@ def verify_node_affinity(persistent: PersistentVolume, node: Node) -> None:
         )
 
 
-def mounts_need_runtime_features(pod: Pod, container: Container) -> bool:
+def uses_optional_mount_features(pod: Pod, container: Container) -> bool:
     """Return whether a pod has `image` volumes, or the container a `recursiveReadOnly` mount."""
     return any("image" in volume for volume in pod["spec"].get("volumes", ())) or any(
         "recursiveReadOnly" in mount for mount in container.get("volumeMounts", ())

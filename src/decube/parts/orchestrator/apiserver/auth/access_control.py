@@ -78,7 +78,7 @@ class AccessControl:
         """Return callbacks that repeat authentication and authorization while a stream is open."""
         scope, credential = cast("Scope", request.scope), _request_credential(request)
         user = request.user or ANONYMOUS
-        registration = self._node_authorizer.node_creation_resource_version(user)
+        registration = self._node_authorizer.node_create_revision(user)
 
         async def reauthenticate() -> object:
             await check_session(scope)
@@ -86,10 +86,7 @@ class AccessControl:
             return self._guard.policy_version, self._node_authorizer.node_and_pods_fingerprint(user)
 
         def reauthorize() -> None:
-            if (
-                registration
-                and registration != self._node_authorizer.node_creation_resource_version(user)
-            ):
+            if registration and registration != self._node_authorizer.node_create_revision(user):
                 raise Denied(f'node "{node_name_of_user(user)}" was deleted')
             try:
                 if request.impersonator is not None:
@@ -131,13 +128,13 @@ class AccessControl:
         suffix = f"/{target.subresource}" if target.subresource else ""
         permission = Permission(cast("Verb", target.verb), f"{kind.resource}{suffix}", kind.group)
         name = target.name or name_from_field_selector(target.verb, query)
-        action = Attributes(permission, target.scope_namespace, name)
+        action = Attributes(permission, target.authorization_namespace, name)
         try:
             self._guard.check(user, action)
         except (Denied, Unauthenticated) as error:
             raise forbidden(kind, name, denial_message(user.name, action)) from error
 
-    def authorize_issuing_node_credentials(self, user: User) -> None:
+    def authorize_node_credential_issuance(self, user: User) -> None:
         """Require cluster-admin to issue join tokens or node certificates. Raises `StatusError`."""
         try:
             self._guard.check(user, _EVERYTHING)
@@ -153,7 +150,7 @@ class AccessControl:
     ) -> None:
         """Require cluster-admin to write a join (bootstrap) token Secret. Raises `StatusError`."""
         if is_join_token_secret(secret):
-            self.authorize_issuing_node_credentials(user)
+            self.authorize_node_credential_issuance(user)
 
     def authorize_unknown_resource_request(self, user: User, request: ApiRequest) -> None:
         """Authorize a request whose path names no served resource. Raises `StatusError`.

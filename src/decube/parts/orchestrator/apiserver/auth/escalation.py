@@ -50,9 +50,7 @@ class RbacEscalationChecker:
 
     async def authorize(self, user: User, obj: Object, old: Object | None) -> None:
         """Reject writing a role or binding that grants more than the user has (`StatusError`)."""
-        if old is not None and _without_garbage_collection_fields(
-            obj
-        ) == _without_garbage_collection_fields(old):
+        if old is not None and _without_gc_metadata_fields(obj) == _without_gc_metadata_fields(old):
             return
         kind, metadata = built_in_kind(obj["apiVersion"], obj["kind"]), obj["metadata"]
         name, namespace = metadata["name"], metadata.get("namespace", "")
@@ -86,7 +84,7 @@ def _parse_policy_rules(rules: list[PolicyRule] | None) -> list[Rule]:
     return msgspec.convert(rules or [], list[Rule])
 
 
-def _without_garbage_collection_fields(obj: Object) -> Object:
+def _without_gc_metadata_fields(obj: Object) -> Object:
     """Return an object without the metadata that the garbage collector changes."""
     metadata = {
         name: value

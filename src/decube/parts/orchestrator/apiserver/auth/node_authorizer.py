@@ -113,11 +113,11 @@ class NodeAuthorizer:
             return _allows_persistent_volume_request(node, target, query)
         return (
             _is_allowed_for_all_nodes(target)
-            or _allows_own_node_object(node, target)
+            or _allows_own_node_or_lease(node, target)
             or self._is_referenced_by_node_pods(node, target, query)
         )
 
-    def node_creation_resource_version(self, user: User) -> int:
+    def node_create_revision(self, user: User) -> int:
         """Return the store revision at which an agent's Node was created, or 0 without a Node."""
         node = node_name_of_user(user)
         entry = self._watch_caches.for_kind(NODES).cache.get(NODES.key("", node)) if node else None
@@ -131,9 +131,7 @@ class NodeAuthorizer:
         if not (node := node_name_of_user(user)):
             return 0
         pods = self._watch_caches.for_kind(PODS).cache.select("node", node)
-        return hash(
-            (self.node_creation_resource_version(user), *[pod.row.create_revision for pod in pods])
-        )
+        return hash((self.node_create_revision(user), *[pod.row.create_revision for pod in pods]))
 
     def _is_object_bound_to_node(self, node: str, target: ResourceRequest) -> bool:
         """Return whether a request is for an object with the node in its `spec.nodeName`."""
@@ -176,7 +174,7 @@ class NodeAuthorizer:
         return reference == ("configmaps", *TUNNEL_CONFIG_MAP) or any(
             reference in objects_referenced_by_pod(pod)
             or (resource == "secrets" and reference in self._csi_secret_references_of_pod(pod))
-            for pod in self._pods_that_may_reference(node, resource, name)
+            for pod in self._candidate_pods_for_reference(node, resource, name)
         )
 
     def _csi_secret_references_of_pod(self, pod: Pod) -> Iterator[tuple[str, str, str]]:
@@ -203,7 +201,7 @@ class NodeAuthorizer:
                     if reference := source.get(field):
                         yield "secrets", reference.get("namespace", ""), reference["name"]
 
-    def _pods_that_may_reference(self, node: str, resource: str, name: str) -> Iterator[Pod]:
+    def _candidate_pods_for_reference(self, node: str, resource: str, name: str) -> Iterator[Pod]:
         """Yield a node's pods, except those that certainly do not reference an object.
 
         Searching the stored JSON for the name avoids decoding most pods. That matters because every
@@ -245,7 +243,7 @@ def _allows_persistent_volume_request(
     return target.verb in ("get", "patch") and not target.subresource
 
 
-def _allows_own_node_object(node: str, target: ResourceRequest) -> bool:
+def _allows_own_node_or_lease(node: str, target: ResourceRequest) -> bool:
     """Return whether a request is for the agent's own Node, CSINode or Lease."""
     if (
         target.kind.group_resource == "leases.coordination.k8s.io"

@@ -68,12 +68,10 @@ class FlowControlFilter:
             return
         request.flow_control_headers = request_class.headers
         if not self._seats.try_acquire_seat(request_class.level):
-            await self._wait_for_seat(
-                request_class, _request_attributes_for_matching(request, user)
-            )
+            await self._wait_for_seat(request_class, _build_request_digest(request, user))
         request.seat_releaser = partial(self._seats.release, request_class.level)
 
-    def add_metrics(self, page: MetricsPage) -> None:
+    def add_priority_level_metrics(self, page: MetricsPage) -> None:
         """Add each priority level's seats, load and rejections to a Prometheus metrics page."""
         self._reload_flow_control_config()
         levels = [({"priority_level": name}, level) for name, level in self._seats.levels.items()]
@@ -96,21 +94,19 @@ class FlowControlFilter:
         self._reload_flow_control_config()
         target = request.target
         # Only keys of a bounded size are cached, and these are nearly all requests.
-        if target is None or len(target.scope_namespace) > _NAMESPACE_LENGTH_MAX:
-            return self._find_matching_flow_schema(_request_attributes_for_matching(request, user))
+        if target is None or len(target.authorization_namespace) > _NAMESPACE_LENGTH_MAX:
+            return self._find_matching_flow_schema(_build_request_digest(request, user))
         key = (
             user.name,
             user.groups,
             target.verb,
             target.kind.group_resource,
             target.subresource,
-            target.scope_namespace,
+            target.authorization_namespace,
         )
         found = self._cached.get(key)
         if found is None and (
-            found := self._find_matching_flow_schema(
-                _request_attributes_for_matching(request, user)
-            )
+            found := self._find_matching_flow_schema(_build_request_digest(request, user))
         ):
             if len(self._cached) >= _CACHED_MAX:
                 self._cached.clear()
@@ -177,10 +173,10 @@ def _flow_schema_precedence_key(
     return name != EXEMPT, precedence or 1000, name
 
 
-def _request_attributes_for_matching(request: ApiRequest, user: User) -> FlowRequestAttributes:
+def _build_request_digest(request: ApiRequest, user: User) -> FlowRequestAttributes:
     if (target := request.target) is not None:
         kind = target.kind
-        named = (kind.group, kind.resource, target.subresource, target.scope_namespace)
+        named = (kind.group, kind.resource, target.subresource, target.authorization_namespace)
         return FlowRequestAttributes(user.name, user.groups, target.verb, *named)
     info = parse_request_info(request.method, request.path, request.query)
     named = (info.group, info.resource, info.subresource, info.namespace)

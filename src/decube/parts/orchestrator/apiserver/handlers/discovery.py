@@ -120,9 +120,11 @@ class DiscoveryHandler:
         """Return the `APIVersionDiscovery` of a local or an aggregated group version."""
         server = self._aggregator.servers.get(f"{group}/{version}")
         if server is None:
-            resources = list(map(_aggregated_discovery_entry, self._served_kinds(group, version)))
+            resources = list(
+                map(_api_resource_discovery_for_kind, self._served_kinds(group, version))
+            )
         else:
-            resources = _extension_server_discovery_entries(server)
+            resources = _to_aggregated_discovery_entries(server)
         is_current = server is None or server.is_discovery_current
         freshness = "Current" if is_current else "Stale"
         return {"version": version, "freshness": freshness, "resources": resources}
@@ -131,7 +133,9 @@ class DiscoveryHandler:
         kinds = self._served_kinds(group, version)
         if not kinds:
             return None
-        resources = [resource for kind in kinds for resource in _legacy_discovery_entries(kind)]
+        resources = [
+            resource for kind in kinds for resource in _legacy_api_resources_for_kind(kind)
+        ]
         return json_response(
             {
                 "kind": "APIResourceList",
@@ -169,7 +173,7 @@ def _api_group_document(name: str, versions: list[str]) -> dict[str, Any]:
     return {"name": name, "versions": entries, "preferredVersion": entries[0]}
 
 
-def _extension_server_discovery_entries(server: ExtensionServer) -> list[dict[str, Any]]:
+def _to_aggregated_discovery_entries(server: ExtensionServer) -> list[dict[str, Any]]:
     """Convert an extension API server's `APIResourceList` to aggregated discovery entries.
 
     Follows `ConvertGroupVersionIntoToDiscovery`.
@@ -205,7 +209,7 @@ def _extension_server_discovery_entries(server: ExtensionServer) -> list[dict[st
     return list(entries.values())
 
 
-def _aggregated_discovery_entry(kind: ResourceKind) -> dict[str, Any]:
+def _api_resource_discovery_for_kind(kind: ResourceKind) -> dict[str, Any]:
     return {
         "resource": kind.resource,
         "responseKind": {"group": kind.group, "version": kind.version, "kind": kind.kind},
@@ -232,7 +236,7 @@ def _aggregated_discovery_entry(kind: ResourceKind) -> dict[str, Any]:
     }
 
 
-def _legacy_discovery_entries(kind: ResourceKind) -> Iterable[dict[str, Any]]:
+def _legacy_api_resources_for_kind(kind: ResourceKind) -> Iterable[dict[str, Any]]:
     yield {
         "name": kind.resource,
         "singularName": kind.singular,

@@ -25,7 +25,11 @@ from decube.parts.orchestrator.apiserver.http.responses import Response, json_re
 from decube.parts.orchestrator.history.entries import TimelineFilter
 from decube.parts.orchestrator.history.revert import ObjectReverter
 from decube.parts.orchestrator.history.revision_times import RevisionTimeEstimator
-from decube.parts.orchestrator.history.timeline import TimelineQuery, TimelineSource, read_timeline
+from decube.parts.orchestrator.history.timeline import (
+    HistoryObjectSelector,
+    TimelineQuery,
+    read_timeline,
+)
 from decube.parts.orchestrator.history.types import RevertRequest
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import EVENTS, LEASES, NAMESPACES
@@ -86,7 +90,7 @@ class HistoryHandler:
         target = await self._resolve_object_from_path(request)
         if request.method == "GET":
             request.audited_target = target
-            return json_response(await self._read_timeline(user, target, request.query))
+            return json_response(await self._read_change_history(user, target, request.query))
         return await self._revert_object(user, target, request)
 
     async def _resolve_object_from_path(self, request: ApiRequest) -> ResourceRequest:
@@ -104,12 +108,12 @@ class HistoryHandler:
             raise bad_request('a name may not contain "/"')
         return target
 
-    async def _read_timeline(
+    async def _read_change_history(
         self, user: User, target: ResourceRequest, query: QueryParameters
     ) -> Timeline:
         is_namespace = target.kind is NAMESPACES
-        sources = [TimelineSource(target.kind, *target.key)]
-        sources += self._namespace_timeline_sources(target.name) if is_namespace else []
+        sources = [HistoryObjectSelector(target.kind, *target.key)]
+        sources += self._kinds_in_namespace_history(target.name) if is_namespace else []
         denials = {source: self._history_authorization_error(user, source) for source in sources}
         allowed = [source for source in sources if denials[source] is None]
         if not allowed and (denial := denials[sources[0]]):
@@ -128,11 +132,11 @@ class HistoryHandler:
         forbidden = [source.kind.group_resource for source in sources if denials[source]]
         return msgspec.structs.replace(timeline, forbidden_resources=sorted(forbidden))
 
-    def _namespace_timeline_sources(self, namespace: str) -> list[TimelineSource]:
+    def _kinds_in_namespace_history(self, namespace: str) -> list[HistoryObjectSelector]:
         """Return the kinds whose changes a namespace's history shows: not Events or Leases."""
         catalogue = self._watch_caches.catalogue
         return [
-            TimelineSource(kind, namespace)
+            HistoryObjectSelector(kind, namespace)
             for kind in catalogue
             if kind.is_namespaced
             and "watch" in kind.verbs
@@ -141,7 +145,7 @@ class HistoryHandler:
         ]
 
     def _history_authorization_error(
-        self, user: User, source: TimelineSource
+        self, user: User, source: HistoryObjectSelector
     ) -> StatusError | None:
         """Return the Forbidden error if a user may not `watch` these objects, else None."""
         try:
@@ -156,7 +160,7 @@ class HistoryHandler:
         self, user: User, target: ResourceRequest, request: ApiRequest
     ) -> Response:
         target = request.audited_target = target._replace(verb="update")
-        source = TimelineSource(target.kind, *target.key)
+        source = HistoryObjectSelector(target.kind, *target.key)
         if denial := self._history_authorization_error(user, source):
             raise denial
         try:

@@ -39,7 +39,7 @@ class MetricsHandler:
     def _render_metrics(self) -> bytes:
         text, page = generate_latest(self.registry), MetricsPage()
         page.add("kubernetes_build_info", "The version of Kubernetes", [(BUILD_INFO_LABELS, 1)])
-        self._flow_control.add_metrics(page)
+        self._flow_control.add_priority_level_metrics(page)
         # Rules for availability read the durations under a second name. A copy costs requests
         # nothing, but includes the time in webhooks, which upstream leaves out.
         durations = b"".join(line for line in text.splitlines(keepends=True) if _DURATION in line)

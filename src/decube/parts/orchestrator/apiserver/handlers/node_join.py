@@ -55,14 +55,14 @@ class _JoinTokenRequest(msgspec.Struct, forbid_unknown_fields=True, rename="came
     role: Role = "node"
 
 
-class _NodeCertificateRequest(msgspec.Struct, forbid_unknown_fields=True):
+class _KubeletClientCertRequest(msgspec.Struct, forbid_unknown_fields=True):
     node: str
     request: str
     previous: str = ""
     """The expired certificate of a node that rejoins. Its key has signed the request."""
 
 
-class _KubeletCertificateRequest(msgspec.Struct, forbid_unknown_fields=True):
+class _KubeletServingCertRequest(msgspec.Struct, forbid_unknown_fields=True):
     node: str
     request: str
     addresses: Annotated[list[str], msgspec.Meta(max_length=8)]
@@ -100,7 +100,7 @@ class NodeJoinHandler:
         if route == ("GET", "kubelet-authority"):
             return Response(200, self._certificates.kubelet_ca_pem, _PEM)
         if route == ("POST", "node-tokens"):
-            self._access.authorize_issuing_node_credentials(
+            self._access.authorize_node_credential_issuance(
                 await self._access.authenticate_request(request)
             )
             body = _decode_request_body(await request.read_body(), _JoinTokenRequest)
@@ -112,9 +112,9 @@ class NodeJoinHandler:
             request.object_name = user_of_join_token(created["token"]).credential
             return json_response(created, _CREATED)
         if route == ("POST", "node-certificates"):
-            return await self._issue_node_certificate(request)
+            return await self._issue_kubelet_client_cert(request)
         if route == ("POST", "kubelet-certificates"):
-            return await self._issue_kubelet_certificate(request)
+            return await self._issue_kubelet_serving_cert(request)
         if self._machines and request.method == "POST" and request.path.startswith(JOIN_ROUTE):
             if not (token := _bearer_token(request)):
                 raise StatusError("Unauthorized", "the request needs a join token")
@@ -123,8 +123,8 @@ class NodeJoinHandler:
             )
         raise path_not_found_error()
 
-    async def _issue_node_certificate(self, request: ApiRequest) -> Response:
-        body = _decode_request_body(await request.read_body(), _NodeCertificateRequest)
+    async def _issue_kubelet_client_cert(self, request: ApiRequest) -> Response:
+        body = _decode_request_body(await request.read_body(), _KubeletClientCertRequest)
         _validate_node_name(body.node)
         request.object_name = body.node
         if token := _bearer_token(request):
@@ -142,13 +142,13 @@ class NodeJoinHandler:
                 raise StatusError("Forbidden", message)
             if request.impersonator is not None:
                 # The certificate would outlive the permission to impersonate.
-                self._access.authorize_issuing_node_credentials(request.impersonator)
+                self._access.authorize_node_credential_issuance(request.impersonator)
         certificate = self._certificates.sign(body.node, body.request, self._clock.now())
         return json_response({"certificate": certificate}, _CREATED)
 
-    async def _issue_kubelet_certificate(self, request: ApiRequest) -> Response:
+    async def _issue_kubelet_serving_cert(self, request: ApiRequest) -> Response:
         user = await self._access.authenticate_request(request)
-        body = _decode_request_body(await request.read_body(), _KubeletCertificateRequest)
+        body = _decode_request_body(await request.read_body(), _KubeletServingCertRequest)
         _validate_node_name(body.node)
         request.object_name = body.node
         try:
@@ -157,7 +157,7 @@ class NodeJoinHandler:
             raise bad_request(f"addresses: {error}") from error
         if request.impersonator is not None or node_name_of_user(user) != body.node:
             # The agent in a server uses the administrator's kubeconfig.
-            self._access.authorize_issuing_node_credentials(request.impersonator or user)
+            self._access.authorize_node_credential_issuance(request.impersonator or user)
         service_cidrs = await self._list_service_cidrs()
         signer, now = self._certificates, self._clock.now()
         certificate = signer.sign_kubelet_serving_csr(

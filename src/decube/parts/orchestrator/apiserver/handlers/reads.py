@@ -94,7 +94,9 @@ class ReadHandler:
         """Return one object in the format that `Accept` asks for. Raises `StatusError`."""
         kind, representation = target.kind, representation_from_accept_header(accept)
         watch_cache = self._watch_caches.for_kind(kind)
-        row = await self._delegator.get(watch_cache, *target.key, _parse_revision_min(query))
+        row = await self._delegator.get(
+            watch_cache, *target.key, _parse_min_resource_version(query)
+        )
         # The defaults of a custom kind are applied at each read.
         weight = 0 if kind.custom is None else await estimate_validation_cpu_cost(kind, row.value)
         if representation == "object":
@@ -130,7 +132,7 @@ class ReadHandler:
         request.cleanup_callbacks.enter_context(self._lists.hold_in_flight_slot(request.user_name))
         watch_cache = self._watch_caches.for_kind(target.kind)
         revision = request.query.get_int("resourceVersion")
-        revision_min = _parse_revision_min(request.query)
+        revision_min = _parse_min_resource_version(request.query)
         if revision and not self._delegator.serves_from_cache(watch_cache, revision_min):
             await self._reject_too_large_resource_version(revision)
         query = parse_list_query(target, request.query)
@@ -170,7 +172,9 @@ class ReadHandler:
         initial: AsyncGenerator[bytes] | None = None
         if not revision:
             listing = self._delegator.open_list(
-                watch_cache, parse_list_query(target, query, limit=0), _parse_revision_min(query)
+                watch_cache,
+                parse_list_query(target, query, limit=0),
+                _parse_min_resource_version(query),
             )
             rows = await listing.next_chunk()
             revision = listing.revision
@@ -341,7 +345,7 @@ def _parse_selection_predicate(
     return parse_selection_predicate(target.kind, query.get("labelSelector", ""), fields)
 
 
-def _parse_revision_min(query: QueryParameters) -> int | None:
+def _parse_min_resource_version(query: QueryParameters) -> int | None:
     """Return the oldest revision that a read accepts; None for a consistent or exact read."""
     if not query.get("resourceVersion") or query.get("resourceVersionMatch") == "Exact":
         return None
@@ -382,7 +386,7 @@ async def list_response(
             _encode_list_in_chunks(listing, encoder, head, items), warnings=warnings
         )
     head["metadata"] = encoder.list_metadata(listing)
-    body = b'%b,"%b":[%b]}' % (_encode_without_closing_brace(head), encoder.items_field, items)
+    body = b'%b,"%b":[%b]}' % (_encode_unclosed_json_object(head), encoder.items_field, items)
     return add_warning_headers(Response(200, body), warnings)
 
 
@@ -410,7 +414,7 @@ async def _encode_list_in_chunks(
     listing: ListIterator, encoder: _ListEncoder, head: dict[str, Any], items: bytes
 ) -> AsyncGenerator[bytes]:
     """Yield a list in chunks. `metadata` comes last, since `continue` is only known at the end."""
-    yield b'%b,"%b":[%b' % (_encode_without_closing_brace(head), encoder.items_field, items)
+    yield b'%b,"%b":[%b' % (_encode_unclosed_json_object(head), encoder.items_field, items)
     while not listing.is_complete:
         if items := await encoder.encode_items(await listing.next_chunk()):
             yield b"," + items
@@ -481,6 +485,6 @@ class _ListEncoder:
         return b",".join([self._encode_item(kind, row.value, row.mod_revision) for row in rows])
 
 
-def _encode_without_closing_brace(head: dict[str, Any]) -> bytes:
+def _encode_unclosed_json_object(head: dict[str, Any]) -> bytes:
     """Encode an object as JSON without its closing brace."""
     return msgspec.json.encode(head)[:-1]

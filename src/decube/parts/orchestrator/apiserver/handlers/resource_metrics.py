@@ -61,7 +61,7 @@ _MI: Final = 2**20
 _DECODER: Final = msgspec.json.Decoder(UsageReportList)
 
 
-def is_metrics_request(target: ResourceRequest) -> bool:
+def is_resource_metrics_request(target: ResourceRequest) -> bool:
     """Return whether a request is for resource metrics, or submits a node's usage report."""
     return target.kind.group in USAGE_GROUPS
 

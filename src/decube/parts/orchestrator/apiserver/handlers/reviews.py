@@ -28,7 +28,7 @@ _GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
 _GROUPS_MAX: Final = 10_000
 
 
-def is_auth_review(target: ResourceRequest) -> bool:
+def is_token_or_access_review(target: ResourceRequest) -> bool:
     """Return whether a request is for the authentication or authorization API group."""
     return target.kind.group in _GROUPS
 

@@ -40,9 +40,11 @@ class InFlightLimiter:
     def hold_in_flight_slot(self, user: str) -> Iterator[None]:
         """Count a user's request as in flight during a `with` block. Raises 429 at the limit."""
         if self._running.total() >= self._running_max:
-            raise self._limit_reached_error(f"the server runs {self._running_max} {self._label}")
+            raise self._too_many_requests_error(
+                f"the server runs {self._running_max} {self._label}"
+            )
         if self._running[user] >= self._per_user_max:
-            raise self._limit_reached_error(
+            raise self._too_many_requests_error(
                 f'the user "{user}" runs {self._per_user_max} {self._label}'
             )
         self._running[user] += 1
@@ -54,7 +56,7 @@ class InFlightLimiter:
                 del self._running[user]
 
     @staticmethod
-    def _limit_reached_error(state: str) -> StatusError:
+    def _too_many_requests_error(state: str) -> StatusError:
         message = f"too many requests: {state}, which is the limit; try again later"
         return StatusError("TooManyRequests", message, retryAfterSeconds=_RETRY_S)
 

@@ -57,7 +57,7 @@ class ResourceRequest(NamedTuple):
         return self.namespace, self.name
 
     @property
-    def scope_namespace(self) -> str:
+    def authorization_namespace(self) -> str:
         """The namespace for RBAC and FlowSchema matching. For a Namespace object, its name."""
         return self.name if self.kind.group_resource == "namespaces" else self.namespace
 

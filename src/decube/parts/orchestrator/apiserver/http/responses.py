@@ -69,7 +69,7 @@ async def convert_response_to_protobuf(response: Response) -> Response:
     if content_type != _JSON:
         return response
     weight = len(response.body) // _PROTOBUF_BYTES_PER_UNIT
-    body = await offload(weight, protobuf.object_from_json, response.body)
+    body = await offload(weight, protobuf.object_to_protobuf, response.body)
     return response if body is None else Response(response.status, body, _PROTOBUF, headers)
 
 
@@ -84,7 +84,7 @@ def error_response(error: StatusError) -> Response:
 def encode_watch_event(event_type: str, obj: object, *, is_protobuf: bool) -> bytes:
     """Return a watch event as a JSON line or a protobuf frame."""
     line = msgspec.json.encode({"type": event_type, "object": obj}) + b"\n"
-    return protobuf.watch_events_from_json(line) if is_protobuf else line
+    return protobuf.watch_events_to_protobuf(line) if is_protobuf else line
 
 
 def encode_watch_error_event(error: StatusError, *, is_protobuf: bool = False) -> bytes:

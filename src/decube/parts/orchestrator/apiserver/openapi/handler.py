@@ -36,7 +36,7 @@ def _built_in_document_hashes() -> dict[str, str]:
     }
 
 
-def openapi_response(
+def openapi_v3_response(
     path: str, encoding: str, catalogue: KindCatalogue, aggregated: Mapping[str, str]
 ) -> Response | None:
     """Serve the `/openapi/v3` index or a group version's document; None for any other path.

@@ -98,7 +98,7 @@ async def openapi_v2_response(
     served = tuple(kinds)
 
     def respond() -> Response:
-        fragments = _collect_openapi_fragments(wire_format, served, aggregated)
+        fragments = _collect_partial_openapi_specs(wire_format, served, aggregated)
         digest = hashlib.sha256(b"".join(part for fragment in fragments for part in fragment))
         tag = f'"{digest.hexdigest()}"'
         headers = [
@@ -108,7 +108,7 @@ async def openapi_v2_response(
         ]
         if tag in cached_tags:
             return Response(304, b"", wire_format.content_type, headers)
-        body = _merge_fragments_into_document(wire_format, fragments)
+        body = _merge_partial_openapi_specs(wire_format, fragments)
         if may_compress:
             body = gzip.compress(body, _FASTEST_COMPRESSION)
             headers.append((b"content-encoding", b"gzip"))
@@ -119,12 +119,12 @@ async def openapi_v2_response(
 
 def openapi_v2_json(kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...] = ()) -> bytes:
     """Return the OpenAPI v2 document as JSON. Blocks the calling thread."""
-    return _merge_fragments_into_document(
-        _JSON, _collect_openapi_fragments(_JSON, kinds, aggregated)
+    return _merge_partial_openapi_specs(
+        _JSON, _collect_partial_openapi_specs(_JSON, kinds, aggregated)
     )
 
 
-def _collect_openapi_fragments(
+def _collect_partial_openapi_specs(
     wire_format: _DocumentWireFormat, kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...]
 ) -> list[_Fragment]:
     fragments = [_encode_built_in_kinds_openapi(wire_format)]
@@ -139,7 +139,7 @@ def _collect_openapi_fragments(
     return fragments
 
 
-def _merge_fragments_into_document(
+def _merge_partial_openapi_specs(
     wire_format: _DocumentWireFormat, fragments: Sequence[_Fragment]
 ) -> bytes:
     sections = {
@@ -149,7 +149,7 @@ def _merge_fragments_into_document(
     return wire_format.encode_document(_HEAD, sections)
 
 
-def _encode_and_compress_sections(
+def _encode_compressed_partial_spec(
     wire_format: _DocumentWireFormat, document: Mapping[str, Mapping[str, Any]]
 ) -> _Fragment:
     return tuple(
@@ -183,7 +183,9 @@ def _encode_built_in_kinds_openapi(wire_format: _DocumentWireFormat) -> _Fragmen
         for kind in built_in_kinds()
         for path, item in openapi_v2_paths_for_kind(kind, names)
     }
-    return _encode_and_compress_sections(wire_format, {"paths": paths, "definitions": definitions})
+    return _encode_compressed_partial_spec(
+        wire_format, {"paths": paths, "definitions": definitions}
+    )
 
 
 def _encode_custom_resource_openapi(
@@ -198,7 +200,9 @@ def _encode_custom_resource_openapi(
     }
     definitions = {name: kind_schema_to_v2(definition) for name, definition in schemas.items()}
     paths = dict(openapi_v2_paths_for_kind(kind, names))
-    return _encode_and_compress_sections(wire_format, {"paths": paths, "definitions": definitions})
+    return _encode_compressed_partial_spec(
+        wire_format, {"paths": paths, "definitions": definitions}
+    )
 
 
 class _ExtensionServerOpenApiDocument(msgspec.Struct):
@@ -232,7 +236,7 @@ def _encode_extension_servers_openapi(
                 }
                 for section, members in msgspec.structs.asdict(document).items()
             }
-            fragments.append(_encode_and_compress_sections(wire_format, added))
+            fragments.append(_encode_compressed_partial_spec(wire_format, added))
         except (ValueError, TypeError, AttributeError, RecursionError, struct.error) as error:
             _log.warning("the OpenAPI document of an APIService is invalid", error=str(error))
             continue

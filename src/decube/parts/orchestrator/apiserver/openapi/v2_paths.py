@@ -49,7 +49,7 @@ _PARAMETER_TYPES: Final = {
 """All others are strings."""
 
 
-class _OperationTemplate(NamedTuple):
+class _HttpVerbAction(NamedTuple):
     """An HTTP method with its `x-kubernetes-action`, `operationId` prefix and query parameters."""
 
     method: str
@@ -59,27 +59,27 @@ class _OperationTemplate(NamedTuple):
 
 
 _OBJECT_ACTIONS: Final = {
-    "get": _OperationTemplate("get", "get", "read"),
-    "update": _OperationTemplate("put", "put", "replace", _WRITE),
-    "patch": _OperationTemplate("patch", "patch", "patch", (*_WRITE, "force")),
-    "delete": _OperationTemplate("delete", "delete", "delete", _DELETE),
+    "get": _HttpVerbAction("get", "get", "read"),
+    "update": _HttpVerbAction("put", "put", "replace", _WRITE),
+    "patch": _HttpVerbAction("patch", "patch", "patch", (*_WRITE, "force")),
+    "delete": _HttpVerbAction("delete", "delete", "delete", _DELETE),
 }
 _COLLECTION_ACTIONS: Final = {
-    "list": _OperationTemplate("get", "list", "list", _LIST),
-    "create": _OperationTemplate("post", "post", "create", _WRITE),
-    "deletecollection": _OperationTemplate(
+    "list": _HttpVerbAction("get", "list", "list", _LIST),
+    "create": _HttpVerbAction("post", "post", "create", _WRITE),
+    "deletecollection": _HttpVerbAction(
         "delete", "deletecollection", "delete", (*_DELETE, *_SELECT)
     ),
 }
-_WATCH: Final = _OperationTemplate("get", "watch", "watch", _LIST)
-_WATCH_LIST: Final = _OperationTemplate("get", "watchlist", "watch", _LIST)
+_WATCH: Final = _HttpVerbAction("get", "watch", "watch", _LIST)
+_WATCH_LIST: Final = _HttpVerbAction("get", "watchlist", "watch", _LIST)
 
 
 class _ResourceRoute(NamedTuple):
     """A URL path of a resource with one operation on it. `subject` ends the `operationId`."""
 
     path: str
-    action: _OperationTemplate
+    action: _HttpVerbAction
     subject: str
     subresource: Subresource | None = None
 
@@ -138,13 +138,13 @@ def _subresource_routes(
             yield _ResourceRoute(path, action, subject, subresource)
     elif subresource.name == "log":
         yield _ResourceRoute(
-            path, _OperationTemplate("get", "get", "read", parameters), subject, subresource
+            path, _HttpVerbAction("get", "get", "read", parameters), subject, subresource
         )
     else:
         is_proxy = subresource.name == "proxy"
         others = ("delete", "head", "options", "patch", "put") if is_proxy else ()
         for method in ("get", "post", *others):
-            action = _OperationTemplate(method, "connect", "connect", parameters)
+            action = _HttpVerbAction(method, "connect", "connect", parameters)
             name = method.title() + subject
             yield _ResourceRoute(path, action, name, subresource)
             if is_proxy:

@@ -167,7 +167,7 @@ class _PolicyPeerIpSet:
         self, key: ObjectKey, pod: NetworkPolicyPeerPod | None, namespace_labels: Mapping[str, str]
     ) -> None:
         """Match a changed pod (None: deleted) against the peer; queue IP changes for the agents."""
-        new = () if pod is None else tuple(self._nftables_elements_for_pod(pod, namespace_labels))
+        new = () if pod is None else tuple(self._nft_set_elements_for_pod(pod, namespace_labels))
         old = self._elements_by_pod.pop(key, ())
         if new:
             self._elements_by_pod[key] = new
@@ -187,7 +187,7 @@ class _PolicyPeerIpSet:
         for subscriber in self.subscribers if changed else ():
             subscriber.queue_ip_changes(self._group.nftables_set_name, changed)
 
-    def _nftables_elements_for_pod(
+    def _nft_set_elements_for_pod(
         self, pod: NetworkPolicyPeerPod, namespace_labels: Mapping[str, str]
     ) -> Iterator[str]:
         if not self._pod_selector.matches(pod.labels):

@@ -87,13 +87,13 @@ class NetworkPolicyPeerIpPublisher:
         """Keep the pod IPs of all NetworkPolicy peers up to date until cancelled."""
         await self._has_subscriber.wait()
         while True:
-            self._clear_state_and_close_streams()
+            self._reset_and_disconnect_agents()
             try:
                 await self._list_and_watch()
             except* Compacted:
                 pass  # events were missed: start over
 
-    def _clear_state_and_close_streams(self) -> None:
+    def _reset_and_disconnect_agents(self) -> None:
         """Forget all pods and policies, and close the agents' streams so that they resync."""
         self._has_synced.clear()
         for subscriber in self._subscribers:

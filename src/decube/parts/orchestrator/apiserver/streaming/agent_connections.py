@@ -82,13 +82,15 @@ class AgentConnection:
 
     async def read(self) -> bytes:
         """Return the next bytes from the agent, b"" at the end of the stream."""
-        return await (self._read_frame_payload() if self._is_framed else self._read_raw())
+        return await (
+            self._read_frame_payload() if self._is_framed else self._read_unframed_bytes()
+        )
 
     async def _read_frame_payload(self) -> bytes:
         if not self._frame_bytes_left:
             start = b""
             while len(start) < _FRAME_LENGTH_BYTES:
-                if not (data := await self._read_raw()):
+                if not (data := await self._read_unframed_bytes()):
                     return b""
                 start += data
             length, self._buffer = start[:_FRAME_LENGTH_BYTES], start[_FRAME_LENGTH_BYTES:]
@@ -96,12 +98,12 @@ class AgentConnection:
             if not self._frame_bytes_left:
                 self.is_incomplete = False
                 return b""
-        data = await self._read_raw()
+        data = await self._read_unframed_bytes()
         data, self._buffer = data[: self._frame_bytes_left], data[self._frame_bytes_left :]
         self._frame_bytes_left -= len(data)
         return data
 
-    async def _read_raw(self) -> bytes:
+    async def _read_unframed_bytes(self) -> bytes:
         if self._buffer:
             buffered, self._buffer = self._buffer, b""
             return buffered
@@ -125,7 +127,7 @@ class AgentConnectionBroker:
         """The task queue of each open request, by node, newest last."""
         self._pending: dict[str, asyncio.Future[AgentConnection]] = {}
 
-    async def stream_connection_requests(self, node: str) -> AsyncGenerator[bytes]:
+    async def stream_dial_back_requests(self, node: str) -> AsyncGenerator[bytes]:
         """Stream requests to a node agent (kubelet) to connect back to this API server.
 
         Each is a JSON line for one `exec`, log, port-forward or tunnel. Empty lines are keepalives.

@@ -26,7 +26,7 @@ from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
 )
 from decube.parts.orchestrator.apiserver.streaming.proxy import (
     ProxyHandler,
-    path_after_proxy_subresource,
+    proxy_backend_path,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import NODES
@@ -148,7 +148,7 @@ class PodStreamHandler:
         if (not node or node_name_of_user(user) != node) and ADMINISTRATORS not in user.groups:
             raise StatusError("Forbidden", f'"{user.name}" is not the agent of node "{node}"')
         if (request.method, rest) == ("GET", "tasks"):
-            return ChunkedResponse(self._links.stream_connection_requests(node), is_endless=True)
+            return ChunkedResponse(self._links.stream_dial_back_requests(node), is_endless=True)
         if (request.method, rest) == ("GET", "policy-addresses"):
             return ChunkedResponse(self._addresses.stream_peer_ip_updates(node), is_endless=True)
         kind, _, link_id = rest.partition("/")
@@ -162,7 +162,7 @@ def _connect_options_for_admission(target: ResourceRequest, request: ApiRequest)
     query = request.query
     options: Object = {name: True for name in _STREAM_OPTIONS if query.get_bool(name)}
     if target.subresource == "proxy":
-        options = {"path": path_after_proxy_subresource(target, request) or "/"}
+        options = {"path": proxy_backend_path(target, request) or "/"}
     elif query.get("container"):
         options["container"] = query["container"]
     if target.subresource == "exec":

@@ -86,7 +86,7 @@ class ProxyHandler:
         address = _parse_scheme_name_port(target.name)
         backend = await self._resolve_proxy_target(target, address)
         path, query = (
-            path_after_proxy_subresource(target, request),
+            proxy_backend_path(target, request),
             request.scope["query_string"].decode("latin-1"),
         )
         if not path and request.method in ("GET", "HEAD") and not request.upgrade:
@@ -179,7 +179,7 @@ class ProxyHandler:
             return {}
 
 
-def path_after_proxy_subresource(target: ResourceRequest, request: ApiRequest) -> str:
+def proxy_backend_path(target: ResourceRequest, request: ApiRequest) -> str:
     """Return the URL path to request from the backend: whatever follows `/proxy`, or ""."""
     slashes = 8 if target.namespace else 6
     return "".join(f"/{path}" for path in request.path.split("/", slashes)[slashes:])

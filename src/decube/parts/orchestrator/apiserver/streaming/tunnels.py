@@ -30,7 +30,7 @@ _SWITCHING: Final = 101
 _READ_BYTES: Final = 1 << 16
 
 
-class _AgentErrorBody(msgspec.Struct):
+class _TunnelErrorResponse(msgspec.Struct):
     message: str
 
 
@@ -89,7 +89,7 @@ async def _wait_for_tunnel_established(link: AgentConnection) -> None:
         body = b""
         while len(body) < _READ_BYTES and (chunk := await link.read()):
             body += chunk
-        reason = msgspec.json.decode(body, type=_AgentErrorBody).message
+        reason = msgspec.json.decode(body, type=_TunnelErrorResponse).message
     except StatusError as error:
         reason = error.message
     except msgspec.DecodeError:

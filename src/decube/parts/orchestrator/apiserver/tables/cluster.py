@@ -68,7 +68,7 @@ def _format_event_last_seen(event: Object, now: datetime) -> str:
     return format_age(last, now) if last else _format_event_first_seen(event, now)
 
 
-def _format_involved_object(event: Object, _: datetime) -> str:
+def _format_event_involved_object(event: Object, _: datetime) -> str:
     involved = event.get("involvedObject") or event.get("regarding") or {}
     kind, name = involved.get("kind", "").lower(), involved.get("name", "")
     return f"{kind}/{name}" if name else kind
@@ -120,7 +120,7 @@ _EVENTS: Final = (
     Column("Last Seen", _format_event_last_seen),
     Column("Type", field_cell_renderer("type")),
     Column("Reason", field_cell_renderer("reason")),
-    Column("Object", _format_involved_object),
+    Column("Object", _format_event_involved_object),
     Column("Subobject", field_cell_renderer("involvedObject.fieldPath"), is_wide=True),
     Column("Source", _format_event_source, is_wide=True),
     Column("Message", lambda event, _: (event.get("message") or event.get("note") or "").strip()),

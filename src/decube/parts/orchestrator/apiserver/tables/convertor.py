@@ -20,11 +20,11 @@ from decube.parts.orchestrator.apiserver.tables.workloads import (
     WORKLOAD_COLUMNS,
 )
 from decube.parts.orchestrator.model.field_errors import format_value
-from decube.parts.orchestrator.registry.custom.json_path import find_values
+from decube.parts.orchestrator.registry.custom.json_path import evaluate_json_path
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.versions import (
     EVENTS_GROUP,
-    is_v1_autoscaler,
+    is_autoscaling_v1_hpa,
 )
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ def _to_table_row(
     decoder = _FULL_DECODER if is_complete else PRINTED_POD_DECODER
     obj = decode_stored_object(kind, row.value, row.mod_revision, decoder)
     # The columns of kinds with two versions read the stored one.
-    is_converted = kind.group == EVENTS_GROUP or is_v1_autoscaler(kind)
+    is_converted = kind.group == EVENTS_GROUP or is_autoscaling_v1_hpa(kind)
     printed = _FULL_DECODER.decode(row.value) if is_converted else obj
     table_row: dict[str, Any] = {
         "cells": [_render_cell(column, printed, now) for column in columns]
@@ -134,7 +134,7 @@ def _column_from_printer_column(column: PrinterColumn) -> Column:
 
 def _json_path_cell_renderer(column: PrinterColumn) -> Cell:
     def render_json_path_value(obj: Object, now: datetime) -> Any:  # noqa: ANN401 - as the column wants it
-        values = find_values(obj, column.json_path)
+        values = evaluate_json_path(obj, column.json_path)
         return _convert_to_column_type(values[0], column.type, now) if values else None
 
     return render_json_path_value

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, Type
 from decube.parts.orchestrator.cel.language.values import (
     NO_SUCH_OVERLOAD,
@@ -32,7 +32,7 @@ from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
 
 IP: Final = Type("opaque", "net.IP")
 CIDR: Final = Type("opaque", "net.CIDR")
@@ -89,7 +89,7 @@ def _parse_ip_value(text: str) -> IpValue:
 
 def _parse_cidr_value(text: str) -> CidrValue:
     try:
-        cidr = _parse_network_prefix(text)
+        cidr = _parse_cidr_like_netip(text)
     except ValueError as error:
         problem = f"netip.ParsePrefix({quote_like_go(text)}): {error}"
         raise EvaluationError(f"{_CIDR_ERROR}: {_CIDR_ERROR}: {problem}") from None
@@ -99,7 +99,7 @@ def _parse_cidr_value(text: str) -> CidrValue:
     return cidr
 
 
-def _parse_network_prefix(text: str) -> CidrValue:
+def _parse_cidr_like_netip(text: str) -> CidrValue:
     """Parse a CIDR, like `netip.ParsePrefix`. Raises `ValueError`."""
     address_text, slash, length = text.rpartition("/")
     if not slash:
@@ -115,7 +115,7 @@ def _parse_network_prefix(text: str) -> CidrValue:
 
 
 def _format_ip(value: IpValue | CidrValue) -> str:
-    charge_evaluation_steps(PARSING_STEPS)
+    charge_cpu_budget(PARSING_STEPS)
     return str(value.address)
 
 
@@ -132,7 +132,7 @@ def _is_global_unicast(address: IPv4Address | IPv6Address) -> bool:
 
 
 def _cidr_contains_ip(cidr: CidrValue, operand: IpValue | CidrValue | str) -> bool:
-    charge_evaluation_steps(2 * PARSING_STEPS)
+    charge_cpu_budget(2 * PARSING_STEPS)
     try:
         address = (_parse_ip_value(operand) if isinstance(operand, str) else operand).address
     except EvaluationError:
@@ -161,7 +161,7 @@ def _declare_cidr_contains_overloads(
         parsing_cost = string_traversal_cost(len(other)) if isinstance(other, str) else 0
         return prefix_comparison_cost(math.ceil(cidr.prefix_length / 8)) + parsing_cost
 
-    def estimate(is_text: int, operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+    def estimate(is_text: int, operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
         parsing_cost = is_text * string_traversal_cost(operands[1].size.max)
         return CallCostEstimate(prefix_comparison_cost(_ADDRESS_BYTES_MAX) + parsing_cost)
 

@@ -32,7 +32,7 @@ _DECISION: Final = struct("kubernetes.authorization.Decision")
 _CHECK_COST: Final = 350_000
 
 
-class AuthorizationQuery(NamedTuple):
+class AuthorizationCheckAttributes(NamedTuple):
     """The attributes of an authorization check that a CEL expression makes with `authorizer`."""
 
     service_account: tuple[str, str] | None = None
@@ -46,28 +46,28 @@ class AuthorizationQuery(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class _AuthorizationCheck(OpaqueValue):
-    is_allowed: Callable[[AuthorizationQuery], bool]
-    question: AuthorizationQuery
+class _AuthorizationCheckBuilder(OpaqueValue):
+    is_allowed: Callable[[AuthorizationCheckAttributes], bool]
+    question: AuthorizationCheckAttributes
 
 
-class Authorizer(_AuthorizationCheck):
+class Authorizer(_AuthorizationCheckBuilder):
     """The CEL variable `authorizer`, with which admission policies check permissions."""
 
     cel_type = AUTHORIZER
 
 
-class ResourceCheck(_AuthorizationCheck):
+class ResourceCheck(_AuthorizationCheckBuilder):
     """An authorization check on a resource, such as CEL's `authorizer.requestResource`."""
 
     cel_type = RESOURCE_CHECK
 
 
-class _NonResourcePathCheck(_AuthorizationCheck):
+class _NonResourceUrlCheckBuilder(_AuthorizationCheckBuilder):
     cel_type = _PATH_CHECK
 
 
-class _ApiGroupCheck(_AuthorizationCheck):
+class _ApiGroupCheckBuilder(_AuthorizationCheckBuilder):
     cel_type = _GROUP_CHECK
 
 
@@ -77,10 +77,12 @@ class _AuthorizationDecision(OpaqueValue):
     is_allowed: bool
 
 
-def _declare_check_builder_method(
-    attribute: str, receiver: Type, result: type[_AuthorizationCheck]
+def _declare_attribute_setter(
+    attribute: str, receiver: Type, result: type[_AuthorizationCheckBuilder]
 ) -> FunctionOverload:
-    def set_check_attribute(check: _AuthorizationCheck, value: str) -> _AuthorizationCheck:
+    def set_check_attribute(
+        check: _AuthorizationCheckBuilder, value: str
+    ) -> _AuthorizationCheckBuilder:
         if attribute in ("path", "resource") and (not value or value.isspace()):
             raise EvaluationError(f"{attribute} must not be empty")
         return result(check.is_allowed, check.question._replace(**{attribute: value}))  # type: ignore[arg-type]
@@ -95,10 +97,14 @@ def _authorizer_for_service_account(
         raise EvaluationError("Invalid service account name")
     if len(namespace) > formats.LABEL_MAX or formats.dns_label_error(namespace):
         raise EvaluationError("Invalid service account namespace")
-    return Authorizer(authorizer.is_allowed, AuthorizationQuery(service_account=(namespace, name)))
+    return Authorizer(
+        authorizer.is_allowed, AuthorizationCheckAttributes(service_account=(namespace, name))
+    )
 
 
-def _run_authorization_check(check: _AuthorizationCheck, verb: str) -> _AuthorizationDecision:
+def _run_authorization_check(
+    check: _AuthorizationCheckBuilder, verb: str
+) -> _AuthorizationDecision:
     return _AuthorizationDecision(check.is_allowed(check.question._replace(verb=verb)))
 
 
@@ -115,11 +121,11 @@ OVERLOADS: Final = (
     MemberOverload(
         "serviceAccount", [AUTHORIZER, STRING, STRING], AUTHORIZER, _authorizer_for_service_account
     ),
-    _declare_check_builder_method("path", AUTHORIZER, _NonResourcePathCheck),
-    _declare_check_builder_method("group", AUTHORIZER, _ApiGroupCheck),
-    _declare_check_builder_method("resource", _GROUP_CHECK, ResourceCheck),
+    _declare_attribute_setter("path", AUTHORIZER, _NonResourceUrlCheckBuilder),
+    _declare_attribute_setter("group", AUTHORIZER, _ApiGroupCheckBuilder),
+    _declare_attribute_setter("resource", _GROUP_CHECK, ResourceCheck),
     *(
-        _declare_check_builder_method(name, RESOURCE_CHECK, ResourceCheck)
+        _declare_attribute_setter(name, RESOURCE_CHECK, ResourceCheck)
         for name in ("subresource", "namespace", "name")
     ),
     # RBAC does not look at selectors.

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.cel.kubernetes import lists as kubernetes_lists
 from decube.parts.orchestrator.cel.language import syntax, types
 from decube.parts.orchestrator.cel.language.costs import (
     CallCostEstimate,
-    first_operand_traversal_cost,
+    first_argument_scan_cost,
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import Environment, MemberOverload
@@ -36,7 +36,7 @@ from decube.parts.orchestrator.cel.libraries import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
 
 CALL_COST_MAX: Final = 1_000_000
 """The limit for one evaluation of one expression: `PerCallLimit`."""
@@ -65,7 +65,7 @@ def sanitize_message_expression_result(value: object) -> str:
     return "" if "\n" in message or len(message.encode()) > _MESSAGE_BYTES_MAX else message
 
 
-def _estimate_equality_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_equality_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     left, right = operands
     if left.node.type == right.node.type == urls.URL:
         return CallCostEstimate(
@@ -95,7 +95,7 @@ UNTYPED_ENVIRONMENT: Final = replace(BASE_ENVIRONMENT, checks_literals=False).wi
             [types.STRING],
             types.STRING,
             lambda text: text[::-1],
-            cost=first_operand_traversal_cost,
+            cost=first_argument_scan_cost,
         ),
     ]
 )

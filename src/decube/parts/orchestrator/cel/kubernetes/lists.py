@@ -12,7 +12,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -40,7 +40,7 @@ from decube.parts.orchestrator.cel.libraries.strings import string_search_cost
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
     from decube.parts.orchestrator.cel.language.values import Value
 
 _ZEROS: Final = {INT: 0, UINT: Uint(0), DOUBLE: 0.0, DURATION: Duration(0)}
@@ -91,16 +91,16 @@ def _find_item_index(
 def _value_traversal_cost(value: Value, *_: Value) -> int:
     """Return the CEL cost of traversing a value recursively, like `traversalCost`."""
     if isinstance(value, (str, bytes)):
-        charge_evaluation_steps(cost := string_search_cost(value))
+        charge_cpu_budget(cost := string_search_cost(value))
         return cost
     if not isinstance(value, (list, dict)):
         return 1
-    charge_evaluation_steps(_STEPS_PER_ITEM * len(value))
+    charge_cpu_budget(_STEPS_PER_ITEM * len(value))
     cost = sum(map(_value_traversal_cost, value))
     return cost + sum(_value_traversal_cost(value[key]) for key in value if isinstance(value, dict))
 
 
-def _estimate_list_traversal_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_list_traversal_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     items = operands[0]
     if not items.node.type.parameters:
         return estimate_string_traversal_cost(operands)

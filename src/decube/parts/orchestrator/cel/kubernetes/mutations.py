@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language.costs import (
     estimate_string_copy_cost,
-    first_operand_traversal_cost,
+    first_argument_scan_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import Environment, FunctionOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import DYN, STRING, Type, struct
 from decube.parts.orchestrator.cel.language.values import (
     Duration,
@@ -48,17 +48,19 @@ _ESCAPE_KEY: Final = FunctionOverload(
     [STRING],
     STRING,
     lambda key: key.replace("~", "~0").replace("/", "~1"),
-    cost=first_operand_traversal_cost,
+    cost=first_argument_scan_cost,
     estimate=estimate_string_copy_cost,
 )
 
 
 def with_mutation_types(environment: Environment) -> Environment:
     """Return a CEL environment extended with `Object`, `JSONPatch` and `jsonpatch.escapeKey`."""
-    return replace(environment.with_functions([_ESCAPE_KEY]), find_struct=_resolve_mutation_type)
+    return replace(
+        environment.with_functions([_ESCAPE_KEY]), find_struct=_find_object_or_json_patch_type
+    )
 
 
-def _resolve_mutation_type(name: str) -> Type | None:
+def _find_object_or_json_patch_type(name: str) -> Type | None:
     if name.partition(".")[0] == OBJECT.name:
         return struct(name, OBJECT.find_field)
     return JSON_PATCH if name == JSON_PATCH.name else None
@@ -70,7 +72,7 @@ def mutation_result_to_json(value: Value, type_name: str = "") -> JsonValue:
     Inside an `Object{…}`, the name of each literal must be its path: `Object.spec` for the field
     `spec`, and `Object.spec.containers` for the items of the list in that.
     """
-    charge_evaluation_steps(_STEPS_PER_VALUE)
+    charge_cpu_budget(_STEPS_PER_VALUE)
     if isinstance(value, StructValue):
         name = value.cel_type.name
         if type_name and name != type_name:
@@ -92,7 +94,7 @@ def mutation_result_to_json(value: Value, type_name: str = "") -> JsonValue:
         }
     if isinstance(value, list):
         return [mutation_result_to_json(item, type_name) for item in value]
-    charge_evaluation_steps(_STEPS_PER_CHARACTER * len(value) if type(value) in (str, bytes) else 0)
+    charge_cpu_budget(_STEPS_PER_CHARACTER * len(value) if type(value) in (str, bytes) else 0)
     if type(value) is float and math.isfinite(value):
         return int(value) if value.is_integer() else value
     if value is None or type(value) in (str, int, bool):

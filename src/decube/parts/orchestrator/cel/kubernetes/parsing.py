@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.cel.language.costs import (
     estimate_string_traversal_cost,
-    first_operand_traversal_cost,
+    first_argument_scan_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, Type
 from decube.parts.orchestrator.cel.language.values import EvaluationError
 from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS
@@ -32,7 +32,7 @@ def declare_string_parsing_functions(
     """Yield a type's CEL parsing and validation functions, such as `url` and `isURL`."""
 
     def count_steps_and_parse(text: str, *arguments: Value) -> Value:
-        charge_evaluation_steps(2 * PARSING_STEPS + len(text))
+        charge_cpu_budget(2 * PARSING_STEPS + len(text))
         return parse(text, *arguments)
 
     def is_parsable(text: str, *arguments: Value) -> bool:
@@ -51,7 +51,7 @@ def declare_string_parsing_functions(
             [STRING, *options],
             returned,
             implementation,
-            cost=first_operand_traversal_cost,
+            cost=first_argument_scan_cost,
             estimate=estimate_string_traversal_cost,
         )
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language import types
 from decube.parts.orchestrator.cel.language.costs import SizeRange
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.parser import RESERVED_WORDS
 
 if TYPE_CHECKING:
@@ -53,7 +53,7 @@ def unescape_field_name(name: str) -> str:
     """Return the name of the property that a CEL identifier stands for."""
     if "__" not in name:
         return name
-    charge_evaluation_steps(len(name))
+    charge_cpu_budget(len(name))
     if name == f"__{name[2:-2]}__" and name[2:-2] in RESERVED_WORDS:
         return name[2:-2]
     return _ESCAPED.sub(lambda match: _UNESCAPES.get(match[0], match[0]), name)
@@ -74,7 +74,7 @@ class CelSchemaNode:
     )
 
     def __init__(self, source: Object, name: str = "selfType", *, is_root: bool = False) -> None:
-        charge_evaluation_steps(_STEPS_PER_NODE)
+        charge_cpu_budget(_STEPS_PER_NODE)
         self.source, self.name = source, name
         self.properties: Object = source.get("properties") or {}
         if is_root or source.get("x-kubernetes-embedded-resource"):
@@ -156,7 +156,7 @@ class CelSchemaNode:
         if (length := source.get("maxLength")) is not None:
             return max(0, int(length)) * (1 if self.type == types.BYTES else _UTF8_BYTES_MAX)
         if self.type == types.STRING and (choices := source.get("enum")):
-            charge_evaluation_steps(len(choices))
+            charge_cpu_budget(len(choices))
             return max(len(choice.encode()) if isinstance(choice, str) else 0 for choice in choices)
         return REQUEST_BYTES_MAX - 2
 

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.cel.kubernetes.schema_types import (
     unescape_field_name,
 )
 from decube.parts.orchestrator.cel.language import types
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.values import (
     KEY_CLASSES,
     MISSING,
@@ -92,7 +92,7 @@ def to_cel_value(value: JsonValue, schema: CelSchemaNode, *, shows_unknown: bool
 def _to_cel_list_or_map(
     value: JsonValue, schema: CelSchemaNode, element: CelSchemaNode, *, shows_unknown: bool
 ) -> Value:
-    charge_evaluation_steps(_STEPS_PER_VALUE * len(value))
+    charge_cpu_budget(_STEPS_PER_VALUE * len(value))
     if isinstance(value, dict):
         return {
             key: to_cel_value(item, element, shows_unknown=shows_unknown)
@@ -133,7 +133,7 @@ def _nanoseconds_per_unit(unit: str) -> int:
 
 
 def _decode_base64_bytes(text: str) -> bytes:
-    charge_evaluation_steps(len(text) // _STEPS_PER_VALUE)
+    charge_cpu_budget(len(text) // _STEPS_PER_VALUE)
     return decode_base64(text)
 
 
@@ -166,7 +166,7 @@ class _ObjectValue(MapWithCustomOperators):
         return len(self.json)
 
     def __iter__(self) -> Iterator[str]:
-        charge_evaluation_steps(_STEPS_PER_VALUE * len(self.json))
+        charge_cpu_budget(_STEPS_PER_VALUE * len(self.json))
         for name, value in self.json.items():
             if name in self._schema.properties and value is not None:
                 yield escape_field_name(name)
@@ -194,7 +194,7 @@ class _ObjectValue(MapWithCustomOperators):
         """Compare two objects: fields in the schema as CEL values, and all others as raw JSON."""
         if not isinstance(other, _ObjectValue):
             return super().equals(other)
-        charge_evaluation_steps(_STEPS_PER_VALUE * len(self))
+        charge_cpu_budget(_STEPS_PER_VALUE * len(self))
         return all(
             equals(self.field(name), other.field(name))
             if name in self._schema.properties
@@ -239,11 +239,9 @@ class _ListTypeMapValue(ListWithCustomOperators):
         self._keys = keys
 
     def _index_items_by_map_keys(self, items: list[Value]) -> dict[tuple[Value, ...], Value]:
-        charge_evaluation_steps(_STEPS_PER_VALUE * len(items) * len(self._keys))
+        charge_cpu_budget(_STEPS_PER_VALUE * len(items) * len(self._keys))
         names = [escape_field_name(key) for key in self._keys]
-        return {
-            tuple(_get_scalar_field_value(item, name) for name in names): item for item in items
-        }
+        return {tuple(_list_map_key_value(item, name) for name in names): item for item in items}
 
     def equals(self, other: list[Value]) -> bool:
         """Return whether both lists have equal items, matched by `x-kubernetes-list-map-keys`."""
@@ -257,6 +255,6 @@ class _ListTypeMapValue(ListWithCustomOperators):
         )
 
 
-def _get_scalar_field_value(item: Value, name: str) -> Value:
+def _list_map_key_value(item: Value, name: str) -> Value:
     value = find_map_value(item, name) if isinstance(item, dict) else MISSING
     return MISSING if isinstance(value, (list, dict)) else value

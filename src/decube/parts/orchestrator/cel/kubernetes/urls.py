@@ -13,7 +13,7 @@ from decube.parts.orchestrator.cel.kubernetes.parsing import (
 )
 from decube.parts.orchestrator.cel.language.costs import estimate_string_copy_cost
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import STRING, list_type_of, map_type_of, struct
 from decube.parts.orchestrator.cel.language.values import EvaluationError, OpaqueValue
 
@@ -79,12 +79,12 @@ def _split_url(text: str, *, may_omit_scheme: bool = False) -> UrlValue:
         return UrlValue(scheme, rest, query=query)
     if path.startswith("//") and (scheme or (may_omit_scheme and not path.startswith("///"))):
         authority, slash, path = path[2:].partition("/")
-        host, path = _parse_authority(authority), slash + path
+        host, path = _parse_url_authority(authority), slash + path
     _require_valid_percent_escapes(path)
     return UrlValue(scheme, rest, host, path, query)
 
 
-def _parse_authority(authority: str) -> str:
+def _parse_url_authority(authority: str) -> str:
     """Return the host and port of `user@host:port`. Raises `ValueError`."""
     user, _, host = authority.rpartition("@")
     if host.startswith("[") and "]" not in host:
@@ -109,7 +109,7 @@ def _require_valid_percent_escapes(text: str) -> None:
 
 
 def _hostname_and_port(url: UrlValue) -> tuple[str, str]:
-    charge_evaluation_steps(len(url.host))
+    charge_cpu_budget(len(url.host))
     hostname, colon, port = url.host.rpartition(":")
     if not colon or not _PORT.fullmatch(f":{port}"):
         hostname, port = url.host, ""
@@ -117,14 +117,14 @@ def _hostname_and_port(url: UrlValue) -> tuple[str, str]:
 
 
 def _escaped_path(url: UrlValue) -> str:
-    charge_evaluation_steps(len(url.path))
+    charge_cpu_budget(len(url.path))
     if _ESCAPED_PATH.fullmatch(url.path):
         return url.path
     return quote_from_bytes(unquote_to_bytes(url.path), safe="$&+,/:;=@")
 
 
 def _parse_query(url: UrlValue) -> dict[str, list[str]]:
-    charge_evaluation_steps(5 * len(url.query))
+    charge_cpu_budget(5 * len(url.query))
     values: dict[str, list[str]] = {}
     for pair in url.query.split("&"):
         if pair and ";" not in pair and not _BAD_ESCAPE.search(pair):

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.cel.kubernetes.parsing import (
     quote_like_go,
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, struct
 from decube.parts.orchestrator.cel.language.values import INT_MAX, EvaluationError, OpaqueValue
 
@@ -94,7 +94,7 @@ def _parse_prerelease_identifier(text: str) -> tuple[int, int, str]:
 
 
 def _semver_sort_key(version: SemverValue) -> tuple[object, ...]:
-    charge_evaluation_steps(len(version.prerelease))
+    charge_cpu_budget(len(version.prerelease))
     return version.numbers, not version.prerelease, version.prerelease
 
 

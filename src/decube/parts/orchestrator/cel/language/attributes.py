@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.plans import CompiledExpression, EvaluationState
 from decube.parts.orchestrator.cel.language.values import (
     KEY_CLASSES,
@@ -46,7 +46,7 @@ def compile_cel_bind_variable_lookup(
 
     def run(frame: EvaluationState) -> Value:
         if frame.locals[slot] is MISSING:
-            charge_evaluation_steps(steps)
+            charge_cpu_budget(steps)
             frame.charge_cost(value.cost)
             frame.locals[slot] = value.run(frame)
         return frame.locals[slot]

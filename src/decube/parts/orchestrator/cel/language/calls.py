@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language import types
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.plans import CompiledExpression, EvaluationState
 from decube.parts.orchestrator.cel.language.values import (
     NO_SUCH_OVERLOAD,
     EvaluationError,
+    runtime_value_size,
     type_of,
-    value_size_for_cost,
 )
 
 if TYPE_CHECKING:
@@ -42,13 +42,11 @@ def compile_function_call(
     cost, runs = sum(operand.cost for operand in operands), [operand.run for operand in operands]
     has_fixed_cost = all(overload.cost is None for overload in candidates)
     if has_fixed_cost and len(runs) == 1:
-        return CompiledExpression(_unary_call_evaluator(dispatcher, *runs), cost + 1)
+        return CompiledExpression(_compile_unary_call(dispatcher, *runs), cost + 1)
     if has_fixed_cost and len(runs) == 2:  # noqa: PLR2004 - binary
-        return CompiledExpression(_binary_call_evaluator(dispatcher, *runs), cost + 1)
+        return CompiledExpression(_compile_binary_call(dispatcher, *runs), cost + 1)
     is_charged = len(candidates) == 1 or first.is_always_charged
-    return CompiledExpression(
-        _variadic_call_evaluator(dispatcher, runs, is_charged=is_charged), cost
-    )
+    return CompiledExpression(_compile_variadic_call(dispatcher, runs, is_charged=is_charged), cost)
 
 
 class _OverloadDispatcher:
@@ -87,7 +85,7 @@ def _parameter_accepts_type(parameter: types.Type, actual: types.Type) -> bool:
     return parameter.kind in ("dyn", "variable") or parameter.name == actual.name
 
 
-def _unary_call_evaluator(
+def _compile_unary_call(
     dispatcher: _OverloadDispatcher, run_operand: Callable[[EvaluationState], Value]
 ) -> Callable[[EvaluationState], Value]:
     find_overload = dispatcher.chosen.get
@@ -100,7 +98,7 @@ def _unary_call_evaluator(
     return run
 
 
-def _binary_call_evaluator(
+def _compile_binary_call(
     dispatcher: _OverloadDispatcher,
     run_left: Callable[[EvaluationState], Value],
     run_right: Callable[[EvaluationState], Value],
@@ -116,7 +114,7 @@ def _binary_call_evaluator(
     return run
 
 
-def _variadic_call_evaluator(
+def _compile_variadic_call(
     dispatcher: _OverloadDispatcher,
     runs: list[Callable[[EvaluationState], Value]],
     *,
@@ -130,12 +128,10 @@ def _variadic_call_evaluator(
             frame.cost += 1
         elif is_charged:
             frame.charge_cost(cost := overload.cost(*values))
-            charge_evaluation_steps(cost)
+            charge_cpu_budget(cost)
         else:
             frame.cost += 1
-            charge_evaluation_steps(
-                sum(map(value_size_for_cost, values)) // _UNCHARGED_ITEMS_PER_STEP
-            )
+            charge_cpu_budget(sum(map(runtime_value_size, values)) // _UNCHARGED_ITEMS_PER_STEP)
         return overload.implementation(*values)
 
     return run

@@ -36,7 +36,7 @@ def check_types(root: Node, environment: Environment) -> list[CompileIssue]:
     issues = _TypeChecker(environment).type_check_syntax_tree(root)
     if issues or not environment.checks_literals:
         return issues
-    return list(_find_literal_errors(root, environment))
+    return list(_run_ast_validators(root, environment))
 
 
 class _TypeChecker:
@@ -260,7 +260,7 @@ def _type_mismatch_error(node: Node, expected: Type, actual: Type) -> CompileIss
     return CompileIssue(node.offset, f"expected type '{expected}' but found '{actual}'")
 
 
-def _find_literal_errors(root: Node, environment: Environment) -> Iterator[CompileIssue]:
+def _run_ast_validators(root: Node, environment: Environment) -> Iterator[CompileIssue]:
     """Yield the errors of cel-go's `ASTValidator`s: invalid literal operands, and mixed types."""
     pending = [(root, False)]
     while pending:
@@ -272,12 +272,12 @@ def _find_literal_errors(root: Node, environment: Environment) -> Iterator[Compi
             if check is not None and (issue := check(node)):
                 yield issue
         elif isinstance(node, CollectionLiteral) and node.kind != "struct" and not may_mix_types:
-            mismatches = list(_find_mixed_element_types(node.entries))
+            mismatches = list(_find_heterogeneous_literals(node.entries))
             yield from mismatches[:1] if node.kind == "list" else mismatches
         pending += [(child, may_mix_types) for child in node.children()]
 
 
-def _find_mixed_element_types(entries: list[CollectionLiteralEntry]) -> Iterator[CompileIssue]:
+def _find_heterogeneous_literals(entries: list[CollectionLiteralEntry]) -> Iterator[CompileIssue]:
     def value_type(entry: CollectionLiteralEntry) -> Type:
         declared = entry.value.type
         return declared.parameters[0] if entry.is_optional and declared.is_optional else declared

@@ -49,7 +49,7 @@ class SizeRange(NamedTuple):
 UNKNOWN_SIZE: Final = SizeRange(0, UNBOUNDED)
 
 
-class OperandSizeInfo(NamedTuple):
+class ArgumentSizeEstimate(NamedTuple):
     """A function argument's syntax node and size range, for cost estimation."""
 
     node: Node
@@ -92,16 +92,16 @@ def regex_match_cost(text_length: int, pattern_length: int) -> int:
     )
 
 
-def first_operand_traversal_cost(text: Value, *_: Value) -> int:
+def first_argument_scan_cost(text: Value, *_: Value) -> int:
     """Return the runtime cost of a function that scans its first argument once."""
     return string_traversal_cost(len(text))
 
 
-def estimate_string_traversal_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def estimate_string_traversal_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     """Estimate the cost of a function that scans its first argument once."""
     return CallCostEstimate(string_traversal_cost(operands[0].size.max))
 
 
-def estimate_string_copy_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def estimate_string_copy_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     """Estimate the cost of a function whose result is at most as long as the string it scans."""
     return CallCostEstimate(string_traversal_cost(operands[0].size.max), operands[0].size)

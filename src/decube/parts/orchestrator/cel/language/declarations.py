@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, ClassVar, Literal
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import CallCostEstimate, OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate, CallCostEstimate
     from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue
     from decube.parts.orchestrator.cel.language.types import Type
     from decube.parts.orchestrator.cel.language.values import Value
 
 
-def _unreachable_implementation(*_: Value) -> Value:
+def _placeholder_implementation(*_: Value) -> Value:
     raise AssertionError("the planner implements this operator")
 
 
@@ -24,20 +24,20 @@ class FunctionOverload:
 
     The implementation gets values of the declared types, but must check the item types of lists. It
     reports failures as `EvaluationError`. If its CEL cost understates its CPU time, it also calls
-    `charge_evaluation_steps`.
+    `charge_cpu_budget`.
     """
 
     is_member: ClassVar[bool] = False
     function: str
     parameters: Sequence[Type]
     result: Type
-    implementation: Callable[..., Value] = _unreachable_implementation
+    implementation: Callable[..., Value] = _placeholder_implementation
     _: KW_ONLY
     cost: Callable[..., int] | None = None
     """Returns the actual cost for the operands. Without it, a call costs 1."""
     is_always_charged: bool = False
     """Whether `cost` also applies if `dyn` operands leave the choice of the overload open."""
-    estimate: Callable[[Sequence[OperandSizeInfo]], CallCostEstimate] | None = None
+    estimate: Callable[[Sequence[ArgumentSizeEstimate]], CallCostEstimate] | None = None
     check_literals: Callable[[Call], CompileIssue | None] | None = None
     """Finds an error in literal operands, such as in `duration('1 day')`."""
     compile_pattern: Callable[[str], object] | None = None

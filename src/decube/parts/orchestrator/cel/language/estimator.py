@@ -18,8 +18,8 @@ from decube.parts.orchestrator.cel.language.costs import (
     LITERAL_COSTS,
     UNBOUNDED,
     UNKNOWN_SIZE,
+    ArgumentSizeEstimate,
     CallCostEstimate,
-    OperandSizeInfo,
     SizeRange,
 )
 from decube.parts.orchestrator.cel.language.syntax import (
@@ -32,7 +32,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     VariableBinding,
 )
 from decube.parts.orchestrator.cel.language.types import SCALARS
-from decube.parts.orchestrator.cel.language.values import value_size_for_cost
+from decube.parts.orchestrator.cel.language.values import runtime_value_size
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -83,7 +83,7 @@ class _KeyAndValueSizes(NamedTuple):
     value: SizeRange
 
 
-class _LocalVariableSizeInfo(NamedTuple):
+class _VariableSizeEstimate(NamedTuple):
     path: _FieldPath
     size: SizeRange | None
     entries: _KeyAndValueSizes | None = None
@@ -93,7 +93,7 @@ class _CostEstimator:
     def __init__(self, environment: Environment, size_of_path: SizeOfPath) -> None:
         self._environment = environment
         self._size_of_path = size_of_path
-        self._locals: dict[str, _LocalVariableSizeInfo] = {}
+        self._locals: dict[str, _VariableSizeEstimate] = {}
         self._paths: dict[Node, _FieldPath] = {}
         self._sizes: dict[Node, SizeRange | None] = {}
         self._entries: dict[Node, _KeyAndValueSizes | None] = {}
@@ -118,7 +118,7 @@ class _CostEstimator:
                 outer, cost = self._locals, LITERAL_COSTS["list"] + self.cost(node.value)
                 self._locals = {
                     **outer,
-                    node.name: self._variable_sizes_from_initializer(node.value),
+                    node.name: self._estimate_bound_variable_size(node.value),
                 }
                 cost += self.cost(node.body)
                 self._locals = outer
@@ -141,7 +141,7 @@ class _CostEstimator:
         # The receiver comes last, which matters because paths overwrite each other.
         for node in (*call.operands[call.is_member :], *call.operands[: call.is_member]):
             costs[node] = self.cost(node)
-            known[node] = OperandSizeInfo(
+            known[node] = ArgumentSizeEstimate(
                 node, self._estimate_value_size(node), partial(self._estimate_list_item_size, node)
             )
         operands = [known[node] for node in call.operands]
@@ -150,11 +150,11 @@ class _CostEstimator:
         if call.function == syntax.CONDITIONAL:
             condition, if_true, if_false = call.operands
             self._sizes[call] = known[if_true].size.union(known[if_false].size)
-            self._entries[call] = self._merge_key_and_value_sizes(if_true, if_false)
+            self._entries[call] = self._union_of_entry_sizes(if_true, if_false)
             return costs[condition] + max(costs[if_true], costs[if_false])
         return sum(costs.values()) + self._max_cost_of_overloads(call, operands)
 
-    def _max_cost_of_overloads(self, call: Call, operands: list[OperandSizeInfo]) -> int:
+    def _max_cost_of_overloads(self, call: Call, operands: list[ArgumentSizeEstimate]) -> int:
         """Return the cost of a call's most expensive overload, and record its result's size."""
         cost, size = 0, None
         for overload in self._environment.candidate_overloads_for_call(call):
@@ -165,19 +165,17 @@ class _CostEstimator:
             if estimate.size is not None:
                 size = estimate.size.union(size or estimate.size)
             if call.function == syntax.ADD and estimate.size is not None:
-                self._entries[call] = self._merge_key_and_value_sizes(*call.operands)
+                self._entries[call] = self._union_of_entry_sizes(*call.operands)
             elif call.function == syntax.INDEX and not overload.parameters[0].is_optional:
-                size = self._record_indexed_element_path(call, overload)
+                size = self._track_index_field_path(call, overload)
             size = size or self._estimate_value_size(call)
         self._sizes[call] = size
         return cost
 
-    def _record_indexed_element_path(
-        self, call: Call, overload: FunctionOverload
-    ) -> SizeRange | None:
+    def _track_index_field_path(self, call: Call, overload: FunctionOverload) -> SizeRange | None:
         step = "@items" if overload.parameters[0].kind == "list" else "@values"
         self._paths[call] = self._field_path_of_node(call.operands[0]).child(step)
-        entries = self._key_and_value_sizes(call.operands[0])
+        entries = self._estimate_entry_sizes(call.operands[0])
         return None if entries is None else entries.value
 
     def _cost_of_collection_literal(self, node: CollectionLiteral) -> int:
@@ -198,8 +196,8 @@ class _CostEstimator:
 
     def _cost_of_comprehension(self, loop: Comprehension) -> int:
         outer, cost = self._locals, self.cost(loop.range) + self.cost(loop.initial)
-        accumulator = self._variable_sizes_from_initializer(loop.initial)
-        variables = zip(loop.variables, self._loop_variable_sizes(loop), strict=True)
+        accumulator = self._estimate_bound_variable_size(loop.initial)
+        variables = zip(loop.variables, self._estimate_loop_variable_sizes(loop), strict=True)
         self._locals = {**outer, syntax.ACCUMULATOR: accumulator, **dict(variables)}
         iteration_cost = min(self.cost(loop.condition) + self.cost(loop.step), UNBOUNDED)
         cost += self.cost(loop.result)
@@ -208,11 +206,11 @@ class _CostEstimator:
         if isinstance(loop.initial, Constant):
             self._sizes[loop] = _ONE
         else:
-            self._sizes[loop], self._entries[loop] = count, self._key_and_value_sizes(loop.step)
+            self._sizes[loop], self._entries[loop] = count, self._estimate_entry_sizes(loop.step)
         return cost + count.max * iteration_cost
 
-    def _loop_variable_sizes(self, loop: Comprehension) -> list[_LocalVariableSizeInfo]:
-        entries, path = self._key_and_value_sizes(loop.range), self._field_path_of_node(loop.range)
+    def _estimate_loop_variable_sizes(self, loop: Comprehension) -> list[_VariableSizeEstimate]:
+        entries, path = self._estimate_entry_sizes(loop.range), self._field_path_of_node(loop.range)
         is_list = (loop.range.type.kind if entries is None else entries.kind) == "list"
         key, value = (None, None) if entries is None else (entries.key, entries.value)
         steps = [("@indices", key), ("@items", value)]
@@ -220,19 +218,19 @@ class _CostEstimator:
             steps = [("@keys", key), ("@values", value)]
         if len(loop.variables) == 1:
             steps = [steps[is_list]]
-        return [_LocalVariableSizeInfo(path.child(step), size) for step, size in steps]
+        return [_VariableSizeEstimate(path.child(step), size) for step, size in steps]
 
-    def _variable_sizes_from_initializer(self, value: Node) -> _LocalVariableSizeInfo:
-        return _LocalVariableSizeInfo(
+    def _estimate_bound_variable_size(self, value: Node) -> _VariableSizeEstimate:
+        return _VariableSizeEstimate(
             self._field_path_of_node(value),
             self._estimate_value_size(value),
-            self._key_and_value_sizes(value),
+            self._estimate_entry_sizes(value),
         )
 
     def _copy_size_estimates(self, target: Node, source: Node) -> None:
         self._sizes[target], self._entries[target] = (
             self._estimate_value_size(source),
-            self._key_and_value_sizes(source),
+            self._estimate_entry_sizes(source),
         )
 
     def _field_path_of_node(self, node: Node) -> _FieldPath:
@@ -243,7 +241,7 @@ class _CostEstimator:
         if (size := self._sizes.get(node)) is not None:
             return size
         if isinstance(node, Constant):
-            return SizeRange(value_size_for_cost(node.value), value_size_for_cost(node.value))
+            return SizeRange(runtime_value_size(node.value), runtime_value_size(node.value))
         if (names := self._field_path_of_node(node).names) and (size := self._size_of_path(names)):
             self._sizes[node] = size
             return size
@@ -259,16 +257,16 @@ class _CostEstimator:
         names = self._field_path_of_node(node).names
         return (self._size_of_path([*names, "@items"]) if names else None) or UNKNOWN_SIZE
 
-    def _key_and_value_sizes(self, node: Node) -> _KeyAndValueSizes | None:
+    def _estimate_entry_sizes(self, node: Node) -> _KeyAndValueSizes | None:
         local = self._locals.get(node.reference)
         return self._entries.get(node) if local is None else local.entries
 
-    def _merge_key_and_value_sizes(
+    def _union_of_entry_sizes(
         self, first_node: Node, second_node: Node
     ) -> _KeyAndValueSizes | None:
         first, second = (
-            self._key_and_value_sizes(first_node),
-            self._key_and_value_sizes(second_node),
+            self._estimate_entry_sizes(first_node),
+            self._estimate_entry_sizes(second_node),
         )
         if first is None or second is None:
             return None

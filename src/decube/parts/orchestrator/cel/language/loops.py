@@ -6,7 +6,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.cel.language.costs import LITERAL_COSTS
-from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, charge_cpu_budget
 from decube.parts.orchestrator.cel.language.plans import (
     CompiledExpression,
     EvaluationState,
@@ -48,15 +48,15 @@ class CompiledComprehension(NamedTuple):
 def compile_comprehension_loop(loop: CompiledComprehension) -> CompiledExpression:
     """Compile a CEL comprehension, such as `all` or `map`, to a Python loop."""
     if loop.kind in ("all", "exists"):
-        return CompiledExpression(_all_or_exists_evaluator(loop), loop.range.cost + 1)
+        return CompiledExpression(_compile_all_or_exists(loop), loop.range.cost + 1)
     if loop.kind == "exists_one":
-        count = _filter_and_map_evaluator(loop, _TRUE, 2)
+        count = _compile_filter_and_map(loop, _TRUE, 2)
         return CompiledExpression(lambda frame: len(count(frame)) == 1, loop.range.cost + 2)
     transform = loop.transform or _TRUE
     if loop.kind == "list":
         literal_cost = LITERAL_COSTS["list"] if transform.constant is MISSING else 0
         return CompiledExpression(
-            _filter_and_map_evaluator(loop, transform, 2 + literal_cost), loop.range.cost + 1
+            _compile_filter_and_map(loop, transform, 2 + literal_cost), loop.range.cost + 1
         )
     if loop.kind == "map":
         key_slot, run_value = loop.slots[0], transform.run
@@ -64,13 +64,13 @@ def compile_comprehension_loop(loop: CompiledComprehension) -> CompiledExpressio
             lambda frame: {require_valid_map_key(frame.locals[key_slot]): run_value(frame)},
             transform.cost + 1,
         )
-    collect = _filter_and_map_evaluator(loop, transform, 2)
+    collect = _compile_filter_and_map(loop, transform, 2)
     return CompiledExpression(
         lambda frame: _merge_disjoint_maps(collect(frame)), loop.range.cost + 1
     )
 
 
-def _all_or_exists_evaluator(loop: CompiledComprehension) -> Callable[[EvaluationState], bool]:
+def _compile_all_or_exists(loop: CompiledComprehension) -> Callable[[EvaluationState], bool]:
     """Return a closure that runs an `all` or `exists` loop.
 
     As in CEL's `&&` and `||`, an item that decides the result overrides the errors of other items.
@@ -82,7 +82,7 @@ def _all_or_exists_evaluator(loop: CompiledComprehension) -> Callable[[Evaluatio
 
     def run(frame: EvaluationState) -> bool:
         failure, variables = None, frame.locals
-        items = iter(_iterate_loop_range(loop, frame))
+        items = iter(_iterate_list_or_map(loop, frame))
         for variables[slot] in items:
             frame.cost += iteration_cost
             if frame.cost > frame.cost_limit:
@@ -105,7 +105,7 @@ def _all_or_exists_evaluator(loop: CompiledComprehension) -> Callable[[Evaluatio
     return run
 
 
-def _filter_and_map_evaluator(
+def _compile_filter_and_map(
     loop: CompiledComprehension, transform: CompiledExpression, step_cost: int
 ) -> Callable[[EvaluationState], list[Value]]:
     """Return a closure that filters a loop's items by its predicate, and transforms the rest."""
@@ -115,7 +115,7 @@ def _filter_and_map_evaluator(
 
     def run(frame: EvaluationState) -> list[Value]:
         results, failure, variables = [], None, frame.locals
-        for variables[slot] in _iterate_loop_range(loop, frame):
+        for variables[slot] in _iterate_list_or_map(loop, frame):
             frame.cost += predicate_cost
             if frame.cost > frame.cost_limit:
                 raise CostLimitExceeded
@@ -137,7 +137,7 @@ def _filter_and_map_evaluator(
     return run
 
 
-def _iterate_loop_range(loop: CompiledComprehension, frame: EvaluationState) -> Iterable[Value]:
+def _iterate_list_or_map(loop: CompiledComprehension, frame: EvaluationState) -> Iterable[Value]:
     """Iterate over a loop's list or map. With two loop variables, set the first to index or key."""
     container = loop.range.run(frame)
     if not isinstance(container, (list, dict)):
@@ -147,8 +147,8 @@ def _iterate_loop_range(loop: CompiledComprehension, frame: EvaluationState) -> 
         items = _iterate_values_and_bind_keys(container, frame.locals, loop.slots[0])
     steps = len(container) * loop.steps_per_iteration
     if steps > _STEPS_PER_BATCH:
-        return _iterate_with_step_limit(items, loop.steps_per_iteration)
-    charge_evaluation_steps(steps)
+        return _iterate_with_cpu_budget(items, loop.steps_per_iteration)
+    charge_cpu_budget(steps)
     return items
 
 
@@ -160,11 +160,11 @@ def _iterate_values_and_bind_keys(
         yield container[key]
 
 
-def _iterate_with_step_limit(items: Iterable[Value], steps_per_item: int) -> Iterator[Value]:
+def _iterate_with_cpu_budget(items: Iterable[Value], steps_per_item: int) -> Iterator[Value]:
     """Yield a loop's items, charging the evaluation's CPU budget before each batch of them."""
     iterator, batch_size = iter(items), 1 + _STEPS_PER_BATCH // steps_per_item
     for first in iterator:
-        charge_evaluation_steps(batch_size * steps_per_item)
+        charge_cpu_budget(batch_size * steps_per_item)
         yield first
         yield from islice(iterator, batch_size - 1)
 
@@ -176,7 +176,7 @@ def _merge_disjoint_maps(maps: list[Value]) -> dict[Value, Value]:
             raise EvaluationError(
                 f"{NO_SUCH_OVERLOAD}: cel.@mapInsert(map, {type_of(entries).name})"
             )
-        charge_evaluation_steps(len(entries))
+        charge_cpu_budget(len(entries))
         for key in entries:
             if key in merged:
                 raise EvaluationError(

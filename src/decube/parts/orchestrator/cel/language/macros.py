@@ -6,7 +6,7 @@ import copy
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.syntax import (
     ACCUMULATOR,
     ADD,
@@ -154,7 +154,7 @@ def _expand_sort_by_macro(call: Call) -> Node:
     return VariableBinding(at, _SORTED_LIST, items, sort)
 
 
-def _expand_opt_map_macro(call: Call) -> Node:
+def _expand_optional_map_macro(call: Call) -> Node:
     """Expand `optMap` or `optFlatMap`, which evaluate their receiver twice."""
     at, (optional, variable, body) = call.offset, call.operands
     message = f"{call.function}() variable name must be a simple identifier"
@@ -162,7 +162,7 @@ def _expand_opt_map_macro(call: Call) -> Node:
     node_count = sum(1 for _ in optional.descendants())
     if node_count > _COPIED_NODES_MAX:
         raise MacroError(optional, f"the receiver of {call.function}() is too large")
-    charge_evaluation_steps(node_count * _STEPS_PER_COPIED_NODE)
+    charge_cpu_budget(node_count * _STEPS_PER_COPIED_NODE)
     value = Call(at, "value", [copy.deepcopy(optional)], is_member=True)
     mapped: Node = VariableBinding(at, name, value, body)
     if call.function == "optMap":
@@ -208,8 +208,8 @@ _MEMBER_MACROS: Final[Mapping[tuple[str, int], Callable[[Call], Node]]] = {
     },
     ("filter", 2): _expand_filter_macro,
     ("sortBy", 2): _expand_sort_by_macro,
-    ("optMap", 2): _expand_opt_map_macro,
-    ("optFlatMap", 2): _expand_opt_map_macro,
+    ("optMap", 2): _expand_optional_map_macro,
+    ("optFlatMap", 2): _expand_optional_map_macro,
     ("bind", 3): _expand_bind_macro,
 }
 """The macros by their name and number of arguments."""

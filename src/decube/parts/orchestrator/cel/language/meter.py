@@ -2,7 +2,7 @@
 
 CEL's *cost* decides what Kubernetes accepts, but it does not limit time or memory: adding two lists
 costs 1, and comparing two objects costs the same however deep they are. So whatever does work in
-proportion to its input also calls `charge_evaluation_steps`, before it starts. The meter belongs to
+proportion to its input also calls `charge_cpu_budget`, before it starts. The meter belongs to
 the thread, because an evaluation never waits.
 """
 
@@ -24,15 +24,15 @@ class CostLimitExceeded(Exception):
         return "operation cancelled: actual cost limit exceeded"
 
 
-class _ThreadStepBudget(threading.local):
+class _ThreadCpuBudget(threading.local):
     steps_left = sys.maxsize
     error: type[Exception] = CostLimitExceeded
 
 
-METER: Final = _ThreadStepBudget()
+METER: Final = _ThreadCpuBudget()
 
 
-def charge_evaluation_steps(steps: int) -> None:
+def charge_cpu_budget(steps: int) -> None:
     """Deduct `steps`, each about 0.1 µs, from this thread's CPU budget for CEL; raise if spent."""
     METER.steps_left = steps_left = METER.steps_left - steps
     if steps_left < 0:
@@ -40,9 +40,7 @@ def charge_evaluation_steps(steps: int) -> None:
 
 
 @contextmanager
-def limit_evaluation_steps(
-    steps: int, error: type[Exception] = CostLimitExceeded
-) -> Iterator[None]:
+def limit_cpu_budget(steps: int, error: type[Exception] = CostLimitExceeded) -> Iterator[None]:
     """Limit CEL to `steps` (0.1 µs of CPU each) in a `with` block; beyond that, raise `error`."""
     previous = METER.steps_left, METER.error
     METER.steps_left, METER.error = steps, error

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.cel.language.values import (
     EvaluationError,
     OptionalValue,
     equals,
-    value_size_for_cost,
+    runtime_value_size,
 )
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 _FIXED_SIZE_CLASSES: Final = (int, bool, float)
 
 
-def compile_logical_and_or(
+def compile_logical_operator(
     operands: Sequence[CompiledExpression], *, decisive: bool
 ) -> CompiledExpression:
     """Compile `a || b` if `decisive` is true, and else `a && b`.
@@ -93,7 +93,7 @@ def compile_equality_operator(
                 frame.cost += 1
                 return (first == second) is not is_negated
         frame.charge_cost(
-            string_traversal_cost(min(value_size_for_cost(first), value_size_for_cost(second)))
+            string_traversal_cost(min(runtime_value_size(first), runtime_value_size(second)))
         )
         return equals(first, second) is not is_negated
 

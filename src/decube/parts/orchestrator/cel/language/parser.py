@@ -90,7 +90,9 @@ class _Parser:
             operator = self._consume_token()
             function = syntax.IN if operator.kind == "in" else f"_{operator.kind}_"
             operands = [node, self._parse_binary_operators(precedence + 1)]
-            while function in (syntax.AND, syntax.OR) and self._accept_token(operator.kind):
+            while function in (syntax.AND, syntax.OR) and self._consume_token_if_matches(
+                operator.kind
+            ):
                 operands.append(self._parse_binary_operators(precedence + 1))
             node = Call(operator.offset, function, operands)
         return node
@@ -98,7 +100,11 @@ class _Parser:
     def _parse_unary_operators(self) -> Node:
         operator, count = self._next, 0
         is_sign = operator.kind == "-" and self._peek_token(1).kind in ("int", "double")
-        while operator.kind in ("!", "-") and not is_sign and self._accept_token(operator.kind):
+        while (
+            operator.kind in ("!", "-")
+            and not is_sign
+            and self._consume_token_if_matches(operator.kind)
+        ):
             count += 1
         node = self._parse_primary_expression()
         while self._next.kind in (".", "["):
@@ -110,7 +116,7 @@ class _Parser:
         return Call(operator.offset, f"{operator.kind}_", [node]) if count % 2 else node
 
     def _parse_field_selection(self, operand: Node) -> Node:
-        dot, is_optional = self._consume_token(), self._accept_token("?")
+        dot, is_optional = self._consume_token(), self._consume_token_if_matches("?")
         if self._next.kind not in ("name", "quoted_name"):
             text = "" if self._next.kind == END else self._next.text
             raise self._syntax_error_at(
@@ -128,7 +134,7 @@ class _Parser:
 
     def _parse_index_access(self, operand: Node) -> Node:
         offset = self._consume_token().offset
-        function = syntax.OPTIONAL_INDEX if self._accept_token("?") else syntax.INDEX
+        function = syntax.OPTIONAL_INDEX if self._consume_token_if_matches("?") else syntax.INDEX
         index = self._parse_expression()
         self._expect_token("]")
         return Call(offset, function, [operand, index])
@@ -168,7 +174,7 @@ class _Parser:
 
     def _parse_identifier_call_or_struct(self) -> Node:
         """Parse an identifier, a call of a global function, or a struct literal."""
-        prefix = "." if self._accept_token(".") else ""
+        prefix = "." if self._consume_token_if_matches(".") else ""
         first, length = self._next, 1
         while self._peek_token(length).kind == "." and self._peek_token(length + 1).kind == "name":
             length += 2
@@ -199,21 +205,21 @@ class _Parser:
                 self._consume_token()
                 items.append(parse_item())
         if closer != ")":
-            self._accept_token(",")
+            self._consume_token_if_matches(",")
         self._expect_token(closer)
         return items
 
     def _parse_list_item(self) -> CollectionLiteralEntry:
-        is_optional = self._accept_token("?")
+        is_optional = self._consume_token_if_matches("?")
         return CollectionLiteralEntry(None, self._parse_expression(), is_optional)
 
     def _parse_map_entry(self) -> CollectionLiteralEntry:
-        is_optional, key = self._accept_token("?"), self._parse_expression()
+        is_optional, key = self._consume_token_if_matches("?"), self._parse_expression()
         self._expect_token(":")
         return CollectionLiteralEntry(key, self._parse_expression(), is_optional)
 
     def _parse_struct_field(self) -> CollectionLiteralEntry:
-        is_optional = self._accept_token("?")
+        is_optional = self._consume_token_if_matches("?")
         name = (
             self._consume_token()
             if self._next.kind == "quoted_name"
@@ -232,7 +238,7 @@ class _Parser:
             self._next = self._tokens[self._position]
         return token
 
-    def _accept_token(self, kind: str) -> bool:
+    def _consume_token_if_matches(self, kind: str) -> bool:
         is_next = self._next.kind == kind
         if is_next:
             self._consume_token()

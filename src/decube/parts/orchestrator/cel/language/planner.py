@@ -44,8 +44,8 @@ _CONVERSIONS: Final = frozenset(
     {"bool", "bytes", "double", "duration", "dyn", "int", "string", "timestamp", "type", "uint"}
 )
 _OPERATORS: Final[Mapping[str, Callable[[list[CompiledExpression]], CompiledExpression]]] = {
-    syntax.AND: lambda operands: operators.compile_logical_and_or(operands, decisive=False),
-    syntax.OR: lambda operands: operators.compile_logical_and_or(operands, decisive=True),
+    syntax.AND: lambda operands: operators.compile_logical_operator(operands, decisive=False),
+    syntax.OR: lambda operands: operators.compile_logical_operator(operands, decisive=True),
     syntax.CONDITIONAL: lambda operands: operators.compile_ternary_conditional(*operands),
     syntax.EQUALS: lambda operands: operators.compile_equality_operator(
         *operands, is_negated=False

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.cel.language.estimator import estimate_cost
 from decube.parts.orchestrator.cel.language.meter import (
     METER,
     CostLimitExceeded,
-    charge_evaluation_steps,
+    charge_cpu_budget,
 )
 from decube.parts.orchestrator.cel.language.parser import parse
 from decube.parts.orchestrator.cel.language.planner import ExpressionCompiler
@@ -55,7 +55,7 @@ class TypeCheckedExpression(NamedTuple):
 
 def parse_and_type_check(source: str, environment: Environment) -> TypeCheckedExpression:
     """Parse and type-check a CEL expression, like `Env.Compile`. Raises `CompileError`."""
-    charge_evaluation_steps(len(source) * _COMPILE_STEPS_PER_CHARACTER)
+    charge_cpu_budget(len(source) * _COMPILE_STEPS_PER_CHARACTER)
     try:
         root = parse(source)
         issues = (
@@ -107,13 +107,13 @@ class Program:
     def evaluate(self, variables: Mapping[str, Value], cost_limit: int) -> EvaluationResult:
         """Evaluate the expression, and return its value or error together with its cost.
 
-        Raises only if the CPU budget of an enclosing `limit_evaluation_steps` block runs out.
+        Raises only if the CPU budget of an enclosing `limit_cpu_budget` block runs out.
         """
         frame = EvaluationState(variables, self._local_count, cost_limit)
         withheld_steps = max(0, METER.steps_left - cost_limit * _STEPS_PER_COST)
         METER.steps_left -= withheld_steps
         try:
-            charge_evaluation_steps(self._steps)
+            charge_cpu_budget(self._steps)
             frame.cost = self._plan.cost
             value = self._plan.run(frame)
             frame.charge_cost(0)

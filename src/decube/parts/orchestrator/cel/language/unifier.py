@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import DURATION, DYN, TIMESTAMP, Type
 
 if TYPE_CHECKING:
@@ -66,7 +66,7 @@ class TypeUnifier:
                 for part in source.parameters
             )
             return Type(source.kind, source.name, tuple(parameters))
-        charge_evaluation_steps(_STEPS_PER_BINDING)
+        charge_cpu_budget(_STEPS_PER_BINDING)
         if (bound := self._bindings.get(source.name)) is not None:
             return self.substitute_type_variables(bound, is_final=is_final)
         return DYN if is_final else source
@@ -89,7 +89,7 @@ class TypeUnifier:
 
     def _bind_type_variable(self, variable: Type, value: Type) -> bool:
         """Bind a type variable to a type, or widen its binding, like `isValidTypeSubstitution`."""
-        charge_evaluation_steps(_STEPS_PER_BINDING)
+        charge_cpu_budget(_STEPS_PER_BINDING)
         bound = self._bindings.get(variable.name)
         if value in (variable, bound):
             return True
@@ -108,7 +108,7 @@ class TypeUnifier:
             return within.has_variables and any(
                 self._type_contains_variable(variable, part) for part in within.parameters
             )
-        charge_evaluation_steps(_STEPS_PER_BINDING)
+        charge_cpu_budget(_STEPS_PER_BINDING)
         bound = self._bindings.get(within.name)
         return within == variable or (
             bound is not None and self._type_contains_variable(variable, bound)

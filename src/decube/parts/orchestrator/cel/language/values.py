@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar, Final, TypeAlias
 
 from decube.parts.orchestrator.cel.language import types
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import Type
 
 Value: TypeAlias = Any
@@ -127,14 +127,12 @@ def type_of(value: Value) -> Type:
     return _TYPES.get(type(value)) or value.cel_type
 
 
-def value_size_for_cost(value: Value) -> int:
+def runtime_value_size(value: Value) -> int:
     """Return the size of a value for CEL's cost calculation, like `actualSize`."""
     if isinstance(value, (str, bytes, list, dict)):
         return len(value)
     return (
-        value_size_for_cost(value.value)
-        if type(value) is OptionalValue and value is not NONE
-        else 1
+        runtime_value_size(value.value) if type(value) is OptionalValue and value is not NONE else 1
     )
 
 
@@ -150,14 +148,14 @@ def equals(left: Value, right: Value) -> bool:
     if left_class is OptionalValue:
         return equals(left.value, right.value)
     if left_class in (str, bytes) and len(left) > _COMPARED_CHARACTERS_PER_STEP:
-        charge_evaluation_steps(len(left) // _COMPARED_CHARACTERS_PER_STEP)
+        charge_cpu_budget(len(left) // _COMPARED_CHARACTERS_PER_STEP)
     return bool(left == right)
 
 
 def _lists_or_maps_equal(left: list[Value] | dict[Value, Value], right: Value) -> bool:
     if not isinstance(right, list if isinstance(left, list) else dict) or len(left) != len(right):
         return False
-    charge_evaluation_steps(_STEPS_PER_COMPARISON * (1 + len(left)))
+    charge_cpu_budget(_STEPS_PER_COMPARISON * (1 + len(left)))
     if isinstance(left, (ListWithCustomOperators, MapWithCustomOperators)):
         return left.equals(right)  # type: ignore[arg-type]
     if isinstance(left, list):
@@ -180,9 +178,9 @@ def find_map_value(mapping: dict[Value, Value], key: Value) -> Value:
 def list_contains(items: list[Value], value: Value) -> bool:
     """Return whether a list contains a value, like CEL's `in` operator."""
     if type(value) is str:
-        charge_evaluation_steps(len(items) * (1 + len(value) // _COMPARED_CHARACTERS_PER_STEP) // 4)
+        charge_cpu_budget(len(items) * (1 + len(value) // _COMPARED_CHARACTERS_PER_STEP) // 4)
         return value in items
-    charge_evaluation_steps(_STEPS_PER_COMPARISON * len(items))
+    charge_cpu_budget(_STEPS_PER_COMPARISON * len(items))
     return any(equals(item, value) for item in items)
 
 

@@ -11,11 +11,11 @@ from decube.parts.orchestrator.cel.language.costs import (
     UNBOUNDED,
     CallCostEstimate,
     SizeRange,
-    first_operand_traversal_cost,
+    first_argument_scan_cost,
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -41,7 +41,7 @@ from decube.parts.orchestrator.cel.libraries.standard import check_int_overflow,
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
     from decube.parts.orchestrator.cel.language.values import Value
 
 _INTEGER: Final = re.compile(r"([+-]?)0*([0-9]{1,20})")
@@ -66,7 +66,7 @@ def string_conversion_error(target: Type) -> EvaluationError:
 
 def format_double(number: float) -> str:
     """Format a number like Go's `%g`."""
-    charge_evaluation_steps(PARSING_STEPS)
+    charge_cpu_budget(PARSING_STEPS)
     if not math.isfinite(number):
         return {math.inf: "+Inf", -math.inf: "-Inf"}.get(number, "NaN")
     shortest = Decimal(repr(number)).normalize()
@@ -84,7 +84,7 @@ def decode_utf8(data: bytes) -> str:
 
 
 def _parse_int(text: str) -> int:
-    charge_evaluation_steps(len(text))
+    charge_cpu_budget(len(text))
     match = _INTEGER.fullmatch(text)
     if match is None or not INT_MIN <= (number := int(match[1] + match[2])) <= INT_MAX:
         raise string_conversion_error(INT)
@@ -92,7 +92,7 @@ def _parse_int(text: str) -> int:
 
 
 def _parse_uint(text: str) -> Uint:
-    charge_evaluation_steps(len(text))
+    charge_cpu_budget(len(text))
     match = _INTEGER.fullmatch(text)
     if match is None or match[1] or int(match[2]) > UINT_MAX:
         raise string_conversion_error(UINT)
@@ -100,7 +100,7 @@ def _parse_uint(text: str) -> Uint:
 
 
 def _parse_double(text: str) -> float:
-    charge_evaluation_steps(len(text))
+    charge_cpu_budget(len(text))
     match = _DOUBLE.fullmatch(text)
     if match is None or not (match.lastindex or math.isfinite(float(text))):
         raise string_conversion_error(DOUBLE)
@@ -125,13 +125,13 @@ def _identity(value: Value) -> Value:
     return value
 
 
-def _estimate_string_to_bytes_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_string_to_bytes_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     size = operands[0].size
     encoded_max = min(size.max * _UTF8_BYTES_MAX, UNBOUNDED)
     return CallCostEstimate(string_traversal_cost(size.max), SizeRange(size.min, encoded_max))
 
 
-def _estimate_bytes_to_string_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_bytes_to_string_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     size = operands[0].size
     return CallCostEstimate(
         string_traversal_cost(size.max), SizeRange(size.min // _UTF8_BYTES_MAX, size.max)
@@ -151,7 +151,7 @@ OVERLOADS: Final = (
         [STRING],
         BYTES,
         str.encode,
-        cost=first_operand_traversal_cost,
+        cost=first_argument_scan_cost,
         estimate=_estimate_string_to_bytes_cost,
     ),
     FunctionOverload("double", [INT], DOUBLE, float),
@@ -166,7 +166,7 @@ OVERLOADS: Final = (
         [BYTES],
         STRING,
         decode_utf8,
-        cost=first_operand_traversal_cost,
+        cost=first_argument_scan_cost,
         estimate=_estimate_bytes_to_string_cost,
     ),
     FunctionOverload("string", [DOUBLE], STRING, format_double),

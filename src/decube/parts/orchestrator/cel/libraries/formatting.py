@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.parts.orchestrator.cel.language import types
 from decube.parts.orchestrator.cel.language.costs import (
     estimate_string_traversal_cost,
-    first_operand_traversal_cost,
+    first_argument_scan_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.syntax import (
     Call,
     CollectionLiteral,
@@ -83,7 +83,7 @@ def _parse_format_string(template: str, argument_count: int) -> Iterator[str | _
     """Split a format string into literal text and `%` specifiers. Raises `EvaluationError`."""
     position, argument = 0, 0
     for match in _CLAUSE.finditer(template):
-        charge_evaluation_steps(PARSING_STEPS)
+        charge_cpu_budget(PARSING_STEPS)
         yield template[position : match.start()]
         position, (digits, letter) = match.end(), match.groups()
         if letter is None:
@@ -119,7 +119,7 @@ def _render_format_string(template: str, arguments: list[Value]) -> str:
         if not part.verb.accepts_type(type_of(value)):
             raise EvaluationError(part.verb.error_message(type_of(value)))
         pieces.append(part.verb.format(value, part.precision))
-        charge_evaluation_steps(len(pieces[-1]))
+        charge_cpu_budget(len(pieces[-1]))
     return "".join(pieces)
 
 
@@ -146,13 +146,13 @@ def _format_bytes(data: bytes) -> str:
 
 def _format_list_or_map_item(value: Value) -> str:
     """Format an element of a list or map in CEL's literal syntax."""
-    charge_evaluation_steps(PARSING_STEPS)
+    charge_cpu_budget(PARSING_STEPS)
     if not _VERBS["s"].accepts_type(actual := type_of(value)):
         raise EvaluationError(f"error during formatting: no formatting function for {actual.name}")
     if type(value) is float:
         return f"{value:.6f}" if math.isfinite(value) else f'"{format_double(value)}"'
     text = _format_value_as_string(value)
-    charge_evaluation_steps(len(text))
+    charge_cpu_budget(len(text))
     if type(value) in (Duration, Timestamp):
         return f'{actual}("{text}")'
     prefix = "b" if type(value) is bytes else ""
@@ -251,7 +251,7 @@ OVERLOADS: Final = (
         [STRING, types.LIST],
         STRING,
         _render_format_string,
-        cost=first_operand_traversal_cost,
+        cost=first_argument_scan_cost,
         estimate=estimate_string_traversal_cost,
         check_literals=_type_check_format_call,
     ),

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     multiply_by_cost_factor,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -30,7 +30,7 @@ from decube.parts.orchestrator.cel.language.values import EvaluationError, list_
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
     from decube.parts.orchestrator.cel.language.values import Value
 
 _LIST: Final = list_type_of(A)
@@ -54,11 +54,11 @@ def _slice_list(items: list[Value], start: int, end: int) -> list[Value]:
 def _flatten_list(items: list[Value], depth: int = 1) -> list[Value]:
     if depth < 0:
         raise EvaluationError("level must be non-negative")
-    charge_evaluation_steps(2 * len(items))
+    charge_cpu_budget(2 * len(items))
     flat: list[Value] = []
     for item in items:
         flat += _flatten_list(item, depth - 1) if depth and isinstance(item, list) else [item]
-    charge_evaluation_steps(len(flat))
+    charge_cpu_budget(len(flat))
     return flat
 
 
@@ -81,7 +81,7 @@ def _distinct_items(items: list[Value]) -> list[Value]:
 
 
 def _sort_by_keys(items: list[Value], keys: list[Value]) -> list[Value]:
-    charge_evaluation_steps(
+    charge_cpu_budget(
         sum(
             _SORT_STEPS_PER_ITEM + (len(key) // 100 if type(key) in (str, bytes) else 0)
             for key in keys
@@ -122,12 +122,12 @@ def _estimate_list_creation_cost(size: SizeRange, factor: float = 1) -> CallCost
 
 
 def _estimate_pairwise_comparison_cost(
-    factor: float, operands: Sequence[OperandSizeInfo]
+    factor: float, operands: Sequence[ArgumentSizeEstimate]
 ) -> CallCostEstimate:
     return _estimate_list_creation_cost(operands[-1].size.times(operands[-1].size), factor)
 
 
-def _estimate_slice_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_slice_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     items, start, end = operands
     length = (
         end.integer_literal_or_default(items.size.max) - start.integer_literal_or_default(0)
@@ -135,14 +135,14 @@ def _estimate_slice_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimat
     return _estimate_list_creation_cost(SizeRange(length, length))
 
 
-def _estimate_flatten_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_flatten_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     items, *depth = operands
     return _estimate_list_creation_cost(
         items.size, depth[0].integer_literal_or_default(UNBOUNDED) if depth else 1
     )
 
 
-def _estimate_integer_range_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_integer_range_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     length = operands[0].integer_literal_or_default(UNBOUNDED)
     return _estimate_list_creation_cost(SizeRange(length, length))
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language import syntax
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     DYN,
@@ -36,7 +36,7 @@ _MAP: Final = map_type_of(B, A)
 _ZERO_TIMES: Final = (Duration(0), Timestamp(-62135596800 * 10**9))
 
 
-def _optional_of_non_zero_value(value: Value) -> OptionalValue:
+def _optional_unless_zero_value(value: Value) -> OptionalValue:
     return OptionalValue(value) if value and value not in _ZERO_TIMES else NONE
 
 
@@ -47,7 +47,7 @@ def _optional_value_or_raise(optional: OptionalValue) -> Value:
 
 
 def _unwrap_present_optionals(items: list[Value]) -> list[Value]:
-    charge_evaluation_steps(len(items))
+    charge_cpu_budget(len(items))
     for item in items:
         if type(item) is not OptionalValue:
             raise EvaluationError(f"value {format_value_for_error(item)} is not optional")
@@ -56,7 +56,7 @@ def _unwrap_present_optionals(items: list[Value]) -> list[Value]:
 
 OVERLOADS: Final = (
     FunctionOverload("optional.of", [A], _OPTIONAL, OptionalValue),
-    FunctionOverload("optional.ofNonZeroValue", [A], _OPTIONAL, _optional_of_non_zero_value),
+    FunctionOverload("optional.ofNonZeroValue", [A], _OPTIONAL, _optional_unless_zero_value),
     FunctionOverload("optional.none", [], _OPTIONAL, lambda: NONE),
     FunctionOverload(
         "optional.unwrap", [list_type_of(_OPTIONAL)], _LIST, _unwrap_present_optionals

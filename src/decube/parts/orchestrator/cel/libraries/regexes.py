@@ -12,7 +12,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     regex_match_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue, Constant
 from decube.parts.orchestrator.cel.language.types import BOOL, INT, STRING, list_type_of
 from decube.parts.orchestrator.cel.language.values import EvaluationError
@@ -20,7 +20,7 @@ from decube.parts.orchestrator.cel.language.values import EvaluationError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
 
 _GO_PROBLEMS: Final = {
     "missing ]": "missing closing ]",
@@ -37,29 +37,27 @@ _TRANSITIONS_PER_STEP: Final = 200
 
 
 @lru_cache(256)
-def _compile_regex_or_error_message(pattern: str) -> Pattern | str:
+def _try_compile_regex(pattern: str) -> Pattern | str:
     """Compile a regular expression, or return Go's error message for an invalid one."""
-    charge_evaluation_steps(len(pattern) * _STEPS_PER_INSTRUCTION)
+    charge_cpu_budget(len(pattern) * _STEPS_PER_INSTRUCTION)
     if len(pattern) > _PATTERN_LENGTH_MAX:
         raise EvaluationError("error parsing regexp: expression too large")
     try:
         compiled = compile_pattern(pattern)
     except ValueError as error:
         problem, _, part = str(error).partition(": ")
-        charge_evaluation_steps(_STEPS_PER_MATCH if part else _FAILED_COMPILATION_STEPS)
+        charge_cpu_budget(_STEPS_PER_MATCH if part else _FAILED_COMPILATION_STEPS)
         return f"error parsing regexp: {_GO_PROBLEMS.get(problem, problem)}: `{part}`"
-    charge_evaluation_steps(compiled.programsize * _STEPS_PER_INSTRUCTION)
+    charge_cpu_budget(compiled.programsize * _STEPS_PER_INSTRUCTION)
     return compiled
 
 
 def _compile_regex_or_raise(pattern: str, text: str = "", error_prefix: str = "") -> Pattern:
     """Compile a regex, and charge the CPU budget for searching `text`. Raises `EvaluationError`."""
-    compiled = _compile_regex_or_error_message(pattern)
+    compiled = _try_compile_regex(pattern)
     if isinstance(compiled, str):
         raise EvaluationError(error_prefix + compiled)
-    charge_evaluation_steps(
-        _STEPS_PER_MATCH + len(text) * compiled.programsize // _TRANSITIONS_PER_STEP
-    )
+    charge_cpu_budget(_STEPS_PER_MATCH + len(text) * compiled.programsize // _TRANSITIONS_PER_STEP)
     return compiled
 
 
@@ -73,7 +71,7 @@ def _find_all_matches(text: str, pattern: str, count_max: int = -1) -> list[str]
     for match in _compile_regex_or_raise(pattern, text, "Illegal regex: ").finditer(text):
         if len(matches) == count_max:
             break
-        charge_evaluation_steps(_STEPS_PER_MATCH + (len(text) - end) // 1000)
+        charge_cpu_budget(_STEPS_PER_MATCH + (len(text) - end) // 1000)
         # Go skips an empty match directly after another match.
         if match.end() != end:
             matches.append(match.group())
@@ -85,11 +83,11 @@ def _regex_call_cost(text: str, pattern: str, _count_max: int = -1) -> int:
     return regex_match_cost(len(text), len(pattern))
 
 
-def _estimate_regex_match_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_regex_match_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     return CallCostEstimate(regex_match_cost(operands[0].size.max, operands[1].size.max))
 
 
-def _estimate_regex_find_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_regex_find_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     return CallCostEstimate(
         _estimate_regex_match_cost(operands).cost, SizeRange(0, operands[0].size.max)
     )
@@ -100,7 +98,7 @@ def _validate_regex_literal(call: Call) -> CompileIssue | None:
     if (
         call.is_member
         and isinstance(pattern, Constant)
-        and isinstance(_compile_regex_or_error_message(pattern.value), str)
+        and isinstance(_try_compile_regex(pattern.value), str)
     ):
         return CompileIssue(pattern.offset, "invalid matches argument")
     return None

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.cel.language import syntax
 from decube.parts.orchestrator.cel.language.costs import CallCostEstimate, string_traversal_cost
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
     BYTES,
@@ -40,7 +40,7 @@ from decube.parts.orchestrator.cel.language.values import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence, Sized
 
-    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
     from decube.parts.orchestrator.cel.language.values import Value
 
 _LIST: Final = list_type_of(A)
@@ -87,7 +87,7 @@ def _divide_doubles(dividend: float, divisor: float) -> float:
     return dividend / divisor if divisor else dividend * math.copysign(math.inf, divisor)
 
 
-def _wrap_with_overflow_check(
+def _overflow_checked_operator(
     compute: Callable[[int, int], int], check: Callable[[int], int]
 ) -> Callable[[int, int], int]:
     return lambda left, right: check(compute(left, right))
@@ -100,16 +100,16 @@ def _compare_as_doubles(compare: Callable[[Value, Value], bool], left: float, ri
 
 
 def _concatenate_lists(left: list[Value], right: list[Value]) -> list[Value]:
-    charge_evaluation_steps(len(left) + len(right))
+    charge_cpu_budget(len(left) + len(right))
     return left.concatenate(right) if isinstance(left, ListWithCustomOperators) else left + right
 
 
-def estimate_comparison_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def estimate_comparison_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     """Estimate the cost of a comparison, which is proportional to the smaller operand's size."""
     return CallCostEstimate(string_traversal_cost(min(operand.size.max for operand in operands)))
 
 
-def _estimate_string_concat_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_string_concat_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     size = operands[0].size.plus(operands[1].size)
     return CallCostEstimate(string_traversal_cost(size.max), size)
 
@@ -129,13 +129,13 @@ def _declare_arithmetic_operators() -> Iterator[FunctionOverload]:
         if on_doubles is not None:
             yield declare_operator(function, [DOUBLE, DOUBLE], DOUBLE, on_doubles)
         yield declare_operator(
-            function, [INT, INT], INT, _wrap_with_overflow_check(on_integers, check_int_overflow)
+            function, [INT, INT], INT, _overflow_checked_operator(on_integers, check_int_overflow)
         )
         yield declare_operator(
             function,
             [UINT, UINT],
             UINT,
-            _wrap_with_overflow_check(on_integers, check_uint_overflow),
+            _overflow_checked_operator(on_integers, check_uint_overflow),
         )
     yield declare_operator("-_", [DOUBLE], DOUBLE, operator.neg)
     yield declare_operator("-_", [INT], INT, lambda number: check_int_overflow(-number))

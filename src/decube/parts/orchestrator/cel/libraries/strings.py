@@ -13,12 +13,12 @@ from decube.parts.orchestrator.cel.language.costs import (
     SizeRange,
     estimate_string_copy_cost,
     estimate_string_traversal_cost,
-    first_operand_traversal_cost,
+    first_argument_scan_cost,
     multiply_by_cost_factor,
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.types import INT, STRING, Type, list_type_of
 from decube.parts.orchestrator.cel.language.values import (
     NO_SUCH_OVERLOAD,
@@ -29,7 +29,7 @@ from decube.parts.orchestrator.cel.language.values import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import OperandSizeInfo
+    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
     from decube.parts.orchestrator.cel.language.values import Value
 
 _STRINGS: Final = list_type_of(STRING)
@@ -63,7 +63,7 @@ def _index_of(text: str, part: str, start: int = 0) -> int:
 
 def _last_index_of(text: str, part: str, start: int | None = None) -> int:
     # Unlike `find`, `rfind` can take quadratic time.
-    charge_evaluation_steps(len(text) * len(part) // 100)
+    charge_cpu_budget(len(text) * len(part) // 100)
     if start is None:
         return text.rfind(part)
     if _require_index_in_range(start) >= len(text) and part:
@@ -80,13 +80,13 @@ def _substring(text: str, start: int, end: int | None = None) -> str:
 
 def _replace_substring(text: str, old: str, new: str, count: int = -1) -> str:
     replacements = text.count(old) if count < 0 else min(count, text.count(old))
-    charge_evaluation_steps(replacements * len(new) // _CHARACTERS_PER_STEP)
+    charge_cpu_budget(replacements * len(new) // _CHARACTERS_PER_STEP)
     return text.replace(old, new, replacements)
 
 
 def _split_string(text: str, separator: str, count: int = -1) -> list[str]:
     count = len(text) + 1 if count < 0 else count
-    charge_evaluation_steps(min(count, text.count(separator)))
+    charge_cpu_budget(min(count, text.count(separator)))
     if count == 0:
         return []
     if separator:
@@ -103,7 +103,7 @@ def _join_strings(items: list[Value], separator: str = "") -> str:
 
 
 def _cost_of_join(items: list[Value], separator: str = "") -> int:
-    charge_evaluation_steps(len(items))
+    charge_cpu_budget(len(items))
     length = sum(len(item) for item in items if type(item) is str)
     return multiply_by_cost_factor(length + len(separator) * max(0, len(items) - 1), _COPY_FACTOR)
 
@@ -118,7 +118,7 @@ def string_search_cost(text: str | bytes, *_: Value) -> int:
     return int((len(text) if is_plain else len(str(text).encode())) * TRAVERSAL_FACTOR)
 
 
-def _estimate_replace_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_replace_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     text, old, new = (operand.size for operand in operands[:3])
 
     def length_after_replacement(
@@ -137,7 +137,7 @@ def _estimate_replace_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstim
     return CallCostEstimate(multiply_by_cost_factor(text.max, _COPY_FACTOR), size)
 
 
-def _estimate_split_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_split_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     text, _, *limit = operands
     count_max = (
         limit[0].integer_literal_or_default(text.size.max, UNBOUNDED) if limit else text.size.max
@@ -147,7 +147,7 @@ def _estimate_split_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimat
     )
 
 
-def _estimate_join_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_join_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     items, *separators = operands
     size = items.size.times(items.item_size()) if items.node.type.parameters else SizeRange(0, 0)
     for separator in separators:
@@ -156,7 +156,7 @@ def _estimate_join_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate
     return CallCostEstimate(string_traversal_cost(size.max), size)
 
 
-def _estimate_quote_cost(operands: Sequence[OperandSizeInfo]) -> CallCostEstimate:
+def _estimate_quote_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
     size = operands[0].size
     return CallCostEstimate(
         string_traversal_cost(size.max), size.times(SizeRange(1, 2)).plus(SizeRange(2, 2))
@@ -168,7 +168,7 @@ def _declare_method_overloads(
     signatures: Sequence[Sequence[Type]],
     result: Type,
     implementation: Callable[..., Value],
-    costs: tuple[Callable[..., int], Callable[[Sequence[OperandSizeInfo]], CallCostEstimate]],
+    costs: tuple[Callable[..., int], Callable[[Sequence[ArgumentSizeEstimate]], CallCostEstimate]],
 ) -> Iterator[FunctionOverload]:
     cost, estimate = costs
     for parameters in signatures:
@@ -183,7 +183,7 @@ def _declare_method_overloads(
         )
 
 
-_COPYING: Final = (first_operand_traversal_cost, estimate_string_copy_cost)
+_COPYING: Final = (first_argument_scan_cost, estimate_string_copy_cost)
 _SEARCHING: Final = (string_search_cost, estimate_string_traversal_cost)
 _WITH_STRING_AND_MAYBE_INT: Final = ([STRING, STRING], [STRING, STRING, INT])
 OVERLOADS: Final = (
@@ -230,7 +230,7 @@ OVERLOADS: Final = (
         [STRING],
         STRING,
         lambda text: f'"{text.translate(_QUOTED)}"',
-        cost=first_operand_traversal_cost,
+        cost=first_argument_scan_cost,
         estimate=_estimate_quote_cost,
     ),
 )

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo
 
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue, Constant
 from decube.parts.orchestrator.cel.language.types import DURATION, INT, STRING, TIMESTAMP
 from decube.parts.orchestrator.cel.language.values import (
@@ -73,7 +73,7 @@ _DURATION_PARTS: Final = {
 
 def parse_duration(text: str) -> Duration:
     """Parse a duration such as `1h30m`, like `time.ParseDuration`. Raises `EvaluationError`."""
-    charge_evaluation_steps(PARSING_STEPS + 5 * len(text))
+    charge_cpu_budget(PARSING_STEPS + 5 * len(text))
     if _DURATION.fullmatch(text):
         total = sum(
             int(f"0{whole}{fraction}") * UNITS[unit] // 10 ** len(fraction)
@@ -86,7 +86,7 @@ def parse_duration(text: str) -> Duration:
 
 def parse_timestamp(text: str) -> Timestamp:
     """Parse a timestamp in the form of RFC 3339. Raises `EvaluationError`."""
-    charge_evaluation_steps(PARSING_STEPS + len(text))
+    charge_cpu_budget(PARSING_STEPS + len(text))
     if match := _TIMESTAMP.fullmatch(text):
         *fields, fraction, zone = match.groups("")
         year, month, day, hour, minute, second = map(int, fields)
@@ -102,7 +102,7 @@ def parse_timestamp(text: str) -> Timestamp:
 
 def format_duration(duration: Duration) -> str:
     """Format a duration in seconds, such as `1.5s`, like CEL's `string(duration)`."""
-    charge_evaluation_steps(PARSING_STEPS)
+    charge_cpu_budget(PARSING_STEPS)
     return f"{Decimal(repr(duration.nanoseconds / SECOND)).normalize():f}s"
 
 
@@ -128,7 +128,7 @@ def _timestamp_from_nanoseconds(nanoseconds: int, zone_offset_s: int = 0) -> Tim
 
 
 def _to_datetime(timestamp: Timestamp, offset_s: int) -> datetime:
-    charge_evaluation_steps(PARSING_STEPS)
+    charge_cpu_budget(PARSING_STEPS)
     local = _timestamp_from_nanoseconds(timestamp.nanoseconds + offset_s * SECOND)
     return _EPOCH + timedelta(microseconds=local.nanoseconds // 1000)
 
@@ -139,7 +139,7 @@ def _extract_timestamp_component(
     offset_s = 0 if zone in ("", "UTC") else _parse_zone_offset_s(zone)
     if offset_s is not None:
         return extract(_to_datetime(timestamp, offset_s))
-    charge_evaluation_steps(_ZONE_STEPS + len(zone))
+    charge_cpu_budget(_ZONE_STEPS + len(zone))
     try:
         return extract(_to_datetime(timestamp, 0).astimezone(ZoneInfo(zone)))
     except OverflowError:
@@ -148,7 +148,7 @@ def _extract_timestamp_component(
         raise EvaluationError(f"unknown time zone {format_value_for_error(zone)}") from None
 
 
-def _truncate_duration_to_unit(unit: str, duration: Duration) -> int:
+def _duration_in_whole_units(unit: str, duration: Duration) -> int:
     count = abs(duration.nanoseconds) // UNITS[unit]
     return -count if duration.nanoseconds < 0 else count
 
@@ -180,7 +180,7 @@ def _validate_time_literal(parse: Callable[[Value], object], call: Call) -> Comp
     return None
 
 
-def _declare_time_component_getters() -> Iterator[FunctionOverload]:
+def _declare_date_part_getters() -> Iterator[FunctionOverload]:
     for function, extract in _DATE_PARTS.items():
         yield MemberOverload(
             function, [TIMESTAMP], INT, partial(_extract_timestamp_component, extract)
@@ -189,7 +189,7 @@ def _declare_time_component_getters() -> Iterator[FunctionOverload]:
             function, [TIMESTAMP, STRING], INT, partial(_extract_timestamp_component, extract)
         )
     for function, unit in _DURATION_PARTS.items():
-        yield MemberOverload(function, [DURATION], INT, partial(_truncate_duration_to_unit, unit))
+        yield MemberOverload(function, [DURATION], INT, partial(_duration_in_whole_units, unit))
 
 
 def _timestamp_from_seconds(seconds: int) -> Timestamp:
@@ -226,5 +226,5 @@ OVERLOADS: Final = (
         "_-_", [TIMESTAMP, DURATION], TIMESTAMP, partial(_shift_timestamp_by_duration, sign=-1)
     ),
     declare_operator("_-_", [TIMESTAMP, TIMESTAMP], DURATION, _subtract_timestamps_or_durations),
-    *_declare_time_component_getters(),
+    *_declare_date_part_getters(),
 )

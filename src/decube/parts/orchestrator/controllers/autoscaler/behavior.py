@@ -99,7 +99,7 @@ def _history_entries_within_window(
     return [(time_s, value) for time_s, value in records if now_s - time_s < window_s]
 
 
-class StabilizedAndLimitedReplicas(NamedTuple):
+class NormalizedDesiredReplicas(NamedTuple):
     """The replica count to scale to, with the reasons for `AbleToScale` and `ScalingLimited`."""
 
     replicas: int
@@ -108,13 +108,13 @@ class StabilizedAndLimitedReplicas(NamedTuple):
     is_limited: bool
 
 
-def stabilize_and_limit_replicas(
+def normalize_desired_replicas(
     spec: HorizontalPodAutoscalerSpec,
     current: int,
     recommendation: int,
     history: ScalingHistory,
     now_s: float,
-) -> StabilizedAndLimitedReplicas:
+) -> NormalizedDesiredReplicas:
     """Apply an HPA's stabilization windows and rate limits to a recommended replica count.
 
     Like `normalizeDesiredReplicasWithBehaviors`.
@@ -144,15 +144,13 @@ def stabilize_and_limit_replicas(
         if stabilized > current:
             rate_limit = max(
                 current,
-                _replica_limit_from_scaling_policies(up, current, history, now_s, is_scale_up=True),
+                _scaling_policy_replica_limit(up, current, history, now_s, is_scale_up=True),
             )
             replicas, limit = _limit_scale_up_replicas(stabilized, max_replicas, rate_limit)
         elif stabilized < current:
             rate_limit = min(
                 current,
-                _replica_limit_from_scaling_policies(
-                    down, current, history, now_s, is_scale_up=False
-                ),
+                _scaling_policy_replica_limit(down, current, history, now_s, is_scale_up=False),
             )
             if stabilized < max(min_replicas, rate_limit):
                 replicas = max(min_replicas, rate_limit)
@@ -163,7 +161,7 @@ def stabilize_and_limit_replicas(
         stabilization = _SCALE_UP_STABILIZED
     else:
         stabilization = _SCALE_DOWN_STABILIZED
-    return StabilizedAndLimitedReplicas(
+    return NormalizedDesiredReplicas(
         replicas, stabilization, limit, is_limited=replicas != stabilized
     )
 
@@ -177,7 +175,7 @@ def _limit_scale_up_replicas(
     return (rate_limit, _SCALE_UP_LIMIT) if max_replicas > rate_limit else (max_replicas, _TOO_MANY)
 
 
-def _replica_limit_from_scaling_policies(
+def _scaling_policy_replica_limit(
     rules: HPAScalingRules,
     current: int,
     history: ScalingHistory,

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.autoscaler.behavior import (
     ScalingHistory,
 )
 from decube.parts.orchestrator.controllers.autoscaler.decision import (
-    ScaleTargetState,
+    ObservedScaleTarget,
     ScalingDecision,
 )
 from decube.parts.orchestrator.controllers.autoscaler.metrics_client import (
@@ -137,7 +137,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         selector = parse_selector(scale["status"].get("selector", ""), "selector")
         selected = snapshot.list_by_selector(PODS, namespace_of(autoscaler), selector)
         pods = [pod for pod in selected if not has_no_containers(pod)]
-        selector_error = self._register_and_validate_pod_selector(key, selector, pods)
+        selector_error = self._validate_target_pod_selector(key, selector, pods)
         scope = MetricQueryScope(namespace_of(autoscaler), str(selector), pods)
         metrics = (
             autoscaler["spec"].get("metrics", ())
@@ -149,14 +149,14 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         )
         running = scale["status"].get("replicas", 0)
         decision.decide_desired_replicas(
-            ScaleTargetState(replicas, running, pods, readings, selector_error), history
+            ObservedScaleTarget(replicas, running, pods, readings, selector_error), history
         )
         if decision.recommendation is not None:
             history.add_recommendation(decision.now_s, decision.recommendation)
         if decision.new_replicas is not None:
             await _rescale_target(context, autoscaler, kind, decision, history)
 
-    def _register_and_validate_pod_selector(
+    def _validate_target_pod_selector(
         self, key: ObjectKey, selector: Selector, pods: list[Pod]
     ) -> ConditionReasonAndMessage | None:
         """Remember an HPA's pod selector. Return an error if it is empty or overlaps another HPA's.

@@ -8,7 +8,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.autoscaler.behavior import (
     ConditionReasonAndMessage,
     ScalingHistory,
-    stabilize_and_limit_replicas,
+    normalize_desired_replicas,
 )
 from decube.parts.orchestrator.controllers.autoscaler.metric_evaluation import (
     ScaleTargetReplicasAndPods,
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     )
 
 
-class ScaleTargetState(NamedTuple):
+class ObservedScaleTarget(NamedTuple):
     """The `spec.replicas`, `status.replicas`, pods and metric values of an HPA's target workload.
 
     `readings` has the value of each of the HPA's metrics. `selector_error` is set if the workload's
@@ -98,7 +98,7 @@ class ScalingDecision:
             return is_condition_true(self.status.get("conditions"), "ScaledToZero")
         return self._spec.get("minReplicas", 1) <= replicas <= self._spec["maxReplicas"]
 
-    def decide_desired_replicas(self, target: ScaleTargetState, history: ScalingHistory) -> None:
+    def decide_desired_replicas(self, target: ObservedScaleTarget, history: ScalingHistory) -> None:
         """Compute the desired replica count from `minReplicas`, `maxReplicas` and the metrics."""
         message = "the HPA controller was able to get the target's current scale"
         self.set_condition("AbleToScale", "True", "SucceededGetScale", message)
@@ -127,7 +127,7 @@ class ScalingDecision:
         self.new_replicas = self.status["desiredReplicas"] = replicas
         self.rescale_reason = reason
 
-    def _compute_replicas_for_metrics(self, target: ScaleTargetState) -> tuple[int, str] | None:
+    def _compute_replicas_for_metrics(self, target: ObservedScaleTarget) -> tuple[int, str] | None:
         """Return the highest replica count that a metric asks for, and the name of that metric.
 
         Returns None if a metric is unavailable and the others would scale down. Like
@@ -169,7 +169,7 @@ class ScalingDecision:
         message = f"the HPA was able to successfully calculate a replica count from {metric_name}"
         self.set_condition("ScalingActive", "True", "ValidMetricFound", message)
         self.recommendation = recommendation
-        result = stabilize_and_limit_replicas(
+        result = normalize_desired_replicas(
             self._spec, current, recommendation, history, self.now_s
         )
         self.set_condition("AbleToScale", "True", *result.stabilization)

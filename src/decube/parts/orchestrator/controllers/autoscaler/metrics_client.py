@@ -134,7 +134,7 @@ class MetricsClient:
         path = server.object_path("pods", scope.namespace, labelSelector=scope.selector)
         metrics = {}
         for pod in (
-            await _get_from_metrics_api(server, path, _PodMetricsList, "resource")
+            await _send_metrics_api_get(server, path, _PodMetricsList, "resource")
         ).items or ():
             usages = [each.usage for each in pod.containers or () if container in ("", each.name)]
             if usages and all(resource in usage for usage in usages):
@@ -229,7 +229,7 @@ class MetricsClient:
         return server
 
 
-async def _get_from_metrics_api(server: ExtensionServer, path: str, result: type[T], api: str) -> T:
+async def _send_metrics_api_get(server: ExtensionServer, path: str, result: type[T], api: str) -> T:
     try:
         return await server.call("GET", path, result)
     except StatusError as error:
@@ -238,7 +238,7 @@ async def _get_from_metrics_api(server: ExtensionServer, path: str, result: type
 
 
 async def _fetch_metric_values(server: ExtensionServer, path: str, api: str) -> list[_MetricValue]:
-    items = (await _get_from_metrics_api(server, path, _MetricValueList, api)).items
+    items = (await _send_metrics_api_get(server, path, _MetricValueList, api)).items
     if not items:
         raise MetricError(f"no metrics returned from {api} metrics API")
     return items

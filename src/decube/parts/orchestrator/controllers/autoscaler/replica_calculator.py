@@ -74,9 +74,7 @@ def calculate_replica_proposal(
         raise MetricError(f"unable to get metrics for resource {target.resource}: {message}")
     if not pods:
         raise MetricError("no pods returned by selector while calculating replica count")
-    ready, unready, missing = _group_pods_by_readiness_and_metrics(
-        pods, metrics, target.resource, now
-    )
+    ready, unready, missing = _group_ready_unready_missing_pods(pods, metrics, target.resource, now)
     usage = {name: metrics[name].milli for name in ready}
     if not usage:
         raise MetricError("did not receive metrics for targeted pods (pods might be unready)")
@@ -124,7 +122,7 @@ def _calculate_usage_ratio(
     return utilization / target.value, average, utilization
 
 
-def _group_pods_by_readiness_and_metrics(
+def _group_ready_unready_missing_pods(
     pods: Iterable[Pod], metrics: Mapping[str, PodMetric], resource: str, now: datetime
 ) -> tuple[list[str], list[str], list[str]]:
     """Return the names of ready pods, unready pods, and pods without metrics. Like `groupPods`."""

@@ -42,7 +42,7 @@ class DaemonSetRolloutPlanner:
         self.nodes = nodes
         self.desired_count = sum(node.should_run for node in nodes.values())
         self.pods_by_node: dict[str, list[Pod]] = {}
-        for pod in sorted(pods, key=_daemon_pod_sort_key):
+        for pod in sorted(pods, key=_scheduled_then_oldest_sort_key):
             if not (is_terminating(pod) and is_terminal(pod)):
                 self.pods_by_node.setdefault(target_node_name(pod), []).append(pod)
         self.nodes_needing_pods: list[str] = []
@@ -73,7 +73,7 @@ class DaemonSetRolloutPlanner:
             if node.should_run and name not in self.pods_by_node:
                 self.nodes_needing_pods.append(name)
             elif node.should_continue_running:
-                self._plan_pods_on_eligible_node(name, node)
+                self._prune_pods_on_eligible_node(name, node)
             else:
                 self.pods_to_delete += self._non_terminating_pods_on_node(name)
         for name in self.pods_by_node:
@@ -85,7 +85,7 @@ class DaemonSetRolloutPlanner:
                     if not pod["spec"].get("nodeName")
                 ]
 
-    def _plan_pods_on_eligible_node(self, name: str, node: NodeEligibility) -> None:
+    def _prune_pods_on_eligible_node(self, name: str, node: NodeEligibility) -> None:
         """Plan deleting a node's terminal and surplus daemon pods, like `podsShouldBeOnNode`."""
         pods = self._non_terminating_pods_on_node(name)
         for pod in filter(is_terminal, pods):
@@ -150,5 +150,5 @@ class DaemonSetRolloutPlanner:
         self.nodes_needing_pods += candidates[: max(0, self._max_surge - surge_count)]
 
 
-def _daemon_pod_sort_key(pod: Pod) -> tuple[bool, str, str]:
+def _scheduled_then_oldest_sort_key(pod: Pod) -> tuple[bool, str, str]:
     return not pod["spec"].get("nodeName"), pod["metadata"]["creationTimestamp"], name_of(pod)

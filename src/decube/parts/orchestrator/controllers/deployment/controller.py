@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.deployment.replica_sets import (
 )
 from decube.parts.orchestrator.controllers.deployment.status import (
     CREATE_ERROR,
-    RolloutState,
+    DeploymentWithReplicaSets,
     calculate_status,
     is_rollout_complete,
     seconds_until_progress_deadline,
@@ -73,7 +73,7 @@ class DeploymentController(Controller[Deployment]):
         new = find_new_replica_set(deployment, replica_sets)
         old = [replica_set for replica_set in replica_sets if replica_set is not new]
         if is_terminating(deployment):
-            state = RolloutState(deployment, new, old, is_rolling=False)
+            state = DeploymentWithReplicaSets(deployment, new, old, is_rolling=False)
             return ReconcilePlan(
                 _plan_status_and_revision_update(
                     deployment, calculate_status(state, snapshot), None
@@ -96,7 +96,7 @@ class DeploymentController(Controller[Deployment]):
                     return ReconcilePlan(steps, _COLLISION_RETRY_S)
             rollout.advance_rollout(deployment, new, old)
 
-        state = RolloutState(deployment, new, old, is_rolling)
+        state = DeploymentWithReplicaSets(deployment, new, old, is_rolling)
         steps += filter(None, map(_plan_replica_set_write, state.replica_sets))
         if is_paused or is_rollout_complete(deployment, state.stored_deployment_status):
             steps += map(plan_delete, replica_sets_beyond_history_limit(deployment, old))

@@ -43,7 +43,7 @@ def scale_replica_sets(
     if len(active) <= 1:
         latest = new or max(old, key=creation_time_sort_key)
         (active[0] if active else latest).set_planned_replicas(deployment, desired)
-    elif new is not None and _has_all_desired_replicas_available(new, desired):
+    elif new is not None and _is_new_replica_set_saturated(new, desired):
         _scale_to_zero(deployment, old)
     elif _is_rolling_update(deployment):
         _scale_proportionally(deployment, active)
@@ -81,7 +81,7 @@ def _is_rolling_update(deployment: Deployment) -> bool:
     return deployment["spec"]["strategy"]["type"] == "RollingUpdate"
 
 
-def _has_all_desired_replicas_available(new: PlannedReplicaSet, desired: int) -> bool:
+def _is_new_replica_set_saturated(new: PlannedReplicaSet, desired: int) -> bool:
     """Return whether the new ReplicaSet has all desired pods available, like `IsSaturated`."""
     return (
         new.size

@@ -34,7 +34,7 @@ _TIMED_OUT: Final = "ProgressDeadlineExceeded"
 _NO_DEADLINE: Final = 2**31 - 1
 
 
-class RolloutState(NamedTuple):
+class DeploymentWithReplicaSets(NamedTuple):
     """A Deployment with its new and old ReplicaSets, from which its status is calculated.
 
     `is_rolling` is false while the Deployment is paused, is terminating, or is only being scaled.
@@ -61,7 +61,7 @@ class RolloutState(NamedTuple):
         return self.deployment["spec"].get("progressDeadlineSeconds", _NO_DEADLINE) != _NO_DEADLINE
 
 
-def calculate_status(state: RolloutState, snapshot: CacheSnapshot) -> DeploymentStatus:
+def calculate_status(state: DeploymentWithReplicaSets, snapshot: CacheSnapshot) -> DeploymentStatus:
     """Return the new status of a Deployment, like `calculateStatus` and `syncRolloutStatus`."""
     status = _status_with_replica_counts(state)
     conditions = list(state.stored_deployment_status.get("conditions", []))
@@ -89,7 +89,7 @@ def is_rollout_complete(deployment: Deployment, status: DeploymentStatus) -> boo
 
 
 def seconds_until_progress_deadline(
-    state: RolloutState, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
+    state: DeploymentWithReplicaSets, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
 ) -> float | None:
     """Return the seconds until a Deployment's progress deadline, or None if no deadline applies."""
     progressing = find_condition(conditions, _PROGRESSING)
@@ -101,7 +101,7 @@ def seconds_until_progress_deadline(
     return (deadline - snapshot.now).total_seconds()
 
 
-def _status_with_replica_counts(state: RolloutState) -> DeploymentStatus:
+def _status_with_replica_counts(state: DeploymentWithReplicaSets) -> DeploymentStatus:
     statuses = [replica_set.status for replica_set in state.replica_sets]
     available = sum(replica_set.available_replicas for replica_set in state.replica_sets)
     planned = sum(replica_set.replicas for replica_set in state.replica_sets)
@@ -134,7 +134,7 @@ def _new_deployment_condition(
 
 
 def _available_condition(
-    state: RolloutState, status: DeploymentStatus, snapshot: CacheSnapshot
+    state: DeploymentWithReplicaSets, status: DeploymentStatus, snapshot: CacheSnapshot
 ) -> DeploymentCondition:
     min_available = state.deployment["spec"]["replicas"] - max_unavailable(state.deployment)
     if status.get("availableReplicas", 0) >= min_available:
@@ -149,7 +149,7 @@ def _available_condition(
 
 
 def _with_paused_or_resumed_condition(
-    state: RolloutState, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
+    state: DeploymentWithReplicaSets, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
 ) -> list[DeploymentCondition]:
     """Set a Deployment's `Progressing` condition to Unknown when it is paused or resumed.
 
@@ -170,7 +170,7 @@ def _with_paused_or_resumed_condition(
 
 
 def _with_rollout_started_condition(
-    state: RolloutState, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
+    state: DeploymentWithReplicaSets, conditions: list[DeploymentCondition], snapshot: CacheSnapshot
 ) -> list[DeploymentCondition]:
     """Set a Deployment's `Progressing` condition when its new ReplicaSet is created or found."""
     if state.new is None or is_terminating(state.deployment):
@@ -191,7 +191,7 @@ def _with_rollout_started_condition(
 
 
 def _with_progress_condition(
-    state: RolloutState,
+    state: DeploymentWithReplicaSets,
     status: DeploymentStatus,
     conditions: list[DeploymentCondition],
     snapshot: CacheSnapshot,
@@ -235,7 +235,7 @@ def _has_progressed(old: DeploymentStatus, new: DeploymentStatus) -> bool:
 
 
 def _with_replica_failure_condition(
-    state: RolloutState, conditions: list[DeploymentCondition]
+    state: DeploymentWithReplicaSets, conditions: list[DeploymentCondition]
 ) -> list[DeploymentCondition]:
     """Copy `ReplicaFailure` from a ReplicaSet to the Deployment, preferring the new ReplicaSet."""
     for replica_set in reversed(state.replica_sets):

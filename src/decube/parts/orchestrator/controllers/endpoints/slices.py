@@ -76,11 +76,11 @@ def plan_endpoint_slice_sync(
     """Return the writes after which the EndpointSlices contain exactly the desired endpoints."""
     desired_by_ports: dict[bytes, list[DesiredEndpoint]] = {}
     for endpoint in desired:
-        desired_by_ports.setdefault(_ports_comparison_key(endpoint.ports), []).append(endpoint)
+        desired_by_ports.setdefault(_port_set_key(endpoint.ports), []).append(endpoint)
     slices_by_ports: dict[bytes, list[EndpointSlice]] = {key: [] for key in desired_by_ports}
     unused: list[EndpointSlice] = []
     for stored in slices:
-        slices_by_ports.get(_ports_comparison_key(stored["ports"]), unused).append(stored)
+        slices_by_ports.get(_port_set_key(stored["ports"]), unused).append(stored)
     planned_slices = [
         planned
         for key, endpoints in desired_by_ports.items()
@@ -108,7 +108,7 @@ def plan_placeholder_endpoint_slice(
     return [*_plan_slice_create_or_update(template, placeholder), *map(plan_delete, slices[1:])]
 
 
-def _ports_comparison_key(ports: Iterable[Mapping[str, object]] | None) -> bytes:
+def _port_set_key(ports: Iterable[Mapping[str, object]] | None) -> bytes:
     return b"".join(sorted(msgspec.json.encode(port, order="sorted") for port in ports or ()))
 
 
@@ -173,7 +173,7 @@ def _plan_slice_create_or_update(
         return [CreateStep(ENDPOINT_SLICES, new)]
     if (
         not planned.has_changed_endpoints
-        and _ports_comparison_key(planned.stored["ports"]) == _ports_comparison_key(planned.ports)
+        and _port_set_key(planned.stored["ports"]) == _port_set_key(planned.ports)
         and labels_of(planned.stored) == template.labels
     ):
         return []

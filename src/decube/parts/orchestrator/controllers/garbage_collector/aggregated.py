@@ -144,7 +144,7 @@ class AggregatedResourceClient(NamedTuple):
             await self.server.call("PATCH", path, msgspec.Raw, patch)
 
 
-def preferred_aggregated_resources(
+def aggregated_resource_clients(
     servers: Iterable[ExtensionServer], *verbs: str
 ) -> dict[str, AggregatedResourceClient]:
     """Return a client for each aggregated API resource that supports these verbs.
@@ -223,7 +223,7 @@ class AggregatedObjectMonitor:
             await remote.delete(step.namespace, step.name, step.propagation_policy, preconditions)
 
     def _garbage_collectable_kinds(self) -> dict[str, AggregatedResourceClient]:
-        return preferred_aggregated_resources(
+        return aggregated_resource_clients(
             self._aggregator.servers.values(), "get", "list", "watch", "delete"
         )
 
@@ -264,14 +264,12 @@ class AggregatedObjectMonitor:
             with suppress(StatusError, TimeoutError):
                 objects, version = await remote.list_metadata()
                 self._replace_graph_nodes_of_kind(remote.kind, objects)
-                while version := await self._watch_and_update_owner_graph(remote, version):
+                while version := await self._watch_into_owner_graph(remote, version):
                     backoff.reset()
                     await self._clock.sleep(_RETRIES.initial_s)
             await backoff.pause()
 
-    async def _watch_and_update_owner_graph(
-        self, remote: AggregatedResourceClient, version: str
-    ) -> str:
+    async def _watch_into_owner_graph(self, remote: AggregatedResourceClient, version: str) -> str:
         """Apply one watch's events. Return the `resourceVersion` to resume at, or "" to relist."""
         events = remote.watch_metadata(version)
         async with asyncio.timeout(_WATCH_S + _WATCH_SLACK_S), aclosing(events):

@@ -16,7 +16,11 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     ControllerContext,
     CustomQueueController,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import ApiWriteReport, Step, send_api_writes
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    ApiWriteResults,
+    Step,
+    send_api_writes,
+)
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.model.kinds import API_SERVICES
@@ -100,7 +104,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         if self._aggregated is None:
             result = await send_api_writes(context.registry, steps)
         else:
-            result = await _verify_owners_and_send_writes(self._aggregated, entry, steps, context)
+            result = await _send_garbage_collection_writes(self._aggregated, entry, steps, context)
         if result.revisions:
             self._written_revisions[key] = max(result.revisions.values())
         result.raise_if_any_write_failed()
@@ -117,17 +121,17 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         return self._aggregated.is_initial_list_pending()
 
 
-async def _verify_owners_and_send_writes(
+async def _send_garbage_collection_writes(
     monitor: AggregatedObjectMonitor,
     entry: Entry[GraphNode],
     steps: list[Step],
     context: ControllerContext,
-) -> ApiWriteReport:
+) -> ApiWriteResults:
     """Send an object's garbage collection writes, unless its cached aggregated owners are stale."""
     try:
         depends_on_owners = bool(steps) and not entry.view.is_terminating
         if depends_on_owners and not await monitor.are_cached_owners_up_to_date(entry.view):
-            return ApiWriteReport()
+            return ApiWriteResults()
     except StatusError as error:
         raise Unavailable(f"cannot read an owner: {error.message}") from error
     remote = [step for step in steps if is_aggregated_api_object_key(step.kind.key_prefix.encode())]

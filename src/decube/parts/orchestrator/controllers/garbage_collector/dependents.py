@@ -51,7 +51,7 @@ def plan_garbage_collection(entry: Entry[GraphNode], graph: OwnerGraph) -> list[
     """Return the API writes that garbage-collect an object. The owner graph must be current."""
     node = entry.view
     if node.is_terminating:
-        return _plan_orphaning_or_foreground_deletion(entry, graph)
+        return _plan_gc_finalizer_processing(entry, graph)
     owners = classify_owners(node, graph)
     stale_uids = owners.waiting | owners.dangling
     if not stale_uids:
@@ -67,9 +67,7 @@ def plan_garbage_collection(entry: Entry[GraphNode], graph: OwnerGraph) -> list[
     return [_plan_dependent_delete(entry, graph, has_waiting_owner=bool(owners.waiting))]
 
 
-def _plan_orphaning_or_foreground_deletion(
-    entry: Entry[GraphNode], graph: OwnerGraph
-) -> list[Step]:
+def _plan_gc_finalizer_processing(entry: Entry[GraphNode], graph: OwnerGraph) -> list[Step]:
     """Plan the writes for a terminating object's `orphan` or `foregroundDeletion` finalizer."""
     node = entry.view
     if ORPHAN in node.finalizers:

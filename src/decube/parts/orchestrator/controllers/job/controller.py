@@ -14,7 +14,7 @@ from decube.parts.orchestrator.controllers.job.outcome import (
     COMPLETIONS_REACHED,
     JOB_COMPLETE,
     JobOutcome,
-    evaluate_job_termination_criteria,
+    early_job_outcome,
     job_finished_condition,
     outcome_from_conditions,
     seconds_until_active_deadline,
@@ -97,7 +97,7 @@ class JobController(Controller[Job]):
             return _plan_job_delete_after_ttl(job, finished, snapshot)
         pods, steps = plan_adoption_and_release(job, PODS, snapshot, finalizer=TRACKING_FINALIZER)
         tracker = JobPodTracker(job, pods)
-        outcome = evaluate_job_termination_criteria(tracker, snapshot.now)
+        outcome = early_job_outcome(tracker, snapshot.now)
         actions = JobPodPlan()
         if outcome is not None:
             actions = JobPodPlan([*map(plan_pod_delete, tracker.active)], deleted=tracker.active)
@@ -217,7 +217,9 @@ def _new_job_condition(
     }
 
 
-def _map_job_or_orphan_pod_to_key(pod: CachedObject[Pod], _: CacheSnapshot) -> Iterator[ObjectKey]:
+def _map_job_pod_or_orphan_to_own_key(
+    pod: CachedObject[Pod], _: CacheSnapshot
+) -> Iterator[ObjectKey]:
     """Map a pod to its own queue key if a Job controls it or it has no controller."""
     if pod.controller_reference is None or pod.controller_reference.kind == JOBS.kind:
         yield pod.key
@@ -240,7 +242,7 @@ class JobPodFinalizerController(Controller[Pod]):
     name = "job-pod-finalizer-controller"
     kind = PODS
     watches = (
-        Watch(PODS, _map_job_or_orphan_pod_to_key),
+        Watch(PODS, _map_job_pod_or_orphan_to_own_key),
         Watch(JOBS, _map_finished_job_to_pods),
     )
     runs_on_full_store = True

@@ -107,14 +107,10 @@ def remaining_job_backoff_s(
     failure_times = [
         time for time in map(pod_finish_time, failed) if last_success is None or time > last_success
     ]
-    return remaining_backoff_after_failures_s(
-        len(failure_times), max(failure_times, default=now), now
-    )
+    return remaining_failure_backoff_s(len(failure_times), max(failure_times, default=now), now)
 
 
-def remaining_backoff_after_failures_s(
-    failure_count: int, last_failure: datetime, now: datetime
-) -> float:
+def remaining_failure_backoff_s(failure_count: int, last_failure: datetime, now: datetime) -> float:
     """Return the seconds until a failed pod may be replaced: 10 s, doubled per further failure."""
     if not failure_count:
         return 0.0

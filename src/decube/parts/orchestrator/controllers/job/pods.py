@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.controllers.job.failure_policy import (
     pod_finish_time,
-    remaining_backoff_after_failures_s,
+    remaining_failure_backoff_s,
     remaining_job_backoff_s,
 )
 from decube.parts.orchestrator.controllers.job.tracking import (
@@ -62,7 +62,7 @@ def plan_job_pods(tracker: JobPodTracker, now: datetime) -> JobPodPlan:
         return JobPodPlan()
     missing = min(missing, BURST_REPLICAS)
     if tracker.has_backoff_limit_per_index:
-        return _plan_creates_after_index_backoff(tracker, missing, now)
+        return _plan_indexed_pod_creates(tracker, missing, now)
     succeeded = (pod for pod in tracker.pods if phase_of(pod) == "Succeeded")
     if backoff_s := remaining_job_backoff_s(
         succeeded, filter(tracker.is_pod_failed, tracker.pods), now
@@ -116,9 +116,7 @@ def _pending_completion_indexes(tracker: JobPodTracker, count: int) -> list[int]
     return list(islice(pending, count))
 
 
-def _plan_creates_after_index_backoff(
-    tracker: JobPodTracker, count: int, now: datetime
-) -> JobPodPlan:
+def _plan_indexed_pod_creates(tracker: JobPodTracker, count: int, now: datetime) -> JobPodPlan:
     """Plan creating an Indexed Job's pods for the pending indexes whose backoff has expired."""
     predecessors = tracker.pods_awaiting_replacement_by_index()
     steps: list[Step] = []
@@ -131,7 +129,7 @@ def _plan_creates_after_index_backoff(
             ignored = completion_index_failure_count(predecessor, INDEX_IGNORED_FAILURE_COUNT) + (
                 not is_counted
             )
-            if backoff_s := remaining_backoff_after_failures_s(
+            if backoff_s := remaining_failure_backoff_s(
                 counted + ignored, pod_finish_time(predecessor), now
             ):
                 backoffs_s.append(backoff_s)

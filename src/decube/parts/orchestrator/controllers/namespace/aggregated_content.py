@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.controllers.garbage_collector.aggregated import (
     AggregatedResourceClient,
-    preferred_aggregated_resources,
+    aggregated_resource_clients,
 )
 from decube.parts.orchestrator.controllers.namespace.conditions import RemainingNamespaceContent
 from decube.parts.orchestrator.model.errors import StatusError
@@ -39,7 +39,7 @@ async def delete_aggregated_api_objects(
     remaining = RemainingNamespaceContent()
     remaining.undiscovered = [server.name for server in storing if not server.is_discovery_current]
     current = (server for server in storing if server.is_discovery_current)
-    kinds = preferred_aggregated_resources(current, "list", "delete").values()
+    kinds = aggregated_resource_clients(current, "list", "delete").values()
     await asyncio.gather(
         *(
             _delete_namespace_objects_of_kind(each, namespace, remaining)

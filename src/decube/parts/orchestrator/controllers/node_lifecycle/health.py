@@ -58,7 +58,7 @@ class NodeHealth(NamedTuple):
     needs_taint: bool
 
 
-class _LastObservedNodeState(NamedTuple):
+class _LastObservedHeartbeat(NamedTuple):
     """When a node's last heartbeat was seen, and its health then, like `nodeHealthData`."""
 
     node_revision: int
@@ -81,7 +81,7 @@ class NodeHealthTracker:
         self.next_expiry_s = math.inf
         self.newly_not_ready: list[Node] = []
         self._grace_s = grace_s
-        self._observations: dict[str, _LastObservedNodeState] = {}
+        self._observations: dict[str, _LastObservedHeartbeat] = {}
         self._limiter = ZoneEvictionLimiter()
 
     @property
@@ -97,7 +97,7 @@ class NodeHealthTracker:
         `lease_renewed_s` returns when a node last renewed its Lease in memory, without a write.
         """
         next_expiry_s = math.inf
-        observations: dict[str, _LastObservedNodeState] = {}
+        observations: dict[str, _LastObservedHeartbeat] = {}
         steps: list[Step] = []
         newly_not_ready: list[Node] = []
         for count, cached in enumerate(snapshot.list_undecoded_objects(NODES), 1):
@@ -126,7 +126,7 @@ class NodeHealthTracker:
             if now_s <= expiry_s:
                 next_expiry_s = min(next_expiry_s, expiry_s)
             else:
-                mutate = partial(_with_conditions_set_to_unknown, now=snapshot.timestamp)
+                mutate = partial(_with_node_conditions_unknown, now=snapshot.timestamp)
                 steps.append(plan_update(snapshot.decode_full_object(cached), mutate, "status"))
         self._observations, self.next_expiry_s = observations, next_expiry_s
         self.newly_not_ready = newly_not_ready
@@ -148,8 +148,8 @@ class NodeHealthTracker:
 
 
 def _observe_node_heartbeat(
-    node: Node, previous: _LastObservedNodeState | None, lease_revision: int, now_s: float
-) -> _LastObservedNodeState:
+    node: Node, previous: _LastObservedHeartbeat | None, lease_revision: int, now_s: float
+) -> _LastObservedHeartbeat:
     """Record a node's state, counting a renewed Lease or `lastHeartbeatTime` as a heartbeat."""
     ready = find_condition(node.get("status", {}).get("conditions"), "Ready")
     status = ready.get("status", "")
@@ -162,7 +162,7 @@ def _observe_node_heartbeat(
     ):
         heartbeat_seen_s = previous.heartbeat_seen_s
     is_tainted = any(map(is_eviction_taint, taints_of(node)))
-    return _LastObservedNodeState(
+    return _LastObservedHeartbeat(
         node_revision=int(node["metadata"]["resourceVersion"]),
         lease_revision=lease_revision,
         uid=uid_of(node),
@@ -192,7 +192,7 @@ def _node_zone_key(node: Node) -> str:
     return "/".join(region_and_zone) if any(region_and_zone) else ""
 
 
-def _with_conditions_set_to_unknown(node: Node, now: str) -> Node:
+def _with_node_conditions_unknown(node: Node, now: str) -> Node:
     """Set the conditions that the kubelet reports to Unknown, like `tryUpdateNodeHealth`."""
     status = node.get("status", {})
     conditions = {condition["type"]: condition for condition in status.get("conditions") or ()}
@@ -218,7 +218,7 @@ def _with_conditions_set_to_unknown(node: Node, now: str) -> Node:
     return {**node, "status": {**status, "conditions": list(conditions.values())}}
 
 
-class TaintDecision(NamedTuple):
+class EvictionTaintDecision(NamedTuple):
     """The nodes to taint `NoExecute`, or the decision to untaint all nodes if no node is ready."""
 
     nodes_to_taint: tuple[str, ...] = ()
@@ -231,10 +231,12 @@ class ZoneEvictionLimiter:
     def __init__(self) -> None:
         self._last_taint_s: dict[str, float] = {}
 
-    def choose_nodes_to_taint(self, nodes: Sequence[NodeHealth], now_s: float) -> TaintDecision:
+    def choose_nodes_to_taint(
+        self, nodes: Sequence[NodeHealth], now_s: float
+    ) -> EvictionTaintDecision:
         """Choose at most one failed node per zone to taint `NoExecute`. Call it periodically."""
         if nodes and not any(node.is_ready for node in nodes):
-            return TaintDecision(is_full_disruption=True)
+            return EvictionTaintDecision(is_full_disruption=True)
         zones: dict[str, list[NodeHealth]] = {}
         for node in nodes:
             zones.setdefault(node.zone, []).append(node)
@@ -247,7 +249,7 @@ class ZoneEvictionLimiter:
             if name and rate and now_s - self._last_taint_s.get(zone, -math.inf) >= 1 / rate:
                 self._last_taint_s[zone] = now_s
                 names.append(name)
-        return TaintDecision(tuple(names))
+        return EvictionTaintDecision(tuple(names))
 
 
 def _zone_eviction_rate(zone: list[NodeHealth]) -> float:

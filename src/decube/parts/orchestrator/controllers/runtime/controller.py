@@ -33,7 +33,7 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
     map_object_to_own_key,
     map_to_controller_owner,
 )
-from decube.parts.orchestrator.events import EventRecord, EventRecorder, InvolvedObject
+from decube.parts.orchestrator.events import EventRecorder, InvolvedObject, PendingEvent
 from decube.parts.orchestrator.model.metadata import AnyObject, AnyObjectT, ObjectKey
 from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 
@@ -72,7 +72,7 @@ class ControllerContext:
         """Record an Event about `obj`, unless the event names its own `involved_object`."""
         involved = InvolvedObject.from_object(event.involved_object or obj)
         self.recorder.record(
-            EventRecord(
+            PendingEvent(
                 involved,
                 event.reason,
                 event.message,

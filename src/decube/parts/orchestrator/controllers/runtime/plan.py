@@ -208,7 +208,7 @@ def _resource_kind_of_object(obj: AnyObject) -> ResourceKind:
     return built_in_kind(obj["apiVersion"], obj["kind"])
 
 
-class ApiWriteReport(msgspec.Struct):
+class ApiWriteResults(msgspec.Struct):
     """Which API writes of a reconciliation succeeded, and which were rejected.
 
     `succeeded` pairs each write with the name of each object that it wrote. `revisions` has the
@@ -282,13 +282,13 @@ def _is_namespace_terminating(error: StatusError) -> bool:
 
 async def send_api_writes(
     registry: Registry, steps: Sequence[Step], field_manager: str = FIELD_MANAGER
-) -> ApiWriteReport:
+) -> ApiWriteResults:
     """Run a controller's API writes concurrently. Failures are returned, not raised.
 
     Sends one create first, as upstream's `slowStartBatch` does, and skips the remaining creates of
     that kind if admission rejects the first.
     """
-    result = ApiWriteReport()
+    result = ApiWriteResults()
     slots = asyncio.Semaphore(_CONCURRENT_STEPS_MAX)
 
     async def run(step: Step) -> None:
@@ -310,7 +310,7 @@ async def send_api_writes(
         create
         for step in steps
         if isinstance(step, CreateStep)
-        for create in await _split_bulk_create_if_needed(registry, step)
+        for create in await _split_bulk_create_for_admission(registry, step)
     ]
     updates_and_deletes = [step for step in steps if not isinstance(step, CreateStep)]
     independent = [step for step in creates if not step.depends_on]
@@ -322,7 +322,7 @@ async def send_api_writes(
     return result
 
 
-async def _split_bulk_create_if_needed(
+async def _split_bulk_create_for_admission(
     registry: Registry, step: CreateStep[Any]
 ) -> list[CreateStep[Any]]:
     """Split a batch create into one request per object, if admission must see each of them."""
@@ -334,7 +334,7 @@ async def _split_bulk_create_if_needed(
     ]
 
 
-def _should_skip_remaining_creates(result: ApiWriteReport, kind: ResourceKind) -> bool:
+def _should_skip_remaining_creates(result: ApiWriteResults, kind: ResourceKind) -> bool:
     rejected_kinds = (step.kind for step, _ in result.rejected if isinstance(step, CreateStep))
     return result.error is not None or kind in rejected_kinds
 

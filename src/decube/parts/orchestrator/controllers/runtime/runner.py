@@ -28,7 +28,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     ObjectController,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
-    ApiWriteReport,
+    ApiWriteResults,
     EventToRecord,
     ReconcilePlan,
     send_api_writes,
@@ -85,7 +85,7 @@ async def run_controller(
         tasks.create_task(loop.run(), name=name)
 
 
-class _ObjectReconcileState(msgspec.Struct):
+class _PreviousReconcileResult(msgspec.Struct):
     """What an object's last reconciliation wrote, its API error, Events and debounce delay."""
 
     written_revisions: dict[str, int] = msgspec.field(default_factory=dict)
@@ -95,7 +95,7 @@ class _ObjectReconcileState(msgspec.Struct):
     plan_events: list[EventToRecord] = msgspec.field(default_factory=list)
 
 
-_INITIAL_STATE: Final = _ObjectReconcileState()
+_INITIAL_STATE: Final = _PreviousReconcileResult()
 
 
 class ObjectReconciler(CustomQueueController[ObjectKey]):
@@ -105,7 +105,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         self._controller = controller
         self._kinds = controller.required_cache_kinds()
         self._start_revision: int | None = None
-        self._states: dict[ObjectKey, _ObjectReconcileState] = {}
+        self._states: dict[ObjectKey, _PreviousReconcileResult] = {}
         self._needs_resync = asyncio.Event()
 
     @override
@@ -122,7 +122,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
                 informer = list_and_watch(context.watch_cache_of_kind(kind), handler)
                 tasks.create_task(informer, name=f"{name}-{kind.resource}")
             tasks.create_task(
-                self._enqueue_all_after_handler_errors(context, queue), name=f"{name}-resync"
+                self._resync_after_handler_errors(context, queue), name=f"{name}-resync"
             )
 
     def _enqueue_affected_objects(
@@ -146,7 +146,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
             except Exception:  # noqa: BLE001 - reconciling the malformed object reports the error
                 self._needs_resync.set()
 
-    async def _enqueue_all_after_handler_errors(
+    async def _resync_after_handler_errors(
         self, context: ControllerContext, queue: WorkQueue[ObjectKey]
     ) -> None:
         """Enqueue all objects again whenever mapping a watch event to queue keys has failed."""
@@ -162,16 +162,16 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
 
     @override
     async def reconcile(self, key: ObjectKey, context: ControllerContext) -> float | None:
-        state = self._states.setdefault(key, _ObjectReconcileState())
+        state = self._states.setdefault(key, _PreviousReconcileResult())
         try:
-            await self._wait_for_writes_in_caches(state, context)
+            await self._wait_until_caches_see_writes(state, context)
             return await self._plan_and_apply_writes(key, state, context)
         finally:
             if state == _INITIAL_STATE:
                 self._states.pop(key, None)
 
-    async def _wait_for_writes_in_caches(
-        self, state: _ObjectReconcileState, context: ControllerContext
+    async def _wait_until_caches_see_writes(
+        self, state: _PreviousReconcileResult, context: ControllerContext
     ) -> None:
         """Wait until the watch caches have this controller's writes and any former leader's."""
         if self._start_revision is None:
@@ -185,7 +185,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         state.written_revisions, state.has_unknown_writes = {}, False
 
     async def _plan_and_apply_writes(
-        self, key: ObjectKey, state: _ObjectReconcileState, context: ControllerContext
+        self, key: ObjectKey, state: _PreviousReconcileResult, context: ControllerContext
     ) -> float | None:
         controller, snapshot = self._controller, context.new_cache_snapshot(state.last_rejection)
         if snapshot.is_object_unreadable(controller.kind, *key):
@@ -222,7 +222,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         return controller.resync_period_s if plan.requeue_after_s is None else plan.requeue_after_s
 
     def _events_to_record(
-        self, plan: ReconcilePlan, result: ApiWriteReport, state: _ObjectReconcileState
+        self, plan: ReconcilePlan, result: ApiWriteResults, state: _PreviousReconcileResult
     ) -> Iterator[EventToRecord]:
         if result.error is not None and not isinstance(result.error, DecubeError):
             yield self._reconcile_failed_event(result.error)

@@ -215,7 +215,7 @@ class _StatefulSetRolloutPlanner:
         pod_name = f"{name_of(self._stateful_set)}-{ordinal}"
         if any(
             is_claim_terminating_or_stale(claim, pod_name)
-            for claim in self._existing_claims(ordinal)
+            for claim in self._existing_claims_of_ordinal(ordinal)
         ):
             return []
         strategy, template = self._spec["updateStrategy"], self._spec["template"]
@@ -264,11 +264,11 @@ class _StatefulSetRolloutPlanner:
             mutate = partial(
                 with_retention_policy_owner_refs, stateful_set=self._stateful_set, pod=pod
             )
-            for claim in self._existing_claims(ordinal):
+            for claim in self._existing_claims_of_ordinal(ordinal):
                 if mutate(claim) is not claim:
                     yield plan_update(claim, mutate)
 
-    def _existing_claims(self, ordinal: int) -> Iterator[PersistentVolumeClaim]:
+    def _existing_claims_of_ordinal(self, ordinal: int) -> Iterator[PersistentVolumeClaim]:
         for template in claims_from_templates(self._stateful_set, ordinal).values():
             if claim := self._snapshot.get(PERSISTENT_VOLUME_CLAIMS, *key_of(template)):
                 yield claim

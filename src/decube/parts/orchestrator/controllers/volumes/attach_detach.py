@@ -65,7 +65,7 @@ def _map_attachment_to_volume(attachment: CachedObject, _: CacheSnapshot) -> Ite
         yield "", name
 
 
-def _volume_keys_of_claims(
+def _pv_keys_bound_to_claims(
     keys: Iterable[ObjectKey], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     for key in keys:
@@ -75,12 +75,12 @@ def _volume_keys_of_claims(
 
 
 def _map_claim_to_volume(claim: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
-    return _volume_keys_of_claims([claim.key], snapshot)
+    return _pv_keys_bound_to_claims([claim.key], snapshot)
 
 
 def _map_pod_to_volumes(pod: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
     claim_names = claim_names_of_pod(pod) if pod.node_name else ()
-    return _volume_keys_of_claims(((pod.namespace, name) for name in claim_names), snapshot)
+    return _pv_keys_bound_to_claims(((pod.namespace, name) for name in claim_names), snapshot)
 
 
 def _map_node_to_attached_volumes(

@@ -106,9 +106,9 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         volume_name = claim["spec"].get("volumeName", "")
         volume = snapshot.get(PERSISTENT_VOLUMES, "", volume_name) if volume_name else None
         if BIND_COMPLETED in annotations_of(claim):
-            return _plan_rebind_or_mark_claim_lost(claim, volume)
+            return _plan_bound_claim_sync(claim, volume)
         if not volume_name:
-            return _plan_binding_or_provisioning(claim, snapshot)
+            return _plan_unbound_claim_sync(claim, snapshot)
         if volume is None:
             return ReconcilePlan()
         if "claimRef" in volume["spec"] and not _is_reserved_for_claim(volume, claim):
@@ -119,10 +119,10 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
         ):
             message = f'Cannot bind to requested volume "{volume_name}": {mismatch}'
             return ReconcilePlan(events=[warning_event("VolumeMismatch", message)])
-        return _plan_next_claim_binding_step(claim, volume)
+        return _plan_next_binding_write(claim, volume)
 
 
-def _plan_binding_or_provisioning(
+def _plan_unbound_claim_sync(
     claim: PersistentVolumeClaim, snapshot: CacheSnapshot
 ) -> ReconcilePlan:
     """Plan binding a PVC without `volumeName` to the best PV, or report why it stays Pending."""
@@ -133,7 +133,7 @@ def _plan_binding_or_provisioning(
         claim, snapshot.list_all_objects(PERSISTENT_VOLUMES), is_delayed=is_delayed
     )
     if volume is not None:
-        return _plan_next_claim_binding_step(claim, volume)
+        return _plan_next_binding_write(claim, volume)
     if needs_default_storage_class(claim):
         classes = snapshot.list_all_objects(STORAGE_CLASSES)
         if default := newest_default_class_name(classes, DEFAULT_STORAGE_CLASS_ANNOTATIONS):
@@ -178,7 +178,7 @@ def _plan_provisioning_request(claim: PersistentVolumeClaim, provisioner: str) -
     return plan
 
 
-def _plan_rebind_or_mark_claim_lost(
+def _plan_bound_claim_sync(
     claim: PersistentVolumeClaim, volume: PersistentVolume | None
 ) -> ReconcilePlan:
     """Plan finishing the binding of a PVC annotated `bind-completed`, or marking it Lost."""
@@ -187,7 +187,7 @@ def _plan_rebind_or_mark_claim_lost(
         message = f"Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"
         event = warning_event("ClaimLost", message)
     elif "claimRef" not in volume["spec"] or _is_reserved_for_claim(volume, claim):
-        return _plan_next_claim_binding_step(claim, volume)
+        return _plan_next_binding_write(claim, volume)
     else:
         message = "Two claims are bound to the same volume, this one is bound incorrectly"
         event = warning_event("ClaimMisbound", message)
@@ -199,7 +199,7 @@ def _plan_rebind_or_mark_claim_lost(
     return ReconcilePlan([plan_status_update(claim, status)], events=[event])
 
 
-def _plan_next_claim_binding_step(
+def _plan_next_binding_write(
     claim: PersistentVolumeClaim, volume: PersistentVolume
 ) -> ReconcilePlan:
     """Return the next write that binds a claim to a volume that is free or reserved for it."""

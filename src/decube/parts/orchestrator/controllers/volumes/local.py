@@ -40,8 +40,8 @@ from decube.parts.orchestrator.model.local_volumes import (
     FINALIZER,
     NODE_LABEL,
     VolumeDirectoryState,
+    is_data_deletion_requested,
     is_local_volume,
-    is_volume_data_deletion_requested,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
     node_name_of_volume,
@@ -60,7 +60,7 @@ from decube.parts.orchestrator.model.volumes import (
     LOCAL_PROVISIONER,
     SELECTED_NODE,
     SUPPORTS_LOCAL_VOLUMES,
-    is_claim_waiting_for_provisioner,
+    claim_awaits_provisioner,
     new_provisioned_volume,
     provisioned_volume_name,
     should_delete_volume,
@@ -111,7 +111,7 @@ class LocalProvisionerController(Controller[PersistentVolumeClaim]):
     @override
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         node_name = annotations_of(claim).get(SELECTED_NODE)
-        if not node_name or not is_claim_waiting_for_provisioner(claim, LOCAL_PROVISIONER):
+        if not node_name or not claim_awaits_provisioner(claim, LOCAL_PROVISIONER):
             return ReconcilePlan()
         name = provisioned_volume_name(claim)
         volume = new_provisioned_volume(
@@ -138,24 +138,24 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
     def plan(self, volume: PersistentVolume, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_local_volume(volume):
             return ReconcilePlan()
-        if _can_delete_volume_object(volume, snapshot):
+        if _can_delete_local_pv(volume, snapshot):
             return ReconcilePlan([plan_delete(volume, finalizer=FINALIZER)])
         plan = ReconcilePlan()
-        if _with_node_label_and_cleanup_finalizer(volume) != volume:
-            plan.steps.append(plan_update(volume, _with_node_label_and_cleanup_finalizer))
-        if is_volume_data_deletion_requested(volume):
+        if _with_backfilled_local_pv_metadata(volume) != volume:
+            plan.steps.append(plan_update(volume, _with_backfilled_local_pv_metadata))
+        if is_data_deletion_requested(volume):
             plan.requeue_after_s = _NODE_POLL_S
         elif should_delete_volume(volume, LOCAL_PROVISIONER):
             plan.events.append(_VOLUME_KEPT)
         return plan
 
 
-def _can_delete_volume_object(volume: PersistentVolume, snapshot: CacheSnapshot) -> bool:
+def _can_delete_local_pv(volume: PersistentVolume, snapshot: CacheSnapshot) -> bool:
     """Return whether a local PersistentVolume can be deleted without waiting for its node."""
     state = volume_directory_state(volume)
     if is_terminating(volume) and not has_finalizer(volume, FINALIZER):
         return False  # already released by this controller
-    if is_volume_data_deletion_requested(volume):
+    if is_data_deletion_requested(volume):
         is_node_deleted = snapshot.get(NODES, "", node_name_of_volume(volume)) is None
         settled_states = (
             VolumeDirectoryState.PENDING,
@@ -169,7 +169,7 @@ def _can_delete_volume_object(volume: PersistentVolume, snapshot: CacheSnapshot)
     return should_delete_volume(volume, LOCAL_PROVISIONER) and state == VolumeDirectoryState.PENDING
 
 
-def _with_node_label_and_cleanup_finalizer(volume: PersistentVolume) -> PersistentVolume:
+def _with_backfilled_local_pv_metadata(volume: PersistentVolume) -> PersistentVolume:
     """Give a local PersistentVolume its node label, and the finalizer for its files' cleanup."""
     labels = {**labels_of(volume), NODE_LABEL: node_name_of_volume(volume)}
     volume = with_metadata(volume, {"labels": labels})

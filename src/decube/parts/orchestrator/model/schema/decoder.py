@@ -128,10 +128,12 @@ class _StructNormalizer:
                     unknown.prefix_paths_with_parent(unknown_count, name)
             if normalized or keeps_empty:
                 result[name] = normalized
-        self._add_missing_fields(result, unknown)
+        self._add_zero_valued_fields(result, unknown)
         return result
 
-    def _add_missing_fields(self, result: dict[str, Any], unknown: UnknownFieldCollector) -> None:
+    def _add_zero_valued_fields(
+        self, result: dict[str, Any], unknown: UnknownFieldCollector
+    ) -> None:
         for name, zero_value in self._zero_values.items():
             if name not in result:
                 result[name] = zero_value(unknown)
@@ -182,20 +184,20 @@ def _map_normalizer(type_name: str) -> Normalizer:
     return normalize_map
 
 
-def _normalize_json_schema(value: Any, unknown: UnknownFieldCollector) -> Any:  # noqa: ANN401 - any JSON
+def _normalize_json_schema_props(value: Any, unknown: UnknownFieldCollector) -> Any:  # noqa: ANN401 - any JSON
     return normalizer_for_type(_SCHEMA)(value, unknown)
 
 
 _UNION_NORMALIZERS: Final[dict[str, Normalizer]] = {
     "schema-or-bool": lambda value, unknown: (
-        value if type(value) is bool else _normalize_json_schema(value, unknown)
+        value if type(value) is bool else _normalize_json_schema_props(value, unknown)
     ),
     "schema-or-array": lambda value, unknown: (
-        [_normalize_json_schema(item, unknown) for item in value]
+        [_normalize_json_schema_props(item, unknown) for item in value]
         if type(value) is list
-        else _normalize_json_schema(value, unknown)
+        else _normalize_json_schema_props(value, unknown)
     ),
     "schema-or-strings": lambda value, unknown: (
-        value if type(value) is list else _normalize_json_schema(value, unknown)
+        value if type(value) is list else _normalize_json_schema_props(value, unknown)
     ),
 }

@@ -17,22 +17,22 @@ MEDIA_TYPE: Final = "application/vnd.kubernetes.protobuf"
 
 def object_to_json(content: bytes) -> bytes:
     """Convert protobuf to unvalidated JSON. Raises `ValueError`; `KeyError` for an unknown kind."""
-    return _codec().object_to_json(content)
+    return _protobuf_codec().object_to_json(content)
 
 
-def object_from_json(content: bytes) -> bytes | None:
+def object_to_protobuf(content: bytes) -> bytes | None:
     """Convert a JSON object or list to protobuf. None if its kind has no protobuf encoding."""
     try:
-        return _codec().object_to_protobuf(content)
+        return _protobuf_codec().object_to_protobuf(content)
     except KeyError:
         return None
 
 
-def watch_events_from_json(lines: bytes) -> bytes:
+def watch_events_to_protobuf(lines: bytes) -> bytes:
     """Convert the JSON lines of a watch of a built-in kind to protobuf frames."""
-    return _codec().watch_events_to_protobuf(lines)
+    return _protobuf_codec().watch_events_to_protobuf(lines)
 
 
 @cache
-def _codec() -> KubernetesCodec:
+def _protobuf_codec() -> KubernetesCodec:
     return KubernetesCodec(read_types_json())

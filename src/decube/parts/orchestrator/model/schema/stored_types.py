@@ -76,7 +76,7 @@ _REQUIRED: Final = {
 """Required fields in addition to each `spec` and to the keys of list items."""
 
 
-class _SyntaxCheckedLabelSelector(msgspec.Struct, rename="camel"):
+class _ValidatedLabelSelector(msgspec.Struct, rename="camel"):
     """The label selector of a stored webhook or admission policy. Decoding validates its syntax."""
 
     match_labels: dict[str, str] = {}
@@ -99,7 +99,7 @@ def msgspec_type_for_struct(struct: str, list_key: str = "") -> type[msgspec.Str
     for name, field in json_fields_of_struct(struct).items():
         value_type = _msgspec_type_for_go_type(field.type, field.patch_merge_key)
         if struct.startswith(_ADMISSION) and field.type == "meta/v1.LabelSelector":
-            value_type = _SyntaxCheckedLabelSelector
+            value_type = _ValidatedLabelSelector
         elif name == "inlineVolumeSpec":  # unlike the spec of a volume, it has no defaults
             value_type = dict[str, msgspec.Raw]
         is_key = name in ("spec", list_key) and not (field.has_omitempty or field.is_pointer)

@@ -44,7 +44,7 @@ class GoStructField(msgspec.Struct, frozen=True, array_like=True):
         return "p" in self.flags
 
 
-class _ApiTypeCatalog(msgspec.Struct, frozen=True):
+class _GoStructDefinitions(msgspec.Struct, frozen=True):
     kinds: dict[str, str]
     atomic: frozenset[str]
     types: dict[str, msgspec.Raw]
@@ -56,28 +56,28 @@ def read_types_json() -> bytes:
 
 
 @cache
-def _load_api_type_catalog() -> _ApiTypeCatalog:
-    table = msgspec.json.decode(read_types_json(), type=_ApiTypeCatalog)
+def _load_go_struct_definitions() -> _GoStructDefinitions:
+    table = msgspec.json.decode(read_types_json(), type=_GoStructDefinitions)
     # Copies, so that the whole file does not stay in memory.
     types = {name: raw.copy() for name, raw in table.types.items()}
-    return _ApiTypeCatalog(table.kinds, table.atomic, types)
+    return _GoStructDefinitions(table.kinds, table.atomic, types)
 
 
 def go_struct_name_of_kind(api_version: str, kind: str) -> str:
     """Return a kind's Go struct name, such as `apps/v1.Deployment`. Raises `KeyError`."""
-    return _load_api_type_catalog().kinds[f"{api_version} {kind}"]
+    return _load_go_struct_definitions().kinds[f"{api_version} {kind}"]
 
 
 def is_atomic_struct(struct: str) -> bool:
     """Return whether server-side apply treats a struct as a unit (`structType=atomic`)."""
-    return struct in _load_api_type_catalog().atomic
+    return struct in _load_go_struct_definitions().atomic
 
 
 @cache
 def direct_fields_of_struct(struct: str) -> dict[str, GoStructField]:
     """Return a struct's direct fields, with inlined structs unexpanded. Raises `KeyError`."""
     return msgspec.json.decode(
-        _load_api_type_catalog().types[struct], type=dict[str, GoStructField]
+        _load_go_struct_definitions().types[struct], type=dict[str, GoStructField]
     )
 
 

@@ -78,12 +78,10 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
                 "groups": list(user.groups),
                 "extra": extra,
             },
-            "object": self.new
-            if kind is request_kind
-            else _with_api_version_of_kind(self.new, kind),
-            "oldObject": _with_api_version_of_kind(self.old, kind),
+            "object": self.new if kind is request_kind else _with_api_version(self.new, kind),
+            "oldObject": _with_api_version(self.old, kind),
             "dryRun": self.options.is_dry_run,
-            "options": None if self.connect_metadata else self._operation_options_object(),
+            "options": None if self.connect_metadata else self._admission_request_options(),
         }
         return {name: value for name, value in request.items() if value != ""}
 
@@ -95,7 +93,7 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
         group, _, version = subresource.api_version.rpartition("/")
         return {"group": group, "version": version, "kind": subresource.kind}
 
-    def _operation_options_object(self) -> Object:
+    def _admission_request_options(self) -> Object:
         options_kind = f"{self.operation.capitalize()}Options"
         options: Object = {
             "kind": options_kind,
@@ -117,7 +115,7 @@ def _group_version_resource(kind: ResourceKind) -> dict[str, str]:
     return {"group": kind.group, "version": kind.version, "resource": kind.resource}
 
 
-def _with_api_version_of_kind(item: Object | None, kind: ResourceKind) -> Object | None:
+def _with_api_version(item: Object | None, kind: ResourceKind) -> Object | None:
     """Return an object with its `apiVersion` replaced by that of `kind`, converting no field.
 
     An object of another kind, such as the Scale of a `/scale` request, is returned unchanged.
@@ -151,7 +149,7 @@ async def convert_object_to_request_version(
     """Convert a mutated object back to the version of the request. Raises `StatusError`."""
     if _needs_conversion_webhook(kind, item):
         (item,) = await converter.convert(kind, [item], kind.api_version)
-    return _with_api_version_of_kind(item, kind) or item
+    return _with_api_version(item, kind) or item
 
 
 def _needs_conversion_webhook(kind: ResourceKind, item: Object | None) -> bool:

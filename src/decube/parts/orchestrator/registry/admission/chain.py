@@ -167,7 +167,7 @@ class _PolicyAndWebhookChain:
         self._mutating_policies = MutatingPolicyDispatcher(listers, guard, _decode_mutated_object)
         self._validating_policies = ValidatingPolicyDispatcher(listers, guard)
 
-    async def may_match_write(self, kind: ResourceKind, user: User | None) -> bool:
+    async def applies_to_write(self, kind: ResourceKind, user: User | None) -> bool:
         """Return whether any webhook or policy exists, and this write is not exempt from them.
 
         `user` is None for a write by a built-in controller.
@@ -230,15 +230,15 @@ class AdmissionChain:
         kind, user = attributes.kind, attributes.options.user
         if attributes.operation == "CREATE":
             await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
-        elif "LimitRanger" not in self._disabled and (pod := _get_resized_pod(attributes)):
+        elif "LimitRanger" not in self._disabled and (pod := _pod_from_resize_request(attributes)):
             await set_default_container_resources(pod, self._listers)
-        if self._dynamic is not None and await self._dynamic.may_match_write(kind, user):
+        if self._dynamic is not None and await self._dynamic.applies_to_write(kind, user):
             await self._dynamic.mutate(attributes)
         return attributes.new or {}
 
     async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
         """Return whether built-in controllers' writes of a kind must pass webhooks or policies."""
-        return self._dynamic is not None and await self._dynamic.may_match_write(kind, None)
+        return self._dynamic is not None and await self._dynamic.applies_to_write(kind, None)
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run validating admission on a valid object. Raises `StatusError` to deny the request."""
@@ -247,7 +247,7 @@ class AdmissionChain:
             await validate_pod_certificate_request(attributes, self._listers)
         if attributes.options.authorize_grant is not None and attributes.new is not None:
             await attributes.options.authorize_grant(attributes.new, attributes.old)
-        if pod := _get_resized_pod(attributes):
+        if pod := _pod_from_resize_request(attributes):
             if "LimitRanger" not in self._disabled:
                 await enforce_limit_ranges_on_pod(pod, self._listers)
             if "PodResizeValidator" not in self._disabled:
@@ -261,11 +261,11 @@ class AdmissionChain:
         ):
             await validate_pod_security(attributes, self._listers)
         kind, user = attributes.kind, attributes.options.user
-        if self._dynamic is not None and await self._dynamic.may_match_write(kind, user):
+        if self._dynamic is not None and await self._dynamic.applies_to_write(kind, user):
             await self._dynamic.validate(attributes)
 
 
-def _get_resized_pod(attributes: AdmissionAttributes) -> Pod | None:
+def _pod_from_resize_request(attributes: AdmissionAttributes) -> Pod | None:
     """Return the new pod if the request is a `pods/resize` that changes the spec, else None."""
     new, old = attributes.new, attributes.old
     if attributes.options.subresource != RESIZE_SUBRESOURCE or new is None or old is None:

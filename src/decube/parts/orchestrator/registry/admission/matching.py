@@ -31,7 +31,7 @@ class RequestMatcher:
         self._namespace_selector = read_selector(source.get("namespaceSelector") or {})
         self._object_selector = read_selector(source.get("objectSelector") or {})
 
-    async def find_matching_kind(
+    async def find_matching_api_version(
         self, attributes: AdmissionAttributes, listers: ObjectLister
     ) -> ResourceKind | None:
         """Return the API version in which a webhook's or policy's rules match a request, or None.
@@ -63,13 +63,11 @@ class RequestMatcher:
     ) -> bool:
         if not self._namespace_selector.requirements or not attributes.namespace:
             return True
-        namespace = await require_request_namespace(attributes, listers)
+        namespace = await get_namespace_object(attributes, listers)
         return self._namespace_selector.matches(labels_of(namespace))
 
 
-async def require_request_namespace(
-    attributes: AdmissionAttributes, listers: ObjectLister
-) -> AnyObject:
+async def get_namespace_object(attributes: AdmissionAttributes, listers: ObjectLister) -> AnyObject:
     """Return the Namespace object that an admission request is in. Raises `StatusError`.
 
     For a write of a Namespace, returns the request's new object.

@@ -25,7 +25,7 @@ import msgspec
 from decube.parts.orchestrator.registry.cache.freshness import CacheFreshness
 from decube.parts.orchestrator.registry.cache.node_listing import (
     PodsOnNodeListIterator,
-    lists_pods_on_node,
+    is_node_scoped_pod_list,
 )
 from decube.parts.orchestrator.registry.cache.snapshot import CacheSnapshot
 from decube.parts.orchestrator.registry.storage.current_revision import (
@@ -80,7 +80,7 @@ class CacheDelegator:
         return (
             revision_min is not None
             and self._is_store_remote()
-            and self._freshness_of(watch_cache).has(revision_min)
+            and self._freshness_checker_for(watch_cache).has(revision_min)
         )
 
     async def get(
@@ -103,9 +103,9 @@ class CacheDelegator:
         self, watch_cache: WatchCache, query: ListParameters, revision_min: int | None
     ) -> ListIterator:
         """Return an iterator for a LIST. Raises `StatusError` for a bad `continue` token."""
-        if lists_pods_on_node(query):
+        if is_node_scoped_pod_list(query):
             is_fresh = self.serves_from_cache(watch_cache, revision_min)
-            freshness = self._freshness_of(watch_cache)
+            freshness = self._freshness_checker_for(watch_cache)
             return PodsOnNodeListIterator(self._store, query, freshness, is_fresh=is_fresh)
         store = self._store_for_request(watch_cache, revision_min)
         return ListIterator(store, watch_cache.kind, query, watch_cache.cache)
@@ -121,7 +121,7 @@ class CacheDelegator:
         self, watch_cache: WatchCache, revision_min: int | None, revision: Revision
     ) -> CacheSnapshot | None:
         """Return a snapshot for a read at `revision`, or None if the cache lags."""
-        cache, freshness = watch_cache.cache, self._freshness_of(watch_cache)
+        cache, freshness = watch_cache.cache, self._freshness_checker_for(watch_cache)
         if revision == LATEST and self.serves_from_cache(watch_cache, revision_min):
             return CacheSnapshot(cache, cache.revision)
         if not freshness.is_worth_waiting_for or not await self._store_reports_progress():
@@ -141,7 +141,7 @@ class CacheDelegator:
             self._reports_progress = (await self._store.status()).reports_progress
         return self._reports_progress
 
-    def _freshness_of(self, watch_cache: WatchCache) -> CacheFreshness:
+    def _freshness_checker_for(self, watch_cache: WatchCache) -> CacheFreshness:
         if watch_cache not in self._freshness:
             self._freshness[watch_cache] = CacheFreshness(
                 watch_cache.cache, self._revisions, on_rollback=self._bypass_all_caches
@@ -151,7 +151,7 @@ class CacheDelegator:
     def _bypass_all_caches(self) -> None:
         # A cache cannot notice a rollback itself once the store has passed its revision again.
         for watch_cache in self._watch_caches.started():
-            self._freshness_of(watch_cache).bypass_until_reload()
+            self._freshness_checker_for(watch_cache).bypass_until_reload()
 
 
 class _SnapshotStore(DelegatingStore):

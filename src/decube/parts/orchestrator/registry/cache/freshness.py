@@ -43,7 +43,7 @@ class CacheFreshness:
 
     @property
     def is_worth_waiting_for(self) -> bool:
-        """False while the cache loads, and from a timeout until it has what that read wanted."""
+        """Return False while the cache is loading, or still behind a read that timed out."""
         return self.has(self._missed_revision)
 
     async def read_store_revision(self) -> Revision:

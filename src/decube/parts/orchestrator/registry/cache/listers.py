@@ -136,7 +136,7 @@ class ObjectLister:
 
     async def has_objects_of_kinds(self, kinds: tuple[ResourceKind, ...]) -> bool:
         """Return whether any object of these built-in kinds exists."""
-        if self.is_known_to_have_no_objects(kinds):
+        if self.are_caches_synced_and_empty(kinds):
             return False
         for kind in kinds:
             cache = self._watch_caches.for_kind(kind).cache
@@ -146,7 +146,7 @@ class ObjectLister:
                 return True
         return False
 
-    def is_known_to_have_no_objects(self, kinds: tuple[ResourceKind, ...]) -> bool:
+    def are_caches_synced_and_empty(self, kinds: tuple[ResourceKind, ...]) -> bool:
         """Return True if the caches are current and hold no object of these built-in kinds.
 
         This is the synchronous fast path of `has_objects_of_kinds`.

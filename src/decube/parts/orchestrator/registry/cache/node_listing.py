@@ -19,7 +19,7 @@ _CACHE_WAIT_S_MAX: Final = 1.0
 """Longer than for other lists, because the store would have to send the pods of all nodes."""
 
 
-def lists_pods_on_node(query: ListParameters) -> bool:
+def is_node_scoped_pod_list(query: ListParameters) -> bool:
     """Return whether a LIST is for the first page of one node's current pods."""
     return (
         query.revision == LATEST
@@ -56,7 +56,7 @@ class PodsOnNodeListIterator(ListIterator):
 
     async def _node_pods_from_cache(self) -> list[KeyValue] | None:
         """Return the node's pods by descending key; None if the watch cache lags too far behind."""
-        if not self._is_fresh and not await self._catch_up():
+        if not self._is_fresh and not await self._wait_until_cache_fresh():
             return None
         self.revision = self._pods.revision
         start, end = self._keys.key, self._keys.end
@@ -64,7 +64,7 @@ class PodsOnNodeListIterator(ListIterator):
         rows = (row for row in on_node if start <= row.key < end)
         return sorted(rows, key=lambda row: row.key, reverse=True)
 
-    async def _catch_up(self) -> bool:
+    async def _wait_until_cache_fresh(self) -> bool:
         revision = await self._freshness.read_store_revision()
         with suppress(TimeoutError):
             async with asyncio.timeout(_CACHE_WAIT_S_MAX):

@@ -57,21 +57,21 @@ class WatcherNotifier:
         deadline_s = loop.time() + timeout_s
         while not self._is_notified and loop.time() < deadline_s:
             self._waiter = loop.create_future()
-            self._set_timer(loop, deadline_s)
+            self._schedule_wait_timeout(loop, deadline_s)
             try:
                 await self._waiter
             except asyncio.CancelledError:
-                self._stop_timer()
+                self._cancel_wait_timeout()
                 raise
             finally:
                 self._waiter = None
         was_notified, self._is_notified = self._is_notified, False
         return was_notified
 
-    def _set_timer(self, loop: asyncio.AbstractEventLoop, deadline_s: float) -> None:
+    def _schedule_wait_timeout(self, loop: asyncio.AbstractEventLoop, deadline_s: float) -> None:
         """Schedule the timeout of `wait` for `deadline_s`, unless an earlier timer is set."""
         if self._timer is None or self._timer_s > deadline_s:
-            self._stop_timer()
+            self._cancel_wait_timeout()
             self._timer, self._timer_s = loop.call_at(deadline_s, self._wake_on_timeout), deadline_s
 
     def _wake_on_timeout(self) -> None:
@@ -79,7 +79,7 @@ class WatcherNotifier:
         if self._waiter is not None:
             _wake_waiter(self._waiter)
 
-    def _stop_timer(self) -> None:
+    def _cancel_wait_timeout(self) -> None:
         if self._timer is not None:
             self._timer.cancel()
             self._timer = None

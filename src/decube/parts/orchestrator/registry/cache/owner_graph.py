@@ -89,7 +89,7 @@ _NON_OBJECT_PREFIXES: Final = (_KEY_PREFIX + b"reserved/", _KEY_PREFIX + b"serve
 _UNREADABLE_INDEX: Final = "unreadable"
 
 
-def graph_node_of(row: KeyValue) -> GraphNode:
+def decode_graph_node(row: KeyValue) -> GraphNode:
     """Decode the metadata of a stored object that the garbage collector's owner graph needs."""
     if unreadable_reason(row):
         return _graph_node_of_unreadable_object(row.key)
@@ -139,7 +139,7 @@ class OwnerGraph:
             _UNREADABLE_INDEX: lambda node: ("",) if node.is_unreadable else (),
         }
         self.caches = tuple(
-            _MetadataCache(store, KeyRange.prefix(prefix), view=graph_node_of, indexes=indexes)
+            _MetadataCache(store, KeyRange.prefix(prefix), view=decode_graph_node, indexes=indexes)
             for prefix in (_KEY_PREFIX, _POD_KEY_PREFIX)
         )
         self.aggregated: AggregatedApiObjectCache[GraphNode] = AggregatedApiObjectCache()

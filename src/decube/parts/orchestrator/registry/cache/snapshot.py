@@ -39,27 +39,27 @@ class CacheSnapshot:
 
     def range(self, request: RangeRequest) -> RangeResult | None:
         """Return the store's result for a read of rows, or None if only the store knows it."""
-        if self._cache.loads != self._load or self._may_have_unreadable_rows(request.range):
+        if self._cache.loads != self._load or self._may_have_undecodable_objects(request.range):
             return None
         try:
-            self._record_later_changes()
+            self._track_changes_since_snapshot()
         except Compacted:
             return None
         if not request.range.end:
-            entry = self._entry(request.range.key)
+            entry = self._entry_at_snapshot_revision(request.range.key)
             found = () if entry is None else (entry.row,)
             return RangeResult(self.revision, found, len(found), more=False)
         page: list[KeyValue] = []
         size = 0
-        for row in self._rows(request.range):
+        for row in self._key_values_in_range(request.range):
             page.append(row)
             size += len(row.value)
             if len(page) == request.limit or 0 < request.bytes_max <= size:
                 break
-        count = self._count(request.range)
+        count = self._count_keys_in_range(request.range)
         return RangeResult(self.revision, tuple(page), count, more=len(page) < count)
 
-    def _may_have_unreadable_rows(self, keys: KeyRange) -> bool:
+    def _may_have_undecodable_objects(self, keys: KeyRange) -> bool:
         """Check for unreadable rows, which the cache lacks or has in an earlier version."""
         if self.revision < self._cache.last_repair_revision:
             return True
@@ -67,7 +67,7 @@ class CacheSnapshot:
             return keys.key in self._cache.unreadable
         return any(keys.key <= key < keys.end for key in self._cache.unreadable)
 
-    def _record_later_changes(self) -> None:
+    def _track_changes_since_snapshot(self) -> None:
         """Note which keys changed since the last read. Raises `Compacted`."""
         # Fails if the history no longer has the changes that were recorded earlier.
         self._cache.changes_between(self.revision, self.revision)
@@ -80,31 +80,31 @@ class CacheSnapshot:
                 insort(self._deleted, key)
         self._recorded_until = self._cache.revision
 
-    def _entry(self, key: bytes) -> Entry[IndexedFields] | None:
+    def _entry_at_snapshot_revision(self, key: bytes) -> Entry[IndexedFields] | None:
         changed_at = self._first_changed_at.get(key)
         if changed_at is None:
             return self._cache.get(key)
         changes = self._cache.changes_between(Revision(changed_at - 1), changed_at)
         return next(change.before for change in changes if _changed_key(change) == key)
 
-    def _rows(self, keys: KeyRange) -> Iterator[KeyValue]:
+    def _key_values_in_range(self, keys: KeyRange) -> Iterator[KeyValue]:
         current, deleted = (
-            map(sorted_keys.__getitem__, _positions(sorted_keys, keys))
+            map(sorted_keys.__getitem__, _indexes_of_key_range(sorted_keys, keys))
             for sorted_keys in (self._cache.sorted_keys(), self._deleted)
         )
         for key, _ in groupby(heapq.merge(current, deleted)):
-            if (entry := self._entry(key)) is not None:
+            if (entry := self._entry_at_snapshot_revision(key)) is not None:
                 yield entry.row
 
-    def _count(self, keys: KeyRange) -> int:
+    def _count_keys_in_range(self, keys: KeyRange) -> int:
         current, created, deleted = (
-            len(_positions(sorted_keys, keys))
+            len(_indexes_of_key_range(sorted_keys, keys))
             for sorted_keys in (self._cache.sorted_keys(), self._created, self._deleted)
         )
         return current - created + deleted
 
 
-def _positions(sorted_keys: Sequence[bytes], keys: KeyRange) -> range:
+def _indexes_of_key_range(sorted_keys: Sequence[bytes], keys: KeyRange) -> range:
     return range(bisect_left(sorted_keys, keys.key), bisect_left(sorted_keys, keys.end))
 
 

@@ -88,7 +88,7 @@ class WatchEvent:
             item = stored_object_to_response_json(self._kind, value, self.revision)
             line = b'{"type":"%b","object":%b}\n' % (event_type.encode(), item)
             if is_protobuf:
-                line = protobuf.watch_events_from_json(line)
+                line = protobuf.watch_events_to_protobuf(line)
             self._encoded[event_type, is_protobuf] = line
         return line
 

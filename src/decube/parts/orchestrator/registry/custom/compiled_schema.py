@@ -22,7 +22,7 @@ from decube.parts.orchestrator.registry.patches.managed.shapes import (
     MergeSchema,
     merge_schema_of_type,
 )
-from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectMergeSchema
+from decube.parts.orchestrator.registry.patches.managed.typed_values import KindMergeSchema
 from decube.parts.orchestrator.validation.string_formats import regex_program_size
 
 if TYPE_CHECKING:
@@ -58,16 +58,16 @@ class CompiledSchema:
     def validation_cpu_cost(self) -> int:
         """A relative estimate of the CPU time to validate one value; 1 for a simple schema."""
         try:
-            return schema_cpu_cost(self.structural_schema)
+            return estimate_schema_validation_cost(self.structural_schema)
         except (TooLarge, JsonUnmarshalError):  # an object that needs this default is rejected
             return HUGE
 
     @cached_property
-    def merge_schema(self) -> ObjectMergeSchema:
+    def merge_schema(self) -> KindMergeSchema:
         """The schema by which server-side apply merges this kind and tracks `managedFields`."""
         implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": merge_schema_of_type(META)}
         shape = self.structural_schema.merge_schema
-        return ObjectMergeSchema(
+        return KindMergeSchema(
             MergeSchema(lambda: {**shape.field_schemas, **implicit}, shape.items), {"metadata": {}}
         )
 
@@ -90,7 +90,7 @@ class CompiledSchema:
         return prune_and_default_object({"metadata": {}, **item}, self.structural_schema, unknown)
 
 
-def schema_cpu_cost(schema: StructuralSchema) -> int:
+def estimate_schema_validation_cost(schema: StructuralSchema) -> int:
     """Estimate the worst-case CPU cost of validating one value against a CRD's schema.
 
     The estimate counts `anyOf`, patterns and defaults, which make even small objects expensive.
@@ -99,13 +99,13 @@ def schema_cpu_cost(schema: StructuralSchema) -> int:
         len(child.default_value_as_json) for child in schema.properties_with_defaults.values()
     )
     default_bytes += len(schema.default_value_as_json)
-    own_cost = default_bytes / _DEFAULT_BYTES_PER_VALUE + _estimate_schema_keywords_cpu_cost(
+    own_cost = default_bytes / _DEFAULT_BYTES_PER_VALUE + _estimate_keyword_validation_cost(
         schema.source
     )
-    return max(1 + int(own_cost), *map(schema_cpu_cost, schema.child_schemas), 1)
+    return max(1 + int(own_cost), *map(estimate_schema_validation_cost, schema.child_schemas), 1)
 
 
-def _estimate_schema_keywords_cpu_cost(schema: Object, *, is_subschema: bool = False) -> float:
+def _estimate_keyword_validation_cost(schema: Object, *, is_subschema: bool = False) -> float:
     entry_count = len(schema.get("enum") or ()) + len(schema.get("required") or ())
     cost = entry_count / _ENUM_ENTRIES_PER_VALUE
     if pattern := schema.get("pattern"):
@@ -116,7 +116,7 @@ def _estimate_schema_keywords_cpu_cost(schema: Object, *, is_subschema: bool = F
     if is_subschema:
         nested += [*schema.get("properties", {}).values(), schema.get("items")]
     return cost + sum(
-        1 / _SUBSCHEMAS_PER_VALUE + _estimate_schema_keywords_cpu_cost(child, is_subschema=True)
+        1 / _SUBSCHEMAS_PER_VALUE + _estimate_keyword_validation_cost(child, is_subschema=True)
         for child in nested
         if isinstance(child, dict)
     )

@@ -138,7 +138,7 @@ class CustomKindProvider:
     def _parse_changed_crds(self) -> None:
         outdated: set[ResourceKind] = set()
         added: dict[str, list[ResourceKind]] = {}
-        for key in self._possibly_changed_crd_keys():
+        for key in self._crd_keys_to_reparse():
             entry, (row, kinds) = self.cache.get(key), self._parsed.get(key, (None, ()))
             if entry is not None and entry.row == row:
                 continue
@@ -151,11 +151,11 @@ class CustomKindProvider:
         by_group = dict(self._kinds_by_group)
         for group in {kind.group for kind in outdated}.union(added):
             kept = (kind for kind in by_group.pop(group, ()) if kind not in outdated)
-            if served := sorted((*kept, *added.get(group, ())), key=_preferred_version_first):
+            if served := sorted((*kept, *added.get(group, ())), key=_version_priority_sort_key):
                 by_group[group] = served
         self._kinds_by_group = by_group
 
-    def _possibly_changed_crd_keys(self) -> set[bytes]:
+    def _crd_keys_to_reparse(self) -> set[bytes]:
         if self._loads == self.cache.loads:
             with suppress(Compacted):
                 events = self.cache.changes_between(self._revision, self.cache.revision)
@@ -164,7 +164,7 @@ class CustomKindProvider:
         return {*self._parsed, *(entry.row.key for entry in self.cache.entries())}
 
 
-def _preferred_version_first(kind: ResourceKind) -> tuple[Any, ...]:
+def _version_priority_sort_key(kind: ResourceKind) -> tuple[Any, ...]:
     return version_sort_key(kind.version), kind.resource
 
 

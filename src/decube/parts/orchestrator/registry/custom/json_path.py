@@ -50,12 +50,12 @@ def parse_path(path: str) -> tuple[Step, ...]:
         match = _TOKEN.match(path, position)
         if match is None:
             raise ValueError(f"unrecognized characters at {position + 1}: {path[position:]}")
-        steps.append(_parse_path_step(match))
+        steps.append(_parse_path_segment(match))
         position = match.end()
     return tuple(steps)
 
 
-def find_values(item: JsonValue, path: str) -> list[Any]:
+def evaluate_json_path(item: JsonValue, path: str) -> list[Any]:
     """Return all values that a JSONPath selects. Raises `ValueError` for an invalid path."""
     values = [item]
     for step in parse_path(path):
@@ -63,9 +63,9 @@ def find_values(item: JsonValue, path: str) -> list[Any]:
     return values
 
 
-def _parse_path_step(match: re.Match[str]) -> Step:
+def _parse_path_segment(match: re.Match[str]) -> Step:
     if match["field"]:
-        return _parse_filter_step(match)
+        return _parse_filter_expression(match)
     number = match["number"]
     if number == "*":
         return lambda value: value.values() if isinstance(value, dict) else _list_or_empty(value)
@@ -80,18 +80,18 @@ def _list_or_empty(value: JsonValue) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _parse_filter_step(match: re.Match[str]) -> Step:
+def _parse_filter_expression(match: re.Match[str]) -> Step:
     field, literal = match["field"], match["value"]
     if literal is None:
         return lambda value: [
-            element for element in _list_or_empty(value) if find_values(element, field)
+            element for element in _list_or_empty(value) if evaluate_json_path(element, field)
         ]
     operand = re.sub(r"\\(.)", r"\1", literal[1:-1]) if literal[0] in "'\"" else json.loads(literal)
     compare = _OPERATORS[match["operator"]]
 
     def matches_filter(item: JsonValue) -> bool:
         try:
-            return any(compare(value, operand) for value in find_values(item, field))
+            return any(compare(value, operand) for value in evaluate_json_path(item, field))
         except TypeError:
             return False
 

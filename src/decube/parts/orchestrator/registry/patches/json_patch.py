@@ -37,7 +37,7 @@ def apply_json_patch(value: JsonValue, operations: JsonValue) -> JsonValue:
             f"{len(operations)}",
         )
     # Operations modify both in place, and a patch is applied again after a conflict.
-    document, budget = [_deep_copy_json(value)], _CopyOperationSizeLimit()
+    document, budget = [_deep_copy_json(value)], _CopyOperationSizeLimiter()
     try:
         for operation in _deep_copy_json(operations):
             _apply_operation(document, operation, budget)
@@ -56,7 +56,7 @@ def _deep_copy_json(value: JsonValue) -> JsonValue:
     return msgspec.json.decode(msgspec.json.encode(value))
 
 
-class _CopyOperationSizeLimit:
+class _CopyOperationSizeLimiter:
     """Limits the total size of a JSON patch's `copy` operations: each can double the document."""
 
     def __init__(self) -> None:
@@ -75,7 +75,7 @@ class _CopyOperationSizeLimit:
 
 
 def _apply_operation(
-    document: list[Any], operation: dict[str, Any], budget: _CopyOperationSizeLimit
+    document: list[Any], operation: dict[str, Any], budget: _CopyOperationSizeLimiter
 ) -> None:
     path = _parse_pointer(operation["path"])
     match operation["op"]:

@@ -65,11 +65,11 @@ def apply_strategic_merge_patch(
             # Without `$setElementOrder`, the order in the patch applies.
             order = patch.get(f"{_SET_ORDER}{name}", change)
             merged[name] = _patch_field(merged.get(name), change, fields.get(name), order)
-    _apply_order_only_directives(merged, patch, fields)
+    _reorder_unpatched_lists(merged, patch, fields)
     return merged
 
 
-def _apply_order_only_directives(
+def _reorder_unpatched_lists(
     merged: dict[str, Any], patch: dict[str, Any], fields: dict[str, GoStructField]
 ) -> None:
     """Apply `$setElementOrder` to the lists that the patch does not otherwise mention."""
@@ -114,7 +114,7 @@ def _merge_lists_by_merge_key(
     positions: defaultdict[Hashable, list[int]] = defaultdict(list)
     for position, item in merged.items():
         positions[_merge_key_value_of_item(item, key)].append(position)
-    repeats = _RepeatedMergeKeyLimit()
+    repeats = _RepeatedMergeKeyLimiter()
     for position, item in enumerate(change, len(present)):
         if not isinstance(item, dict) or key not in item:
             raise bad_request(f"map: {item} does not contain declared merge key: {key}")
@@ -123,7 +123,7 @@ def _merge_lists_by_merge_key(
             for deleted in positions.pop(identity, ()):
                 del merged[deleted]
         elif same := positions[identity]:
-            repeats.charge_merge(identity, merged[same[0]])
+            repeats.count_merge(identity, merged[same[0]])
             merged[same[0]] = apply_strategic_merge_patch(merged[same[0]], item, struct)
         else:
             same.append(position)
@@ -131,14 +131,14 @@ def _merge_lists_by_merge_key(
     return list(merged.values())
 
 
-class _RepeatedMergeKeyLimit:
+class _RepeatedMergeKeyLimiter:
     """Rejects a patch that names one list item so often that the merges copy too many bytes."""
 
     def __init__(self) -> None:
         self._counts: Counter[Hashable] = Counter()
         self._bytes = 0
 
-    def charge_merge(self, identity: Hashable, item: object) -> None:
+    def count_merge(self, identity: Hashable, item: object) -> None:
         """Count one merge into a list item. Raises `StatusError` if the limit is exceeded."""
         self._counts[identity] += 1
         if self._counts[identity] > _FREE_REPEATS:

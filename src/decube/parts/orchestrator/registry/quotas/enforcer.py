@@ -28,7 +28,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     pod_limits,
     pod_requests,
-    subtract_resources_keep_positive,
+    positive_resource_difference,
 )
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.quotas.evaluator import (
@@ -74,7 +74,7 @@ class QuotaEnforcer:
         if (
             self._listers is None
             or not kind.is_namespaced
-            or self._listers.is_known_to_have_no_objects(_QUOTAS)
+            or self._listers.are_caches_synced_and_empty(_QUOTAS)
             or (old is not None and not _update_can_increase_usage(kind, item, old))
         ):
             return _NO_CHARGE
@@ -109,7 +109,7 @@ class QuotaEnforcer:
         increase = (
             usage
             if old is None
-            else subtract_resources_keep_positive(usage, quota_usage_of_object(kind, old, now))
+            else positive_resource_difference(usage, quota_usage_of_object(kind, old, now))
         )
         changed: list[ResourceQuota] = []
         for quota in quotas:

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
-from decube.parts.orchestrator.model.resize import max_of_spec_and_status_resources
+from decube.parts.orchestrator.model.resize import resize_aware_requests_and_limits
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     parse_resources,
@@ -151,7 +151,7 @@ def _pod_quota_usage(pod: Pod, now: datetime) -> ResourceList:
         if now > datetime.fromisoformat(deadline) + grace:
             return {}
     usage: ResourceList = {"pods": _ONE}
-    requests, limits = max_of_spec_and_status_resources(pod)
+    requests, limits = resize_aware_requests_and_limits(pod)
     for name, amount in requests.items():
         usage[f"requests.{name}"] = amount
         if name in _COMPUTE_RESOURCES or name.startswith("hugepages-"):

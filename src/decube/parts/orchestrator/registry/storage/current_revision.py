@@ -30,17 +30,19 @@ class CurrentRevisionReader:
     async def read(self) -> Revision:
         """Return a revision that includes every write acknowledged before this call."""
         if self._next_read is None:
-            self._next_read = asyncio.create_task(self._read_in_turn(), name="current-revision")
-            self._next_read.add_done_callback(_retrieve_error)
+            self._next_read = asyncio.create_task(
+                self._read_after_previous_read(), name="current-revision"
+            )
+            self._next_read.add_done_callback(_mark_exception_retrieved)
         return await asyncio.shield(self._next_read)
 
-    async def _read_in_turn(self) -> Revision:
+    async def _read_after_previous_read(self) -> Revision:
         async with self._one_at_a_time:
             self._next_read = None
             return (await self._store.range(EMPTY_READ)).revision
 
 
-def _retrieve_error(read: asyncio.Task[Revision]) -> None:
+def _mark_exception_retrieved(read: asyncio.Task[Revision]) -> None:
     """Keep asyncio from logging the error of a read whose callers were all cancelled."""
     if not read.cancelled():
         read.exception()

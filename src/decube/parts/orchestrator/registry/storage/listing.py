@@ -109,12 +109,12 @@ class ListIterator:
         size = 0
         while size < CHUNK_BYTES and not self.is_complete:
             result = await self._read_next_range()
-            selected = self._filter_and_advance_cursor(result)
+            selected = self._consume_matching_objects(result)
             rows += selected
             size += sum(len(row.value) for row in selected)
         return rows
 
-    def _filter_and_advance_cursor(self, result: RangeResult) -> list[KeyValue]:
+    def _consume_matching_objects(self, result: RangeResult) -> list[KeyValue]:
         """Return the stored objects that match the selectors, and advance the list's position."""
         selection, limit = self._query.selection, self._query.limit
         rows = []
@@ -122,7 +122,7 @@ class ListIterator:
             view = self._cached_indexed_fields(row)
             if view is None and not self._check_object_readable(row):
                 continue
-            if selection.matches_everything or self._matches(row, view):
+            if selection.matches_everything or self._matches_selectors(row, view):
                 rows.append(row)
                 self._selected += 1
             if limit and self._selected >= limit:
@@ -150,7 +150,7 @@ class ListIterator:
         entry = None if self._cache is None else self._cache.get(row.key)
         return entry.view if entry and entry.row.mod_revision == row.mod_revision else None
 
-    def _matches(self, row: KeyValue, view: IndexedFields | None) -> bool:
+    def _matches_selectors(self, row: KeyValue, view: IndexedFields | None) -> bool:
         # A conversion webhook can have changed the labels of a custom resource.
         if view is None or self._kind.custom is not None:
             view = decode_indexed_fields(row)

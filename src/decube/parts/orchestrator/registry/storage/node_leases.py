@@ -139,10 +139,10 @@ class NodeLeaseStore(DelegatingStore):
             since_s = min(last.unforwarded_since_s, now_s)
         if now_s - since_s >= _IN_MEMORY_S and not self._is_leader():
             return False
-        self._record(key, _InMemoryLeaseRenewal(revision, renew_time, now_s, since_s))
+        self._remember_renewal(key, _InMemoryLeaseRenewal(revision, renew_time, now_s, since_s))
         return True
 
-    def _record(self, key: bytes, heartbeat: _InMemoryLeaseRenewal) -> None:
+    def _remember_renewal(self, key: bytes, heartbeat: _InMemoryLeaseRenewal) -> None:
         if key not in self._heartbeats and len(self._heartbeats) >= _NODES_MAX:
             # Leases of deleted nodes are the oldest.
             del self._heartbeats[
@@ -173,7 +173,7 @@ class NodeLeaseStore(DelegatingStore):
             key = _KEY_PREFIX + renewal.node.encode()
             last = self._heartbeats.get(key)
             if last is None or not last.supersedes(renewal, now_s):
-                self._record(
+                self._remember_renewal(
                     key, _InMemoryLeaseRenewal(renewal.revision, renewal.renew_time, now_s)
                 )
 

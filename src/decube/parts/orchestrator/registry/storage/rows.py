@@ -50,7 +50,7 @@ def encode_for_storage(kind: ResourceKind, item: AnyObject, old: Object | None =
     item = cast("Object", item)
     if kind.group == versions.EVENTS_GROUP:
         kind, item = EVENTS, versions.events_v1_event_to_core(item)
-    if versions.is_v1_autoscaler(kind):
+    if versions.is_autoscaling_v1_hpa(kind):
         kind = HORIZONTAL_POD_AUTOSCALERS
         item = versions.autoscaler_v1_to_v2(item, old)
     metadata = {**item["metadata"]}
@@ -72,7 +72,7 @@ def encode_update_for_storage(
         cast("Pod", item)
     ):
         return containerless_pods.encode_containerless_pod(item, row.value, now)
-    if versions.is_v1_autoscaler(kind):
+    if versions.is_autoscaling_v1_hpa(kind):
         return encode_for_storage(kind, item, msgspec.json.decode(row.value))
     return encode_for_storage(kind, item)
 
@@ -120,7 +120,7 @@ def decode_stored_object(
     item: Object = decoder.decode(value)
     if kind.group == versions.EVENTS_GROUP:
         item = versions.core_event_to_events_v1(item)
-    if versions.is_v1_autoscaler(kind):
+    if versions.is_autoscaling_v1_hpa(kind):
         item = versions.autoscaler_v2_to_v1(item)
     if kind.custom is not None and _has_schema_defaults(kind):
         item = get_compiled_schema(kind.custom).prune_and_default(item, UnknownFieldCollector())

@@ -62,7 +62,7 @@ def to_core_event_field_path(name: str) -> str:
     return f"{_CORE_FIELDS.get(first, first)}{dot}{rest}"
 
 
-def is_v1_autoscaler(kind: ResourceKind) -> bool:
+def is_autoscaling_v1_hpa(kind: ResourceKind) -> bool:
     """Return whether a kind is the `autoscaling/v1` HorizontalPodAutoscaler."""
     return (kind.group, kind.version) == ("autoscaling", "v1")
 
@@ -73,7 +73,7 @@ def storage_group_and_version(kind: ResourceKind) -> tuple[str, str]:
         return kind.group, kind.custom.storage_version
     if kind.group == EVENTS_GROUP:
         return "", "v1"
-    return kind.group, "v2" if is_v1_autoscaler(kind) else kind.version
+    return kind.group, "v2" if is_autoscaling_v1_hpa(kind) else kind.version
 
 
 def autoscaler_v2_to_v1(autoscaler: Object) -> Object:

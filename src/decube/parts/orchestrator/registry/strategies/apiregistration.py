@@ -49,7 +49,7 @@ class APIServiceStrategy(Strategy[APIService]):
         api_service["status"] = {}
         if "service" not in api_service["spec"]:
             now = api_service["metadata"]["creationTimestamp"]
-            api_service["status"] = {"conditions": [local_api_service_condition(now)]}
+            api_service["status"] = {"conditions": [local_available_condition(now)]}
 
     def validate(self, api_service: APIService, errors: FieldErrorList) -> None:
         """Validate the name, the priorities and the Service, like `ValidateAPIService`."""
@@ -75,7 +75,7 @@ class APIServiceStrategy(Strategy[APIService]):
                 errors.unsupported(path, status, _CONDITION_STATUSES)
 
 
-def local_api_service_condition(now: str) -> APIServiceCondition:
+def local_available_condition(now: str) -> APIServiceCondition:
     """Return the condition `Available` of an APIService that this server serves itself."""
     return {
         "type": "Available",
@@ -107,7 +107,7 @@ def build_built_in_api_service(group: str, version: str, now: str) -> APIService
     """Return the APIService of a built-in group version, with its creation time and status."""
     api_service = build_local_api_service(group, version, BUILT_IN_PRIORITY, "onstart")
     api_service["metadata"]["creationTimestamp"] = now
-    return {**api_service, "status": {"conditions": [local_api_service_condition(now)]}}
+    return {**api_service, "status": {"conditions": [local_available_condition(now)]}}
 
 
 def _validate_group_version_and_priorities(spec: APIServiceSpec, errors: FieldErrorList) -> None:

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
 )
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
     WorkloadStrategy,
-    update_strategy_with_go_field_names,
+    format_update_strategy_for_error,
     validate_long_running_pod_template,
     validate_selector_and_template,
 )
@@ -32,7 +32,7 @@ from decube.parts.orchestrator.validation.values import (
     validate_at_most_100_percent,
     validate_format,
     validate_int_or_percent,
-    validate_non_negative,
+    validate_non_negative_fields,
 )
 from decube.parts.orchestrator.validation.warnings.fields import claim_spec_warnings
 
@@ -66,7 +66,7 @@ class ReplicaSetStrategy(WorkloadStrategy[ReplicaSet]):
     def validate(self, replica_set: ReplicaSet, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidateReplicaSetSpec`."""
         spec = replica_set["spec"]
-        validate_non_negative(spec, ("replicas", "minReadySeconds"), "spec", errors)
+        validate_non_negative_fields(spec, ("replicas", "minReadySeconds"), "spec", errors)
         validate_selector_and_template(spec, "deployment", errors)
         validate_long_running_pod_template(spec["template"], "ReplicaSet", errors)
 
@@ -104,12 +104,12 @@ class DeploymentStrategy(WorkloadStrategy[Deployment]):
     def validate(self, deployment: Deployment, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidateDeploymentSpec`."""
         spec = deployment["spec"]
-        validate_non_negative(spec, ("replicas",), "spec", errors)
+        validate_non_negative_fields(spec, ("replicas",), "spec", errors)
         validate_selector_and_template(spec, "deployment", errors)
         validate_long_running_pod_template(spec["template"], "ReplicaSet", errors)
         _validate_deployment_strategy(spec["strategy"], "spec.strategy", errors)
         fields = ("minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds")
-        validate_non_negative(spec, fields, "spec", errors)
+        validate_non_negative_fields(spec, fields, "spec", errors)
         deadline_s = spec["progressDeadlineSeconds"]
         if deadline_s <= spec.get("minReadySeconds", 0):
             detail = "must be greater than minReadySeconds"
@@ -122,7 +122,7 @@ def _validate_deployment_strategy(
     rolling, field_path = strategy.get("rollingUpdate"), f"{path}.rollingUpdate"
     if strategy["type"] not in _DEPLOYMENT_STRATEGY_TYPES:
         errors.unsupported(
-            path, update_strategy_with_go_field_names(strategy), _DEPLOYMENT_STRATEGY_TYPES
+            path, format_update_strategy_for_error(strategy), _DEPLOYMENT_STRATEGY_TYPES
         )
     elif strategy["type"] != _ROLLING_UPDATE:
         if rolling is not None:
@@ -172,9 +172,9 @@ class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
         spec = daemon_set["spec"]
         validate_selector_and_template(spec, "daemonset", errors)
         validate_long_running_pod_template(spec["template"], "DaemonSet", errors)
-        validate_non_negative(spec, ("minReadySeconds",), "spec", errors)
+        validate_non_negative_fields(spec, ("minReadySeconds",), "spec", errors)
         _validate_daemon_set_update_strategy(spec["updateStrategy"], "spec.updateStrategy", errors)
-        validate_non_negative(spec, ("revisionHistoryLimit",), "spec", errors)
+        validate_non_negative_fields(spec, ("revisionHistoryLimit",), "spec", errors)
 
 
 def _set_template_generation(daemon_set: DaemonSet, generation: int) -> None:
@@ -186,7 +186,7 @@ def _validate_daemon_set_update_strategy(
 ) -> None:
     if strategy["type"] not in _DAEMON_SET_STRATEGY_TYPES:
         errors.unsupported(
-            path, update_strategy_with_go_field_names(strategy), _DAEMON_SET_STRATEGY_TYPES
+            path, format_update_strategy_for_error(strategy), _DAEMON_SET_STRATEGY_TYPES
         )
     elif strategy["type"] == _ROLLING_UPDATE:
         rolling, field_path = strategy["rollingUpdate"], f"{path}.rollingUpdate"
@@ -262,8 +262,8 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
             if value not in _RETENTION_POLICIES:
                 path = f"spec.persistentVolumeClaimRetentionPolicy.{name}"
                 errors.unsupported(path, value, _RETENTION_POLICIES)
-        validate_non_negative(spec, ("replicas", "minReadySeconds"), "spec", errors)
-        validate_non_negative(spec.get("ordinals", {}), ("start",), "spec.ordinals", errors)
+        validate_non_negative_fields(spec, ("replicas", "minReadySeconds"), "spec", errors)
+        validate_non_negative_fields(spec.get("ordinals", {}), ("start",), "spec.ordinals", errors)
         if service := spec.get("serviceName"):
             validate_format(service, formats.dns_label_error, "spec.serviceName", errors)
         validate_selector_and_template(
@@ -311,7 +311,7 @@ def _validate_stateful_set_update_strategy(
     if strategy["type"] not in ("OnDelete", _ROLLING_UPDATE):
         errors.invalid(
             path,
-            update_strategy_with_go_field_names(strategy),
+            format_update_strategy_for_error(strategy),
             "must be 'RollingUpdate' or 'OnDelete'",
         )
     elif rolling is None:
@@ -319,7 +319,7 @@ def _validate_stateful_set_update_strategy(
     elif strategy["type"] != _ROLLING_UPDATE:
         errors.invalid(field_path, rolling, "only allowed for updateStrategy 'RollingUpdate'")
     else:
-        validate_non_negative(rolling, ("partition",), field_path, errors)
+        validate_non_negative_fields(rolling, ("partition",), field_path, errors)
         unavailable = rolling["maxUnavailable"]
         validate_int_or_percent(unavailable, f"{field_path}.maxUnavailable", errors)
         if not int_or_percent_value(unavailable):

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.resources import validate_container_resource_name
 from decube.parts.orchestrator.validation.values import (
     validate_format,
-    validate_non_negative,
+    validate_non_negative_fields,
     validate_required_string_format,
 )
 
@@ -114,7 +114,7 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
     ) -> None:
         """Validate that the counts of replicas are not negative."""
         counts = ("currentReplicas", "desiredReplicas")
-        validate_non_negative(autoscaler["status"], counts, "status", errors)
+        validate_non_negative_fields(autoscaler["status"], counts, "status", errors)
 
 
 def _validate_v1_cpu_target(spec: Mapping[str, Any], errors: FieldErrorList) -> None:

@@ -66,7 +66,7 @@ class Strategy(Generic[ObjectT]):
         if "status" in fields:
             fields["status"] = _empty_status(fields["apiVersion"], fields["kind"])
 
-    def record_requesting_user(self, obj: ObjectT, user: User, /) -> None:
+    def set_requester_identity(self, obj: ObjectT, user: User, /) -> None:
         """Store the requester's identity in a new object, such as in a CSR's `spec.username`."""
 
     def prepare_for_update(self, obj: ObjectT, old: ObjectT, /) -> None:
@@ -91,7 +91,7 @@ class Strategy(Generic[ObjectT]):
         fields.clear()
         fields.update({**old_fields, "metadata": metadata, "status": status or {}})
 
-    def record_transition_times(self, obj: ObjectT, old: ObjectT, now: str, /) -> None:
+    def set_status_timestamps(self, obj: ObjectT, old: ObjectT, now: str, /) -> None:
         """Set timestamps such as `lastTransitionTime` in an updated status, if the kind has any."""
 
     def init_ip_families(

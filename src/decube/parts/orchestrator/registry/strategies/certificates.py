@@ -27,7 +27,7 @@ from decube.parts.orchestrator.validation.signers import (
     trust_bundle_name_error,
     validate_signer_name,
 )
-from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag, validate_enum
+from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates, validate_enum
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -47,7 +47,7 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
     has_generation = False
     validate_name: Callable[[str], str] = staticmethod(formats.path_segment_error)
 
-    def record_requesting_user(self, csr: CertificateSigningRequest, user: User) -> None:
+    def set_requester_identity(self, csr: CertificateSigningRequest, user: User) -> None:
         """Record the requesting user in the spec, overwriting what the client sent."""
         spec: Object = {
             name: value for name, value in csr["spec"].items() if name not in _REQUESTER_FIELDS
@@ -75,7 +75,7 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
         csr["status"] = {**old.get("status", {})}
         copy_or_remove_field(csr["status"], sent_status, "conditions")
 
-    def record_transition_times(
+    def set_status_timestamps(
         self, csr: CertificateSigningRequest, old: CertificateSigningRequest, now: str
     ) -> None:
         """Set the missing timestamps of a CSR's conditions, like `populateConditionTimestamps`."""
@@ -112,7 +112,7 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
         _validate_csr_conditions(csr, old, errors)
         for decision in _DECISIONS:
             conditions, old_conditions = (
-                _conditions_of_type(item, decision) for item in (csr, old)
+                _csr_conditions_of_type(item, decision) for item in (csr, old)
             )
             if conditions and conditions != old_conditions:
                 change = "modify" if old_conditions else "add"
@@ -133,7 +133,7 @@ def _validate_csr_conditions(
     """
     conditions, path = csr["status"].get("conditions") or [], "status.conditions"
     types = [condition["type"] for condition in conditions]
-    for index, name, is_repeated in enumerate_with_duplicate_flag(types):
+    for index, name, is_repeated in enumerate_marking_duplicates(types):
         if not name:
             errors.required(f"{path}[{index}].type")
         if is_repeated:
@@ -144,11 +144,11 @@ def _validate_csr_conditions(
         second = max(_DECISIONS, key=types.index)
         errors.invalid(path, second, "Approved and Denied conditions are mutually exclusive")
     for name in _FINAL_CONDITIONS:
-        if _conditions_of_type(old, name) and name not in types:
+        if _csr_conditions_of_type(old, name) and name not in types:
             errors.forbidden(path, f'updates may not remove a condition of type "{name}"')
 
 
-def _conditions_of_type(
+def _csr_conditions_of_type(
     csr: CertificateSigningRequest, condition_type: str
 ) -> list[tuple[str, str | None, str | None]]:
     """Return the status, reason and message of a CSR's conditions of one type."""
@@ -176,7 +176,7 @@ class ClusterTrustBundleStrategy(StatuslessStrategy[ClusterTrustBundle]):
         super().validate_create(bundle, errors)
         if signer := bundle["spec"].get("signerName"):
             validate_signer_name(signer, "spec.signerName", errors)
-        if problem := _trust_bundle_error(bundle["spec"].get("trustBundle", "")):
+        if problem := _trust_bundle_pem_error(bundle["spec"].get("trustBundle", "")):
             errors.invalid("spec.trustBundle", _OMITTED, problem)
 
     def validate_against_old_object(
@@ -187,11 +187,11 @@ class ClusterTrustBundleStrategy(StatuslessStrategy[ClusterTrustBundle]):
         if signer != old["spec"].get("signerName", ""):
             errors.invalid("spec.signerName", signer, IMMUTABLE)
         pem = bundle["spec"].get("trustBundle", "")
-        if pem != old["spec"].get("trustBundle", "") and (problem := _trust_bundle_error(pem)):
+        if pem != old["spec"].get("trustBundle", "") and (problem := _trust_bundle_pem_error(pem)):
             errors.invalid("spec.trustBundle", _OMITTED, problem)
 
 
-def _trust_bundle_error(pem: str) -> str:
+def _trust_bundle_pem_error(pem: str) -> str:
     """Return the error message for a PEM bundle of CA certificates, "" if it is valid."""
     if "-----BEGIN " not in pem:
         return "at least one trust anchor must be provided"
@@ -199,7 +199,7 @@ def _trust_bundle_error(pem: str) -> str:
         certificates = x509.load_pem_x509_certificates(pem.encode())
     except ValueError:
         return "an entry does not parse as X.509"
-    for index, certificate, is_repeated in enumerate_with_duplicate_flag(certificates):
+    for index, certificate, is_repeated in enumerate_marking_duplicates(certificates):
         if not _is_ca_certificate(certificate):
             return f"entry {index} does not have the CA bit set"
         if is_repeated:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.api import Lease
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
-from decube.parts.orchestrator.validation.values import validate_non_negative
+from decube.parts.orchestrator.validation.values import validate_non_negative_fields
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
@@ -32,4 +32,4 @@ class LeaseStrategy(StatuslessStrategy[Lease]):
         spec = lease["spec"]
         if (duration_s := spec.get("leaseDurationSeconds", 1)) <= 0:
             errors.invalid("spec.leaseDurationSeconds", duration_s, "must be greater than 0")
-        validate_non_negative(spec, ("leaseTransitions",), "spec", errors)
+        validate_non_negative_fields(spec, ("leaseTransitions",), "spec", errors)

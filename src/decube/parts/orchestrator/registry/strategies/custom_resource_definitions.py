@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.parts.orchestrator.model.api_approval import APPROVAL_ANNOTATION, api_approval_of
+from decube.parts.orchestrator.model.api_approval import APPROVAL_ANNOTATION, crd_api_approval_state
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.metadata import JsonValue, Object, annotations_of
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
@@ -17,7 +17,7 @@ from decube.parts.orchestrator.registry.strategies.admissionregistration.webhook
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
+from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -123,7 +123,7 @@ def _validate_api_approval_annotation(
     crd: CustomResourceDefinition, errors: FieldErrorList
 ) -> None:
     """Validate the `api-approved.kubernetes.io` annotation of a CRD in a protected group."""
-    approval, field = api_approval_of(crd), f"metadata.annotations[{APPROVAL_ANNOTATION}]"
+    approval, field = crd_api_approval_state(crd), f"metadata.annotations[{APPROVAL_ANNOTATION}]"
     if approval and approval.state == "Invalid":
         errors.invalid(field, annotations_of(crd)[APPROVAL_ANNOTATION], approval.message)
     elif approval and approval.state == "Missing":
@@ -302,7 +302,7 @@ def validate_selectable_fields(
     """Validate the `selectableFields` of a CRD version against its schema."""
     fields = [entry.get("jsonPath", "") for entry in version.get("selectableFields") or ()]
     schema = version.get("schema", {}).get("openAPIV3Schema") or {}
-    for index, field, is_repeated in enumerate_with_duplicate_flag(fields):
+    for index, field, is_repeated in enumerate_marking_duplicates(fields):
         field_path = f"{path}[{index}].jsonPath"
         if not field:
             errors.required(field_path)
@@ -310,7 +310,7 @@ def validate_selectable_fields(
             errors.invalid(field_path, field, "is an invalid path: must be names after dots")
         elif field.startswith(".metadata."):
             errors.invalid(field_path, field, "must not point to fields in metadata")
-        elif _schema_type_at_path(schema, field) not in _SELECTABLE_TYPES:
+        elif _schema_type_at_field_path(schema, field) not in _SELECTABLE_TYPES:
             detail = (
                 "must point to a field of type string, boolean or integer. Enum string fields and "
                 "strings with formats are allowed."
@@ -322,7 +322,7 @@ def validate_selectable_fields(
         errors.too_many(path, len(set(fields)), _SELECTABLE_FIELDS_MAX)
 
 
-def _schema_type_at_path(schema: JsonValue, field: str) -> str:
+def _schema_type_at_field_path(schema: JsonValue, field: str) -> str:
     """Return the `type` at a field path, or "" if the schema does not have the field."""
     for name in field.split(".")[1:]:
         schema = (schema.get("properties") or {}).get(name) or {}

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.metadata import JsonValue, Object
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
-from decube.parts.orchestrator.registry.custom.json_path import find_values
+from decube.parts.orchestrator.registry.custom.json_path import evaluate_json_path
 from decube.parts.orchestrator.registry.custom.schema.object_validation import (
     NO_OLD_VALUE,
     SchemaValidator,
@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.custom.schema.object_validation import (
     validate_list_item_uniqueness,
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_or_remove_field
-from decube.parts.orchestrator.validation.metadata import is_unqualified_custom_finalizer
+from decube.parts.orchestrator.validation.metadata import is_finalizer_missing_domain
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -89,7 +89,7 @@ class CustomResourceStrategy(Strategy[Object]):
     def warnings_on_update(self, obj: Object, old: Object) -> Iterator[str]:
         """Warn about added finalizer names that are not of the form `example.com/name`."""
         added = {*obj["metadata"].get("finalizers", ())} - {*old["metadata"].get("finalizers", ())}
-        for name in filter(is_unqualified_custom_finalizer, sorted(added)):
+        for name in filter(is_finalizer_missing_domain, sorted(added)):
             yield (
                 f'metadata.finalizers: "{name}": prefer a domain-qualified finalizer name '
                 f"{'including a path (/) ' * ('.' in name)}to avoid accidental conflicts with "
@@ -101,7 +101,7 @@ class CustomResourceStrategy(Strategy[Object]):
         if scale is None:
             return
         for path in (scale.spec_replicas_path, scale.status_replicas_path):
-            for replicas in find_values(obj, path):
+            for replicas in evaluate_json_path(obj, path):
                 if type(replicas) is not int:
                     go_type = _GO_TYPES.get(type(replicas), "map[string]interface {}")
                     detail = (

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.core.endpoints import validate_endpoint_ip
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
-    enumerate_with_duplicate_flag,
+    enumerate_marking_duplicates,
     validate_enum,
     validate_format,
     validate_ip,
@@ -121,7 +121,7 @@ def _validate_endpoint(
     hints = cast("Object", endpoint.get("hints", {}))
     for field, check in (("forZones", formats.label_value), ("forNodes", formats.subdomain)):
         names = [hint["name"] for hint in hints.get(field, ())]
-        for index, name, is_repeated in enumerate_with_duplicate_flag(names):
+        for index, name, is_repeated in enumerate_marking_duplicates(names):
             name_path = f"{path}.hints.{field}[{index}].name"
             validate_format(name, check, name_path, errors)
             if is_repeated:

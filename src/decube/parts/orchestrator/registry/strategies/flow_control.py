@@ -54,7 +54,7 @@ class FlowSchemaStrategy(Strategy[FlowSchema]):
 
     def set_defaults(self, schema: FlowSchema) -> None:
         """Default `matchingPrecedence`."""
-        _set_defaults_if_unset_or_zero(schema["spec"], {"matchingPrecedence": 1000})
+        _default_zero_valued_fields(schema["spec"], {"matchingPrecedence": 1000})
 
     def validate(self, schema: FlowSchema, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidateFlowSchema`."""
@@ -95,10 +95,10 @@ def _validate_flow_schema_rule(
         fields = ["verbs", "apiGroups", "resources"]
         if resources.get("namespaces") or not resources.get("clusterScope"):
             fields.append("namespaces")
-        _validate_policy_rule_fields(resources, fields, f"{path}.resourceRules[{index}]", errors)
+        _validate_policy_rule_lists(resources, fields, f"{path}.resourceRules[{index}]", errors)
     for index, urls in enumerate(rule.get("nonResourceRules") or ()):
         fields = ["verbs", "nonResourceURLs"]
-        _validate_policy_rule_fields(urls, fields, f"{path}.nonResourceRules[{index}]", errors)
+        _validate_policy_rule_lists(urls, fields, f"{path}.nonResourceRules[{index}]", errors)
 
 
 def _validate_flow_schema_subject(
@@ -122,7 +122,7 @@ def _validate_flow_schema_subject(
             errors.required(f"{field_path}.namespace", "must specify namespace for service account")
 
 
-def _validate_policy_rule_fields(
+def _validate_policy_rule_lists(
     rule: Mapping[str, Any], fields: list[str], path: str, errors: FieldErrorList
 ) -> None:
     for field in fields:
@@ -150,7 +150,7 @@ class PriorityLevelConfigurationStrategy(Strategy[PriorityLevelConfiguration]):
                 limits.setdefault("lendablePercent", 0)
         queuing = spec.get("limited", {}).get("limitResponse", {}).get("queuing")
         if queuing is not None:
-            _set_defaults_if_unset_or_zero(queuing, _QUEUING_DEFAULTS)
+            _default_zero_valued_fields(queuing, _QUEUING_DEFAULTS)
 
     def validate(self, level: PriorityLevelConfiguration, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidatePriorityLevelConfiguration`."""
@@ -218,9 +218,7 @@ def _validate_queuing_configuration(
         errors.invalid(path, hand_size, f"{subject} should not be greater than {_HASH_BITS_MAX}")
 
 
-def _set_defaults_if_unset_or_zero(
-    struct: Mapping[str, object], defaults: Mapping[str, int]
-) -> None:
+def _default_zero_valued_fields(struct: Mapping[str, object], defaults: Mapping[str, int]) -> None:
     cast("Object", struct).update(
         {name: value for name, value in defaults.items() if not struct.get(name)}
     )

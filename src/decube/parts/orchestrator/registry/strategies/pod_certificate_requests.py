@@ -76,7 +76,7 @@ class PodCertificateRequestStrategy(Strategy[PodCertificateRequest]):
         if not lowest_s <= (lifetime_s := spec["maxExpirationSeconds"]) <= highest_s:
             detail = f"must be in the range [{lowest_s}, {highest_s}]"
             errors.invalid("spec.maxExpirationSeconds", lifetime_s, detail)
-        _parse_and_validate_pkcs10_request(spec, errors)
+        _parse_stub_pkcs10_request(spec, errors)
 
     def validate_against_old_object(
         self, request: PodCertificateRequest, old: PodCertificateRequest, errors: FieldErrorList
@@ -110,7 +110,7 @@ class PodCertificateRequestStrategy(Strategy[PodCertificateRequest]):
         errors.invalid("status", OMITTED, detail)
 
 
-def _parse_and_validate_pkcs10_request(
+def _parse_stub_pkcs10_request(
     spec: PodCertificateRequestSpec, errors: FieldErrorList
 ) -> x509.CertificateSigningRequest | None:
     """Parse and validate `spec.stubPKCS10Request`. If it is invalid, add a field error."""
@@ -169,7 +169,7 @@ def _validate_issued_certificate(
     if len(chain) > _CHAIN_BYTES_MAX:
         errors.too_long(_CHAIN_PATH, _CHAIN_BYTES_MAX)
         return
-    if (request := _parse_and_validate_pkcs10_request(spec, errors)) is None:
+    if (request := _parse_stub_pkcs10_request(spec, errors)) is None:
         return
     if "-----BEGIN " not in chain:
         problem = "issued certificate chain must contain at least one certificate"

@@ -10,7 +10,7 @@ from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorLi
 from decube.parts.orchestrator.registry.strategies.base import ObjectT, Strategy
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.pod_specs import validate_pod_template
-from decube.parts.orchestrator.validation.values import validate_non_negative
+from decube.parts.orchestrator.validation.values import validate_non_negative_fields
 from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
 from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
@@ -67,7 +67,7 @@ def validate_replica_counts(
     """Validate the counts in a workload's status, like `ValidateDeploymentStatusUpdate`."""
     status = workload["status"]
     counts = tuple(name for name, value in status.items() if isinstance(value, int))
-    validate_non_negative(status, counts, "status", errors)
+    validate_non_negative_fields(status, counts, "status", errors)
     for name in _REPLICA_SUBCOUNTS:
         if name in status and (count := status[name]) > status.get("replicas", 0):
             errors.invalid(f"status.{name}", count, "cannot be greater than status.replicas")
@@ -126,7 +126,7 @@ def validate_selector_matches_template(
     return True
 
 
-def update_strategy_with_go_field_names(strategy: Mapping[str, object]) -> Object:
+def format_update_strategy_for_error(strategy: Mapping[str, object]) -> Object:
     """Rename an `updateStrategy`'s keys to Go's field names, to match upstream's error messages."""
     return {"Type": strategy["type"], "RollingUpdate": strategy.get("rollingUpdate")}
 

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.validation.metadata import (
 from decube.parts.orchestrator.validation.values import (
     validate_at_most_100_percent,
     validate_int_or_percent,
-    validate_non_negative,
+    validate_non_negative_fields,
 )
 
 if TYPE_CHECKING:
@@ -57,4 +57,4 @@ class PodDisruptionBudgetStrategy(Strategy[PodDisruptionBudget]):
         """Validate the conditions, and that the counts are not negative."""
         validate_conditions(budget["status"].get("conditions", ()), "status.conditions", errors)
         counts = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods")
-        validate_non_negative(budget["status"], counts, "status", errors)
+        validate_non_negative_fields(budget["status"], counts, "status", errors)

@@ -18,9 +18,9 @@ from decube.parts.orchestrator.registry.strategies.base import StatuslessStrateg
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.values import (
-    enumerate_with_duplicate_flag,
+    enumerate_marking_duplicates,
     validate_format,
-    validate_non_negative,
+    validate_non_negative_fields,
 )
 from decube.parts.orchestrator.validation.volume_sources import validate_csi_driver_name
 from decube.parts.orchestrator.validation.warnings.fields import (
@@ -69,7 +69,7 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
         old = {**old}
         self.set_defaults(old)
         fields = ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode")
-        _validate_fields_unchanged(storage_class, old, fields, errors)
+        _validate_immutable_fields(storage_class, old, fields, errors)
 
     def warnings(self, storage_class: StorageClass) -> Iterator[str]:
         """Warn about deprecated node labels in `allowedTopologies`."""
@@ -93,7 +93,7 @@ def _validate_provisioner(name: str, path: str, errors: FieldErrorList) -> None:
         errors.required(path)
 
 
-def _validate_fields_unchanged(
+def _validate_immutable_fields(
     obj: Mapping[str, Any], old: Mapping[str, Any], fields: tuple[str, ...], errors: FieldErrorList
 ) -> None:
     for name in fields:
@@ -181,7 +181,7 @@ class CSIDriverStrategy(StatuslessStrategy[CSIDriver]):
 def _validate_token_requests(spec: CSIDriverSpec, errors: FieldErrorList) -> None:
     requests = spec.get("tokenRequests", [])
     audiences = (request["audience"] for request in requests)
-    for index, audience, is_repeated in enumerate_with_duplicate_flag(audiences):
+    for index, audience, is_repeated in enumerate_marking_duplicates(audiences):
         path = f"spec.tokenRequests[{index}]"
         lifetime_s = requests[index].get("expirationSeconds", _TOKEN_LIFETIME_S_MIN)
         if is_repeated:
@@ -207,7 +207,7 @@ class CSINodeStrategy(Strategy[CSINode]):
         """Validate each driver, like `validateCSINodeDriver`."""
         drivers = node["spec"]["drivers"] or []
         names = (driver["name"] for driver in drivers)
-        for index, name, is_repeated in enumerate_with_duplicate_flag(names):
+        for index, name, is_repeated in enumerate_marking_duplicates(names):
             driver, path = drivers[index], f"spec.drivers[{index}]"
             validate_csi_driver_name(name, f"{path}.name", errors)
             if is_repeated:
@@ -215,7 +215,7 @@ class CSINodeStrategy(Strategy[CSINode]):
             if not driver["nodeID"]:
                 errors.required(f"{path}.nodeID")
             allocatable = driver.get("allocatable", {})
-            validate_non_negative(allocatable, ("count",), f"{path}.allocatable", errors)
+            validate_non_negative_fields(allocatable, ("count",), f"{path}.allocatable", errors)
             for key in driver.get("topologyKeys") or ():
                 if not key:
                     errors.required(path)
@@ -238,7 +238,7 @@ class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
         self, capacity: CSIStorageCapacity, old: CSIStorageCapacity, errors: FieldErrorList
     ) -> None:
         """Validate that `nodeTopology` and `storageClassName` are unchanged."""
-        _validate_fields_unchanged(capacity, old, ("nodeTopology", "storageClassName"), errors)
+        _validate_immutable_fields(capacity, old, ("nodeTopology", "storageClassName"), errors)
 
     def warnings(self, capacity: CSIStorageCapacity) -> Iterator[str]:
         """Warn about deprecated node labels in `nodeTopology`."""
@@ -272,4 +272,4 @@ class VolumeAttachmentStrategy(Strategy[VolumeAttachment]):
         self, attachment: VolumeAttachment, old: VolumeAttachment, errors: FieldErrorList
     ) -> None:
         """Validate that the spec is unchanged."""
-        _validate_fields_unchanged(attachment, old, ("spec",), errors)
+        _validate_immutable_fields(attachment, old, ("spec",), errors)

@@ -75,7 +75,7 @@ class SchedulerCache:
         self._pods_by_priority: Counter[int] = Counter()
 
     @property
-    def node_and_storage_change_count(self) -> int:
+    def node_and_storage_generation(self) -> int:
         """A counter that rises with every change of a node or a storage object."""
         return self.nodes.version + self.storage.version
 
@@ -107,7 +107,7 @@ class SchedulerCache:
         return any(count and lower < priority for lower, count in self._pods_by_priority.items())
 
     @contextmanager
-    def ignore_simulated_pod_changes(self) -> Iterator[None]:
+    def preemption_dry_run(self) -> Iterator[None]:
         """Restore the cache's change counters after a preemption dry run has moved pods."""
         versions = self.removals, self.pods_version
         try:

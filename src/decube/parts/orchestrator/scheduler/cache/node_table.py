@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     MEMORY,
     POD_COUNT,
     parse_resources,
-    resource_quantities_as_integers,
+    resource_list_to_integers,
 )
 from decube.parts.orchestrator.scheduler.structs import Node
 
@@ -79,7 +79,7 @@ class NodeTable:
             return
         self.nodes[row] = node
         self.exists[row] = True
-        allocatable = resource_quantities_as_integers(parse_resources(node.status.allocatable))
+        allocatable = resource_list_to_integers(parse_resources(node.status.allocatable))
         columns = [self.get_or_add_resource_index(name) for name in allocatable]
         self.allocatable[row] = 0
         self.allocatable[row, columns] = list(allocatable.values())
@@ -87,7 +87,7 @@ class NodeTable:
         if taints not in self.taint_sets:
             self.taint_sets.append(taints)
         self.taint_set_index[row] = self.taint_sets.index(taints)
-        self._invalidate_node_derived_caches()
+        self._bump_node_version()
 
     def remove(self, name: str) -> None:
         """Mark a node as deleted."""
@@ -95,14 +95,14 @@ class NodeTable:
         if row is not None and self.exists[row]:
             self.exists[row] = False
             self.nodes[row] = _NO_NODE
-            self._invalidate_node_derived_caches()
+            self._bump_node_version()
 
     def get_or_add_node_index(self, name: str) -> int:
         """Return a node's index in the per-node arrays, allocating one if necessary."""
         row = self.rows.get(name)
         if row is None:
             if not self._free_rows:
-                self._reclaim_or_grow_node_arrays()
+                self._make_room_for_node()
                 self._free_rows = [
                     row for row in reversed(range(self.node_array_length)) if not self.names[row]
                 ]
@@ -153,11 +153,11 @@ class NodeTable:
         sums[0] = 0
         return sums[domains].astype(np.int64)
 
-    def _invalidate_node_derived_caches(self) -> None:
+    def _bump_node_version(self) -> None:
         self.version += 1
         self._domains.clear()
 
-    def _reclaim_or_grow_node_arrays(self) -> None:
+    def _make_room_for_node(self) -> None:
         """Free the indexes of deleted nodes without pods; double the arrays if still half full."""
         has_no_pods = self.requested[:, self.columns[POD_COUNT]] == 0
         for row in np.flatnonzero(~self.exists & has_no_pods):
@@ -174,7 +174,7 @@ class NodeTable:
             np.pad(table, ((0, extra), (0, 0)))
             for table in (self.allocatable, self.requested, self.non_zero_requested)
         )
-        self._invalidate_node_derived_caches()
+        self._bump_node_version()
 
 
 def _taint_without_time_added(taint: Taint) -> Taint:

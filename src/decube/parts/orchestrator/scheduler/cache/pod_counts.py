@@ -58,7 +58,7 @@ class MatchingPodCounter:
         rows[row] += delta
         if not rows[row]:
             del rows[row]
-        for counts in self._pod_counts_of_matching_selectors(pod):
+        for counts in self._selector_counters_for_pod(pod):
             counts[row] += delta
         for term in _pod_affinity_terms(pod):
             if term not in self._by_term:
@@ -66,7 +66,7 @@ class MatchingPodCounter:
                 self._terms_selecting.clear()
             self._by_term[term][row] += delta
         if not rows:
-            self._drop_cached_pod_info(pod)
+            self._forget_pod_matches(pod)
 
     def matching_pods_per_node(self, *selectors: PodSelector) -> NodeValues:
         """Return the number of pods on each node that match all the selectors."""
@@ -101,7 +101,7 @@ class MatchingPodCounter:
         """Return whether a pod matches all the selectors."""
         return all(selector.matches(pod, self.namespace_labels) for selector in selectors)
 
-    def _pod_counts_of_matching_selectors(self, pod: PodInfo) -> list[NodeValues]:
+    def _selector_counters_for_pod(self, pod: PodInfo) -> list[NodeValues]:
         """Return the per-node pod counts of each cached label selector that matches a pod."""
         arrays = self._selector_counts_of.get(pod)
         if arrays is None:
@@ -112,7 +112,7 @@ class MatchingPodCounter:
             ]
         return arrays
 
-    def _drop_cached_pod_info(self, pod: PodInfo) -> None:
+    def _forget_pod_matches(self, pod: PodInfo) -> None:
         """Drop the cached selector and affinity matches of a `PodInfo` without assigned pods."""
         del self._rows_by_pod[pod]
         self._selector_counts_of.pop(pod, None)

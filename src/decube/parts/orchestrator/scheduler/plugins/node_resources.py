@@ -31,7 +31,7 @@ _SINGLE_NODES_MAX: Final = 6
 
 
 @dataclass(slots=True)
-class _CachedResourceFit:
+class _CachedFilterAndScores:
     """A pod's cached filter and score results: the nodes short of each resource, and the scores."""
 
     nodes_version: int
@@ -48,37 +48,37 @@ class NodeResourcesPlugin:
     def __init__(self, cache: SchedulerCache) -> None:
         self._nodes = cache.nodes
         self._dirty_rows = cache.dirty_rows
-        self._states: WeakKeyDictionary[PodInfo, _CachedResourceFit] = WeakKeyDictionary()
+        self._states: WeakKeyDictionary[PodInfo, _CachedFilterAndScores] = WeakKeyDictionary()
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject, for each requested resource, the nodes that have too little of it left."""
-        state = self._get_or_refresh_resource_fit(pod)
+        state = self._get_filter_and_scores(pod)
         reasons = map(insufficient_resource_reason, state.resources)
         return tuple(map(FilterRejection, reasons, state.insufficient, state.exceeds_allocatable))
 
     def score(self, pod: PodInfo) -> NodeValues:
         """Return the sum of the least-allocated and the balanced-allocation score of each node."""
-        return self._get_or_refresh_resource_fit(pod).scores
+        return self._get_filter_and_scores(pod).scores
 
-    def _get_or_refresh_resource_fit(self, pod: PodInfo) -> _CachedResourceFit:
+    def _get_filter_and_scores(self, pod: PodInfo) -> _CachedFilterAndScores:
         nodes, log = self._nodes, self._dirty_rows
         state = self._states.get(pod)
         if state is None or state.nodes_version != nodes.version or state.log_position < log.start:
             resources = [name for name, amount in pod.requests.items() if amount]
             masks = np.zeros((len(resources), nodes.node_array_length), np.bool_)
             scores = np.zeros(nodes.node_array_length, np.int64)
-            state = _CachedResourceFit(nodes.version, 0, resources, masks, masks.copy(), scores)
+            state = _CachedFilterAndScores(nodes.version, 0, resources, masks, masks.copy(), scores)
             self._states[pod] = state
-            self._recompute_resource_fit(pod, state, np.arange(nodes.node_array_length))
+            self._recompute_filter_and_scores(pod, state, np.arange(nodes.node_array_length))
         elif state.log_position < log.end_position:
             changed = log.node_indexes_changed_since(state.log_position)
             for rows in changed if len(changed) <= _SINGLE_NODES_MAX else [np.array(changed)]:
-                self._recompute_resource_fit(pod, state, rows)
+                self._recompute_filter_and_scores(pod, state, rows)
         state.log_position = log.end_position
         return state
 
-    def _recompute_resource_fit(
-        self, pod: PodInfo, state: _CachedResourceFit, rows: int | NodeValues
+    def _recompute_filter_and_scores(
+        self, pod: PodInfo, state: _CachedFilterAndScores, rows: int | NodeValues
     ) -> None:
         """Recompute whether a pod's requests fit on the given nodes, and these nodes' scores."""
         nodes = self._nodes

@@ -51,7 +51,7 @@ class PodTopologySpreadPlugin:
         for constraint in constraints:
             spec, eligible = (
                 constraint.spec,
-                self._nodes_matching_inclusion_policies(pod, constraint, labeled),
+                self._apply_node_inclusion_policies(pod, constraint, labeled),
             )
             domains = nodes.topology_domain_ids(spec.topology_key)
             missing_label |= (domains == 0) & ~skewed
@@ -94,7 +94,7 @@ class PodTopologySpreadPlugin:
                 )
                 counts = np.bincount(
                     domains,
-                    matching * self._nodes_matching_inclusion_policies(pod, constraint, labeled),
+                    matching * self._apply_node_inclusion_policies(pod, constraint, labeled),
                 )
                 by_domain = counts * weight + (spec.max_skew - 1)
                 by_domain[0] = 0
@@ -109,7 +109,7 @@ class PodTopologySpreadPlugin:
             nodes = nodes & (self._nodes.topology_domain_ids(constraint.spec.topology_key) > 0)
         return nodes
 
-    def _nodes_matching_inclusion_policies(
+    def _apply_node_inclusion_policies(
         self, pod: PodInfo, constraint: SpreadConstraint, nodes: NodeMask
     ) -> NodeMask:
         """Keep the nodes that a constraint's `nodeAffinityPolicy` and `nodeTaintsPolicy` admit."""

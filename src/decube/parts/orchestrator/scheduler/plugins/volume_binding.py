@@ -66,7 +66,7 @@ class VolumeBindingPlugin:
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject the nodes that cannot access a bound volume, or cannot get a missing one."""
         return (
-            self._rejections.get_or_compute(pod, self._cache.node_and_storage_change_count)
+            self._rejections.get_or_compute(pod, self._cache.node_and_storage_generation)
             if pod.claims
             else ()
         )
@@ -83,7 +83,7 @@ class VolumeBindingPlugin:
         """Keep other pods from choosing the same volumes, like `AssumePodVolumes`."""
         storage = self._storage
         for claim, name in bindings:
-            if name and self._bound_or_assumed_claim_of_volume(storage.volumes[name]) is None:
+            if name and self._effective_claim_ref(storage.volumes[name]) is None:
                 storage.assumed_claims[name] = pod.namespace, claim
                 storage.version += 1
 
@@ -94,7 +94,7 @@ class VolumeBindingPlugin:
         """
         claims = {name: self._storage.claims[pod.namespace, name] for name in pod.claims}
         sizes = {
-            name: _storage_size_nanobytes(claim.spec.resources.requests)
+            name: _parse_storage_quantity(claim.spec.resources.requests)
             for name, claim in claims.items()
             if not _is_claim_bound(claim)
         }
@@ -189,7 +189,7 @@ class VolumeBindingPlugin:
 
     def _nodes_with_storage_capacity(self, claim: PersistentVolumeClaim) -> NodeMask:
         """Return the nodes for which a CSIStorageCapacity has room for a claim."""
-        requested = _storage_size_nanobytes(claim.spec.resources.requests)
+        requested = _parse_storage_quantity(claim.spec.resources.requests)
         selectors = [
             capacity.node_topology.selector()
             for capacity in self._storage.capacities.values()
@@ -210,7 +210,7 @@ class VolumeBindingPlugin:
         selector = None if claim.spec.selector is None else claim.spec.selector.selector()
         reserved, free = [], []
         for volume in self._storage.volumes.values():
-            holder = self._bound_or_assumed_claim_of_volume(volume)
+            holder = self._effective_claim_ref(volume)
             if holder not in (None, key) or not _volume_satisfies_claim(volume, claim):
                 continue
             if holder == key:
@@ -218,10 +218,10 @@ class VolumeBindingPlugin:
             elif selector is None or selector.matches(volume.metadata.labels):
                 free.append(volume)
         return sorted(
-            reserved or free, key=lambda volume: _storage_size_nanobytes(volume.spec.capacity)
+            reserved or free, key=lambda volume: _parse_storage_quantity(volume.spec.capacity)
         )
 
-    def _bound_or_assumed_claim_of_volume(self, volume: PersistentVolume) -> ObjectKey | None:
+    def _effective_claim_ref(self, volume: PersistentVolume) -> ObjectKey | None:
         """Return the key of the PVC in a PV's `claimRef`, or else of the PVC assumed for it."""
         if (reference := volume.spec.claim_ref) is not None:
             return reference.namespace, reference.name
@@ -240,8 +240,8 @@ def _volume_satisfies_claim(volume: PersistentVolume, claim: PersistentVolumeCla
         and offered.volume_attributes_class_name == requested.volume_attributes_class_name
         and offered.volume_mode == requested.volume_mode
         and set(requested.access_modes) <= set(offered.access_modes)
-        and _storage_size_nanobytes(offered.capacity)
-        >= _storage_size_nanobytes(requested.resources.requests)
+        and _parse_storage_quantity(offered.capacity)
+        >= _parse_storage_quantity(requested.resources.requests)
     )
 
 
@@ -250,7 +250,7 @@ def _is_claim_bound(claim: PersistentVolumeClaim) -> bool:
     return bool(claim.spec.volume_name) and is_complete
 
 
-def _storage_size_nanobytes(resources: Mapping[str, str]) -> int:
+def _parse_storage_quantity(resources: Mapping[str, str]) -> int:
     return parse_quantity(resources.get("storage", "0")).nano
 
 

@@ -6,7 +6,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.validation.scheduling import POD_AFFINITIES, PREFERRED, REQUIRED
-from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
+from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates
 from decube.parts.orchestrator.validation.warnings.fields import (
     DEPRECATED_NODE_LABELS,
     claim_spec_warnings,
@@ -49,7 +49,7 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
     spec, prefix = pod["spec"], f"{path}." if path else ""
     spec_path = f"{prefix}spec"
     yield from _node_selector_warnings(spec, spec_path)
-    yield from _spread_and_pod_affinity_warnings(spec, spec_path)
+    yield from _topology_constraint_warnings(spec, spec_path)
     annotations = pod["metadata"].get("annotations", {})
     for key, message in _deprecated_pod_annotations(spec):
         if key in annotations:
@@ -90,7 +90,7 @@ def _node_selector_warnings(spec: PodSpec, path: str) -> Iterator[str]:
         yield from node_selector_term_warnings(preferred["preference"], term_path)
 
 
-def _spread_and_pod_affinity_warnings(spec: PodSpec, path: str) -> Iterator[str]:
+def _topology_constraint_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     """Warn about topology spread constraints, and about affinity terms that select no pods."""
     affinity = spec.get("affinity", {})
     for index, constraint in enumerate(spec.get("topologySpreadConstraints", ())):
@@ -124,14 +124,14 @@ def _deprecated_pod_annotations(spec: PodSpec) -> Iterator[tuple[str, str]]:
 
 def _ip_and_image_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     addresses = (alias["ip"] for alias in spec.get("hostAliases", ()))
-    for index, address, is_repeated in enumerate_with_duplicate_flag(addresses):
+    for index, address, is_repeated in enumerate_marking_duplicates(addresses):
         if is_repeated:
             yield f'{path}.hostAliases[{index}].ip: duplicate ip "{address}"'
         yield from ip_warnings(address, f"{path}.hostAliases[{index}].ip")
     for index, address in enumerate(spec.get("dnsConfig", {}).get("nameservers", ())):
         yield from ip_warnings(address, f"{path}.dnsConfig.nameservers[{index}]")
     names = (secret.get("name", "") for secret in spec.get("imagePullSecrets", ()))
-    for index, name, is_repeated in enumerate_with_duplicate_flag(names):
+    for index, name, is_repeated in enumerate_marking_duplicates(names):
         if is_repeated:
             yield f'{path}.imagePullSecrets[{index}].name: duplicate name "{name}"'
         if not name:

@@ -9,14 +9,17 @@ from typing import TYPE_CHECKING, Literal
 from decube.containers.types import ContainerInstance, ContainerUser
 from decube.parts.orchestrator.agent.runtime.reported_state import add_containers_from_pod_status
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState, WaitingReason
-from decube.parts.orchestrator.agent.runtime.status import PodStatusInputs, generate_pod_status
+from decube.parts.orchestrator.agent.runtime.status import (
+    PodStatusObservations,
+    generate_pod_status,
+)
 from decube.parts.orchestrator.model.conditions import find_condition
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, Pod
 
 NOW_NS = 10**18
-INPUTS = PodStatusInputs(["10.0.0.1"], [], {}, frozenset(), frozenset())
+INPUTS = PodStatusObservations(["10.0.0.1"], [], {}, frozenset(), frozenset())
 
 
 def pod(policy: str, *inits: Container) -> Pod:
@@ -47,7 +50,7 @@ def instance(name: str, code: int | None = None, attempt: int = 0) -> ContainerI
     )
 
 
-def synced(old: Pod, *instances: ContainerInstance, inputs: PodStatusInputs = INPUTS) -> Pod:
+def synced(old: Pod, *instances: ContainerInstance, inputs: PodStatusObservations = INPUTS) -> Pod:
     state = add_containers_from_pod_status(old, PodRuntimeState([], [*instances]), NOW_NS)
     now = datetime.fromtimestamp(NOW_NS // 10**9, UTC)
     return {**old, "status": generate_pod_status(old, state, inputs, now)}

@@ -8,7 +8,7 @@ import pytest
 from tests.support.orchestrator.control_plane import new_control_plane
 from tests.support.orchestrator.sample_objects import kind_named, sample
 
-from decube.parts.orchestrator.controllers.runtime.plan import ApiWriteReport, CreateStep
+from decube.parts.orchestrator.controllers.runtime.plan import ApiWriteResults, CreateStep
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookDenial
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -124,7 +124,7 @@ async def test_a_rejected_deletion_is_not_a_failed_creation() -> None:
 @pytest.mark.parametrize("reason", ["", "Conflict", "NotFound", "AlreadyExists"])
 def test_a_webhook_is_reported_whatever_reason_it_gives(reason: str) -> None:
     """These reasons were taken for signs of an old cache."""
-    result = ApiWriteReport()
+    result = ApiWriteResults()
     denial = WebhookDenial("hook", {"reason": reason, "message": "no", "details": {"causes": [{}]}})
     result.add_api_error(CreateStep(kind_named("Pod"), sample("Pod", "web")), denial)
     (event,) = result.events_to_record()

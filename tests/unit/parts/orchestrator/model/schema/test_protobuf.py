@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.model.schema.protobuf import object_from_json, object_to_json
+from decube.parts.orchestrator.model.schema.protobuf import object_to_json, object_to_protobuf
 
 
 def decode(content: bytes) -> dict[str, Any]:
@@ -15,7 +15,7 @@ def decode(content: bytes) -> dict[str, Any]:
 
 
 def round_trip(item: dict[str, Any]) -> dict[str, Any]:
-    return decode(object_from_json(json.dumps(item, indent=1).encode()))
+    return decode(object_to_protobuf(json.dumps(item, indent=1).encode()))
 
 
 def field(number: int, content: bytes | str) -> bytes:
@@ -114,5 +114,5 @@ def test_the_free_form_status_of_a_record_keeps_what_fits_a_pod() -> None:
 
 
 def test_an_unknown_kind_has_no_protobuf() -> None:
-    assert object_from_json(b'{"kind":"Widget","apiVersion":"example.com/v1"}') is None
-    assert object_from_json(b"{}") is None
+    assert object_to_protobuf(b'{"kind":"Widget","apiVersion":"example.com/v1"}') is None
+    assert object_to_protobuf(b"{}") is None

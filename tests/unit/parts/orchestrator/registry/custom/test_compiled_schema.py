@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.schema.decoder import UnknownFieldCollector
 from decube.parts.orchestrator.registry.custom.compiled_schema import (
     CompiledSchema,
-    schema_cpu_cost,
+    estimate_schema_validation_cost,
 )
 from decube.parts.orchestrator.registry.custom.schema.object_validation import SchemaValidator
 from decube.parts.orchestrator.registry.custom.schema.structural import (
@@ -70,13 +70,13 @@ def test_errors_are_limited() -> None:
     ids=["alternatives", "pattern", "default"],
 )
 def test_small_objects_of_an_expensive_schema_leave_the_loop(expensive: dict[str, Any]) -> None:
-    assert 10 * schema_cpu_cost(StructuralSchema(list_of(expensive))) > LARGE
+    assert 10 * estimate_schema_validation_cost(StructuralSchema(list_of(expensive))) > LARGE
 
 
 def test_an_ordinary_schema_costs_nothing() -> None:
     either = {"anyOf": [{"type": "integer"}, {"type": "string"}], "default": 80}
     assert (
-        schema_cpu_cost(
+        estimate_schema_validation_cost(
             StructuralSchema({"properties": {"port": either, "mode": {"enum": ["a", "b"]}}})
         )
         == 1

@@ -68,7 +68,7 @@ def test_a_request_for_a_certificate_names_its_creator() -> None:
     """The creator was missing, and clients could write another one."""
     item = request()
     item["spec"] |= {"username": "admin", "groups": ["system:masters"]}
-    REQUESTS.record_requesting_user(item, User(name="mia", groups=("staff",), method="token"))
+    REQUESTS.set_requester_identity(item, User(name="mia", groups=("staff",), method="token"))
     groups = ["staff", "system:authenticated"]
     assert item["spec"] == {"request": "", "username": "mia", "groups": groups}
     changed = deepcopy(item)

@@ -10,7 +10,7 @@ import pytest
 from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.parts.orchestrator.scheduler.framework import Framework
 from decube.parts.orchestrator.scheduler.pod_info import PodInfo, PodInfoCache
-from decube.parts.orchestrator.scheduler.preemption import find_preemption_node_and_victims
+from decube.parts.orchestrator.scheduler.preemption import find_best_preemption_candidate
 from decube.parts.orchestrator.scheduler.structs import (
     CSIDriver,
     CSINode,
@@ -113,9 +113,7 @@ def test_a_volume_for_one_pod_is_not_shared(cache: SchedulerCache) -> None:
     text = "3 node has pod using PersistentVolumeClaim with the same name and ReadWriteOncePod"
     assert why(cache, "own") == f"0/3 nodes are available: {text} access mode."
     important, framework = pod_info("own", priority=5), Framework(cache)
-    result = find_preemption_node_and_victims(
-        framework, important, framework.run_filters(important)
-    )
+    result = find_best_preemption_candidate(framework, important, framework.run_filters(important))
     assert (result.node, len(result.victims)) == ("node-1", 1)
 
 

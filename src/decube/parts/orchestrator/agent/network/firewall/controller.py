@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallState
+    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallSnapshot
     from decube.parts.orchestrator.agent.network.firewall.traffic import (
         AllowedPodTraffic,
         DefaultDropChain,
@@ -84,7 +84,7 @@ class FirewallController:
                     retry_s, retry_at_s = _POLL_PERIOD_S, math.inf
             await wait_at_most(self._has_new_traffic.wait(), _POLL_PERIOD_S)
 
-    async def read_firewall_state(self) -> HostFirewallState | None:
+    async def read_firewall_state(self) -> HostFirewallSnapshot | None:
         """Return the host's firewall state, or None on failure. Report repeated failures."""
         try:
             filters = await self._reader.read()
@@ -98,7 +98,7 @@ class FirewallController:
         self._problems.clear(_UNREADABLE)
         return filters
 
-    async def _sync(self, filters: HostFirewallState, traffic: AllowedPodTraffic) -> bool:
+    async def _sync(self, filters: HostFirewallSnapshot, traffic: AllowedPodTraffic) -> bool:
         """Allow pod traffic in the firewalls; return whether one changed. Raises `Unavailable`."""
         try:
             async with asyncio.timeout(_SYNC_S_MAX):
@@ -107,13 +107,13 @@ class FirewallController:
         except TimeoutError as error:
             raise Unavailable("its program does not respond") from error
         if unmanaged := [chain for chain in closed if not chain.is_managed]:
-            self._problems.report(_BLOCKED, describe_firewall_fix(unmanaged))
+            self._problems.report(_BLOCKED, format_firewall_fix_hint(unmanaged))
         else:
             self._problems.clear(_BLOCKED)
         return has_changed
 
 
-async def read_host_firewall_state() -> HostFirewallState:
+async def read_host_firewall_state() -> HostFirewallSnapshot:
     """Return the firewall state of this thread's network namespace. Raises `Unavailable`."""
     try:
         return await HostFirewallReader().read()
@@ -121,7 +121,7 @@ async def read_host_firewall_state() -> HostFirewallState:
         raise Unavailable(f"cannot read the firewall: {system_reason(error)}") from error
 
 
-async def sync_firewalls(filters: HostFirewallState, traffic: AllowedPodTraffic | None) -> bool:
+async def sync_firewalls(filters: HostFirewallSnapshot, traffic: AllowedPodTraffic | None) -> bool:
     """Allow pod traffic in all firewalls, or with None remove those rules. Raises `Unavailable`.
 
     Returns whether that changed anything.
@@ -141,7 +141,7 @@ async def remove_firewall_rules() -> None:
 
 
 async def find_chains_blocking_pods(
-    filters: HostFirewallState, traffic: AllowedPodTraffic
+    filters: HostFirewallSnapshot, traffic: AllowedPodTraffic
 ) -> list[DefaultDropChain]:
     """Return the firewall chains that drop pod traffic by default. Raises `Unavailable`."""
     closed = (
@@ -165,7 +165,7 @@ async def find_chains_blocking_pods(
     return closed
 
 
-def describe_firewall_fix(chains: Iterable[DefaultDropChain]) -> str:
+def format_firewall_fix_hint(chains: Iterable[DefaultDropChain]) -> str:
     """Return a message that names the firewalls that drop pod traffic, and the commands to run."""
     chains = list(chains)
     remedies = dict.fromkeys(

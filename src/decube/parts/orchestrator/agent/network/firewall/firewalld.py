@@ -19,7 +19,7 @@ from decube.parts.orchestrator.agent.network.paths.plan import TUNNEL_LINKS
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallState
+    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallSnapshot
     from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 
 FIREWALLD_TABLE: Final = "firewalld"
@@ -37,7 +37,7 @@ class Zone(NamedTuple):
     own_rules: list[str]
 
 
-def is_firewalld_running(filters: HostFirewallState) -> bool:
+def is_firewalld_running(filters: HostFirewallSnapshot) -> bool:
     """Return whether firewalld runs with its nftables backend, as opposed to iptables."""
     return any(chain.table == FIREWALLD_TABLE for chain in filters.chains)
 

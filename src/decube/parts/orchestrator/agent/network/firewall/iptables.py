@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.kit.net.ip_families import IpFamily
-    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallState
+    from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallSnapshot
     from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic, Hook
 
 NFT_FAMILIES: Final[dict[IpFamily, str]] = {"IPv4": "ip", "IPv6": "ip6"}
@@ -48,7 +48,7 @@ class FilterTable(NamedTuple):
     """By chain, without `-A CHAIN`."""
 
 
-def find_iptables_programs(filters: HostFirewallState) -> Iterator[tuple[str, IpFamily]]:
+def find_iptables_programs(filters: HostFirewallSnapshot) -> Iterator[tuple[str, IpFamily]]:
     """Yield the installed iptables program for each table `filter` that the kernel has."""
     in_nftables = {chain.family for chain in filters.chains if chain.table == "filter"}
     for family in IP_FAMILIES:

@@ -42,7 +42,7 @@ _IPT_GETINFO: Final = struct.Struct("=32s24x5I4xI")
 _IPT_GET_ENTRIES: Final = struct.Struct("32sI0Q")
 
 
-class _IptablesLegacyKernelApi(NamedTuple):
+class _IptablesLegacyReadParameters(NamedTuple):
     """The /proc file and socket parameters for reading one IP family's `iptables-legacy` tables."""
 
     names: Path
@@ -53,10 +53,10 @@ class _IptablesLegacyKernelApi(NamedTuple):
 
 
 _LEGACY_TABLES: Final = {
-    IPV4: _IptablesLegacyKernelApi(
+    IPV4: _IptablesLegacyReadParameters(
         Path("/proc/thread-self/net/ip_tables_names"), socket.AF_INET, socket.IPPROTO_IP, 144
     ),
-    IPV6: _IptablesLegacyKernelApi(
+    IPV6: _IptablesLegacyReadParameters(
         Path("/proc/thread-self/net/ip6_tables_names"), socket.AF_INET6, socket.IPPROTO_IPV6, 200
     ),
 }
@@ -72,7 +72,7 @@ class FilterChain(NamedTuple):
     is_policy_drop: bool
 
 
-class HostFirewallState(NamedTuple):
+class HostFirewallSnapshot(NamedTuple):
     """The host's nftables filter chains and legacy tables, with a digest to detect rule changes."""
 
     chains: tuple[FilterChain, ...] = ()
@@ -86,9 +86,9 @@ class HostFirewallReader:
 
     def __init__(self) -> None:
         self._generation: int | None = None
-        self._nftables = HostFirewallState()
+        self._nftables = HostFirewallSnapshot()
 
-    async def read(self) -> HostFirewallState:
+    async def read(self) -> HostFirewallSnapshot:
         """Return the host's current firewall state. Raises `OSError`."""
         generation = None
         with suppress(OSError):  # This kernel has no nftables.
@@ -101,10 +101,10 @@ class HostFirewallReader:
             if (found := _read_iptables_legacy_table(family))
         }
         digest = hash((self._nftables.digest, *legacy.values()))
-        return HostFirewallState(self._nftables.chains, tuple(legacy), digest)
+        return HostFirewallSnapshot(self._nftables.chains, tuple(legacy), digest)
 
 
-def _read_nftables() -> HostFirewallState:
+def _read_nftables() -> HostFirewallSnapshot:
     with NetlinkClient(NETLINK_NETFILTER) as kernel:
         payloads = kernel.dump(_NFT_MSG_GETCHAIN, _NFGENMSG.pack(0))
         chains = tuple(filter(None, map(_decode_filter_chain, payloads)))
@@ -113,7 +113,7 @@ def _read_nftables() -> HostFirewallState:
             name = encode_string_attribute(_NFTA_RULE_TABLE, table)
             rules = kernel.dump(_NFT_MSG_GETRULE, _NFGENMSG.pack(_NFT_FAMILIES[family]) + name)
             handles += (decode_attributes(r, _NFGENMSG.size)[_NFTA_RULE_HANDLE] for r in rules)
-    return HostFirewallState(chains, digest=hash(tuple(handles)))
+    return HostFirewallSnapshot(chains, digest=hash(tuple(handles)))
 
 
 def _decode_filter_chain(payload: bytes) -> FilterChain | None:
@@ -141,15 +141,17 @@ def _read_iptables_legacy_table(family: IpFamily) -> bytes:
         return b""
     with socket.socket(tables.family, socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
         request = _IPT_GETINFO.pack(b"filter", *[0] * 6)
-        info = _getsockopt_with_input(raw, tables.level, _IPT_SO_GET_INFO, request)
+        info = _getsockopt_with_request_buffer(raw, tables.level, _IPT_SO_GET_INFO, request)
         _, *policy_offsets, size = _IPT_GETINFO.unpack(info)
         request = _IPT_GET_ENTRIES.pack(b"filter", size) + bytes(size)
-        rules = _getsockopt_with_input(raw, tables.level, _IPT_SO_GET_ENTRIES, request)
+        rules = _getsockopt_with_request_buffer(raw, tables.level, _IPT_SO_GET_ENTRIES, request)
     start = _IPT_GET_ENTRIES.size + tables.verdict_offset
     return info + bytes(rules[start + policy_offsets[hook]] for hook in _HOOKS)
 
 
-def _getsockopt_with_input(raw: socket.socket, level: int, option: int, request: bytes) -> bytes:
+def _getsockopt_with_request_buffer(
+    raw: socket.socket, level: int, option: int, request: bytes
+) -> bytes:
     """Call getsockopt(2) with a prefilled buffer, which `socket.getsockopt` cannot pass."""
     buffer = ctypes.create_string_buffer(request, len(request))
     length = ctypes.byref(ctypes.c_uint(len(request)))

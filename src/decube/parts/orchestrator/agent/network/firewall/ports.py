@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
-from decube.parts.orchestrator.agent.network.firewall.nftables import nft_command_for_messages
+from decube.parts.orchestrator.agent.network.firewall.nftables import nft_executable_to_suggest
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from decube.kit.net.ip_families import IpFamily
     from decube.parts.orchestrator.agent.network.firewall.kernel import (
         FilterChain,
-        HostFirewallState,
+        HostFirewallSnapshot,
     )
 
 _LOCAL_LINKS: Final = r'"?(?:lo\b|decube|docker|br-|veth|virbr)'
@@ -44,7 +44,7 @@ class ClosedPorts(NamedTuple):
     command: str
 
 
-class _RuleSyntax(NamedTuple):
+class _FirewallRuleRegexes(NamedTuple):
     """Regular expressions that parse a firewall rule printed by `iptables-save` or `nft list`."""
 
     ignored: str
@@ -57,14 +57,14 @@ class _RuleSyntax(NamedTuple):
     """Its group is a standard verdict, or the name of a chain."""
 
 
-_IPTABLES: Final = _RuleSyntax(
+_IPTABLES: Final = _FirewallRuleRegexes(
     r'-m comment --comment (?:"[^"]*"|\S+)|-m (?:tcp|udp|multiport)|--reject-with \S+',
     rf"(?<!! )(?:-i {_LOCAL_LINKS}|--(?:ct)?state (?!\S*NEW)|--dst-type \w+CAST)|-j DECUBE-",
     r"(?<!! )-p (?!all)(\S+)",
     r"(?<!! )--dports? ([\d:,]+)",
     r"(?<!\S)-[jg] (\S+)",
 )
-_NFTABLES: Final = _RuleSyntax(
+_NFTABLES: Final = _FirewallRuleRegexes(
     r'(?:comment|prefix) "[^"]*"|\b(?:counter|log)\b|(?<=reject) with .*',
     rf"\biif(?:name)? {_LOCAL_LINKS}|\bct state (?!!=|.*\bnew\b)|\bct status dnat"
     r"|\b(?:icmp|icmpv6|igmp) type|\b(?:l4proto|protocol|nexthdr) (?!!=|.*\b(?:tcp|udp|vmap)\b)",
@@ -76,7 +76,7 @@ _Verdict = Literal["may accept", "drop", "return"]
 
 
 async def find_closed_ports(
-    filters: HostFirewallState, ports: Sequence[Port], family: IpFamily
+    filters: HostFirewallSnapshot, ports: Sequence[Port], family: IpFamily
 ) -> list[ClosedPorts]:
     """Return the given ports that each host firewall blocks. Raises `Unavailable`."""
     found, nft_family = [], iptables.NFT_FAMILIES[family]
@@ -86,7 +86,7 @@ async def find_closed_ports(
         is_policy_drop = table.policies.get("INPUT") == "DROP"
         chains = _ChainEvaluator(table.rules, _IPTABLES)
         if closed := chains.closed_ports("INPUT", ports, is_policy_drop=is_policy_drop):
-            found.append(_iptables_fix_for_closed_ports(table, closed))
+            found.append(_suggest_iptables_open_ports(table, closed))
     for chain in filters.chains:
         is_read = programs and (chain.family, chain.table, chain.name) == (
             nft_family,
@@ -106,14 +106,14 @@ async def find_closed_ports(
         }
         chains = _ChainEvaluator(rules, _NFTABLES)
         if closed := chains.closed_ports(chain.name, ports, is_policy_drop=chain.is_policy_drop):
-            found.append(_nftables_fix_for_closed_ports(chain, closed))
+            found.append(_suggest_nftables_open_ports(chain, closed))
     return found
 
 
 class _ChainEvaluator:
     """Simulates whether the chains of one firewall table accept a new inbound connection."""
 
-    def __init__(self, rules: Mapping[str, Sequence[str]], syntax: _RuleSyntax) -> None:
+    def __init__(self, rules: Mapping[str, Sequence[str]], syntax: _FirewallRuleRegexes) -> None:
         self._rules = rules
         self._syntax = syntax
 
@@ -163,7 +163,7 @@ def _port_list_contains(listed: str, number: int) -> bool:
     return any(int(first) <= number <= int(last or first) for first, last in ranges)
 
 
-def _iptables_fix_for_closed_ports(table: iptables.FilterTable, ports: list[Port]) -> ClosedPorts:
+def _suggest_iptables_open_ports(table: iptables.FilterTable, ports: list[Port]) -> ClosedPorts:
     if iptables.is_managed_by_ufw(table):
         return ClosedPorts("ufw", ports, " && ".join(f"ufw allow {port}" for port in ports))
     commands = (
@@ -173,7 +173,7 @@ def _iptables_fix_for_closed_ports(table: iptables.FilterTable, ports: list[Port
     return ClosedPorts("iptables", ports, " && ".join(commands))
 
 
-def _nftables_fix_for_closed_ports(chain: FilterChain, ports: list[Port]) -> ClosedPorts:
+def _suggest_nftables_open_ports(chain: FilterChain, ports: list[Port]) -> ClosedPorts:
     if chain.table == FIREWALLD_TABLE:
         options = " ".join(f"--add-port={port}" for port in ports)
         command = f"firewall-cmd --permanent {options} && firewall-cmd --reload"
@@ -183,5 +183,5 @@ def _nftables_fix_for_closed_ports(chain: FilterChain, ports: list[Port]) -> Clo
         f"insert rule {place} {protocol} dport {number} accept" for number, protocol in ports
     )
     return ClosedPorts(
-        f"the nftables chain {place}", ports, f"{nft_command_for_messages()} '{script}'"
+        f"the nftables chain {place}", ports, f"{nft_executable_to_suggest()} '{script}'"
     )

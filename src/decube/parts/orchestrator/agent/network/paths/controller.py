@@ -43,7 +43,7 @@ _UNREACHABLE: Final = NodeProblem(NETWORK_DEGRADED, "NodesUnreachable")
 _log = structlog.get_logger("decube.agent")
 
 
-class NodeRoutingInputs(NamedTuple):
+class NodeTopologySnapshot(NamedTuple):
     """This node's IPs and pod CIDRs, the tunnel mode and the peer nodes, for planning routes."""
 
     addresses: tuple[str, ...]
@@ -73,7 +73,7 @@ class InterNodeRouteController:
         self._problems = problems
         self._configured_mtu = configured_mtu
         self._prober = PeerReachabilityProber(self._handle_probe_round_results, clock)
-        self._inputs: NodeRoutingInputs | None = None
+        self._inputs: NodeTopologySnapshot | None = None
         self._plan: InterNodeRoutingPlan | None = None
         self._verdicts: dict[str, bool] = {}
         self._underlay_mtu = mtu.ETHERNET_MTU
@@ -84,11 +84,11 @@ class InterNodeRouteController:
                 _ROUTES_FAILED,
                 impact,
                 self._plan_inter_node_routes,
-                self._finish_route_sync,
+                self._sync_probes_mtu_and_wireguard,
             )
         )
 
-    def update(self, inputs: NodeRoutingInputs) -> None:
+    def update(self, inputs: NodeTopologySnapshot) -> None:
         """Store the current state of this node and its peers, and request a sync of the routes."""
         for name, peer in self._inputs.peers.items() if self._inputs else ():
             if not peer.is_ready:
@@ -103,8 +103,8 @@ class InterNodeRouteController:
     def pod_mtu(self, observed: ObservedNetwork) -> int:
         """Return the pod MTU. It leaves room for tunnel headers even while routes are direct."""
         if not self._configured_mtu and not self._tunnel_mode and BRIDGE in observed.links:
-            return self._raise_to_ipv6_minimum_mtu(observed.links[BRIDGE].mtu)
-        return self._raise_to_ipv6_minimum_mtu(self._configured_mtu or self._tunnel_mtu(observed))
+            return self._clamp_to_ipv6_minimum_mtu(observed.links[BRIDGE].mtu)
+        return self._clamp_to_ipv6_minimum_mtu(self._configured_mtu or self._tunnel_mtu(observed))
 
     @property
     def _tunnel_mode(self) -> TunnelMode | None:
@@ -122,9 +122,9 @@ class InterNodeRouteController:
         derived = self._underlay_mtu - mtu.tunnel_overhead_bytes(
             self._tunnel_mode or "auto", address
         )
-        return self._raise_to_ipv6_minimum_mtu(min(derived, self._configured_mtu or derived))
+        return self._clamp_to_ipv6_minimum_mtu(min(derived, self._configured_mtu or derived))
 
-    def _raise_to_ipv6_minimum_mtu(self, size: int) -> int:
+    def _clamp_to_ipv6_minimum_mtu(self, size: int) -> int:
         """Raise an MTU to the IPv6 minimum if the cluster uses IPv6; the kernel then fragments."""
         return max(size, mtu.IPV6_MTU_MIN) if IPV6 in self._networks.families else size
 
@@ -144,13 +144,13 @@ class InterNodeRouteController:
         )
         return self._plan.network
 
-    async def _finish_route_sync(self, observed: ObservedNetwork) -> None:
+    async def _sync_probes_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
         """Update probe targets, pod MTU and WireGuard once routes are set. Raises `Unavailable`."""
         if (plan := self._plan) is None:
             return
         self._prober.set_targets(plan.probe_targets)
         errors = {f"node {name}": error for name, error in plan.errors.items()}
-        self._problems.report_or_clear_problem(_NO_PATH, errors)
+        self._problems.set_per_object_errors(_NO_PATH, errors)
         await self._update_pod_interface_mtu(observed)
         if not any(link.name == WIREGUARD_LINK for link in plan.network.links):
             return
@@ -190,4 +190,4 @@ class InterNodeRouteController:
             if name in peers and peers[name].is_ready
         }
         remedy = f"allow UDP port {tunnel_port(self._tunnel_mode or 'auto')} between the nodes"
-        self._problems.report_or_clear_problem(_UNREACHABLE, silent, remedy)
+        self._problems.set_per_object_errors(_UNREACHABLE, silent, remedy)

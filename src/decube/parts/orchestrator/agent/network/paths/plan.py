@@ -108,7 +108,7 @@ def plan_routes_to_peers(
     errors, claims, reachable = {}, PeerConflictResolver(local.pod_cidrs), []
     uplink = UplinkConflictChecker([local.address], observed)
     for peer in sorted(peers, key=lambda peer: (peer.creation_timestamp, peer.name)):
-        if error := _claim_peer_cidrs_and_key(local, peer, claims, uplink):
+        if error := _validate_and_reserve_peer(local, peer, claims, uplink):
             errors[peer.name] = error
         else:
             reachable.append(peer)
@@ -122,13 +122,13 @@ def tunnel_port(mode: TunnelMode) -> int:
     return WIREGUARD_PORT if mode == "wireguard" else VXLAN_PORT
 
 
-def _claim_peer_cidrs_and_key(
+def _validate_and_reserve_peer(
     local: LocalNode, peer: PeerNode, claims: PeerConflictResolver, uplink: UplinkConflictChecker
 ) -> str:
     """Validate and reserve a peer's pod CIDRs and WireGuard key. Return an error message or ""."""
     for cidr in peer.pod_cidrs:
         # A node can register with any podCIDR, such as 0.0.0.0/0.
-        if not _is_in_pod_network(cidr, local.cluster_cidrs):
+        if not _is_within_cluster_cidrs(cidr, local.cluster_cidrs):
             return f"its podCIDR {cidr} is outside of orchestrator.pod_network"
     # Before the other checks: a peer without a path still owns its range.
     if conflict := claims.claim_pod_cidrs(peer):
@@ -142,7 +142,7 @@ def _claim_peer_cidrs_and_key(
 
 
 @lru_cache(4096)
-def _is_in_pod_network(pod_cidr: str, cluster_cidrs: tuple[str, ...]) -> bool:
+def _is_within_cluster_cidrs(pod_cidr: str, cluster_cidrs: tuple[str, ...]) -> bool:
     network = ip_network(pod_cidr)
     return any(
         network[0] in cluster and network[-1] in cluster
@@ -181,7 +181,7 @@ def _plan_vxlan(
                 # Reverse path filters would drop the probes that find out when it works again.
                 routes += (
                     Route(
-                        _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source),
+                        _host_route_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source),
                         gateway=gateway,
                     )
                     for cidr, gateway in gateways.items()
@@ -289,7 +289,7 @@ def _unreachable_routes_for_probe_ips(local: LocalNode) -> Iterator[Route]:
     """Yield `unreachable` routes that keep ICMPv6 replies to probes off the pod bridge."""
     for cidr in filter(is_ipv6, local.pod_cidrs):
         yield Route(
-            _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source), is_unreachable=True
+            _host_route_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source), is_unreachable=True
         )
 
 
@@ -301,7 +301,7 @@ def _vtep_addresses(local: LocalNode, link: str) -> tuple[Address, ...]:
     """Return the IPv4 addresses of this node's tunnel device. IPv6 uses the bridge's address."""
     cidrs = (cidr for cidr in local.pod_cidrs if not is_ipv6(cidr))
     return tuple(
-        Address(link, _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).vtep)) for cidr in cidrs
+        Address(link, _host_route_cidr(_reserved_ips_of_pod_cidr(cidr).vtep)) for cidr in cidrs
     )
 
 
@@ -321,5 +321,5 @@ def _vtep_link_local_ip(mac: str) -> str:
     return str(IPv6Address(_LINK_LOCAL_PREFIX | int(mac.replace(":", ""), 16)))
 
 
-def _single_ip_cidr(ip: str) -> str:
+def _host_route_cidr(ip: str) -> str:
     return f"{ip}/{128 if is_ipv6(ip) else 32}"

@@ -42,7 +42,7 @@ _NONCE_BYTES: Final = 8
 
 
 @dataclass
-class PeerProbeState:
+class PeerReachabilityTracker:
     """The results so far of the reachability probes to one peer node."""
 
     target: ProbeTarget
@@ -77,9 +77,9 @@ class PeerReachabilityProber:
         self._clock = clock
         self._socket = ProbeSocket(self._handle_received_probe)
         self._nonce = os.urandom(_NONCE_BYTES)
-        self._peers: dict[str, PeerProbeState] = {}
+        self._peers: dict[str, PeerReachabilityTracker] = {}
         """The peer whose turn is next comes first."""
-        self._by_source: dict[str, tuple[PeerProbeState, ProbePacketAddresses]] = {}
+        self._by_source: dict[str, tuple[PeerReachabilityTracker, ProbePacketAddresses]] = {}
         self._has_urgent_peer = asyncio.Event()
 
     def set_targets(self, targets: Mapping[str, ProbeTarget]) -> None:
@@ -90,7 +90,7 @@ class PeerReachabilityProber:
             peer = self._peers.get(name)
             if peer is None or peer.target != target:
                 verdict = None if peer is None else peer.is_direct_working
-                peer = PeerProbeState(target, self._clock.monotonic_s(), verdict)
+                peer = PeerReachabilityTracker(target, self._clock.monotonic_s(), verdict)
                 self._peers[name] = peer
                 self._has_urgent_peer.set()
             for route in (target.control, *target.direct):
@@ -123,7 +123,7 @@ class PeerReachabilityProber:
         with closing(self._socket):
             while True:
                 self._has_urgent_peer.clear()
-                await self._probe_next_peers()
+                await self._run_probe_round()
                 self._on_round()
                 if not self._peers:
                     self._socket.close()
@@ -131,7 +131,7 @@ class PeerReachabilityProber:
                 elif not any(peer.is_urgent for peer in self._peers.values()):
                     await wait_at_most(self._has_urgent_peer.wait(), _PAUSE_S)
 
-    async def _probe_next_peers(self) -> None:
+    async def _run_probe_round(self) -> None:
         urgent = [name for name, peer in self._peers.items() if peer.is_urgent]
         routine = islice(self._peers, _ROUTINE_PEERS_PER_ROUND)
         names = dict.fromkeys((*urgent[:_URGENT_PEERS_PER_ROUND_MAX], *routine))

@@ -45,7 +45,7 @@ _WGPEER_F_REMOVE_ME, _WGPEER_F_REPLACE_ALLOWEDIPS = 1, 2
 _WGALLOWEDIP_A_FAMILY, _WGALLOWEDIP_A_IPADDR, _WGALLOWEDIP_A_CIDR_MASK = 1, 2, 3
 
 
-class _DeviceState(NamedTuple):
+class _WireGuardDeviceConfig(NamedTuple):
     """The WireGuard device's keys (empty until set), port and peers, as read from the kernel."""
 
     private_key: bytes
@@ -96,7 +96,7 @@ def _configure_wireguard_device(kernel: NetlinkClient, family: int, attributes: 
     kernel.request(family, _encode_wireguard_command(_WG_CMD_SET_DEVICE) + attributes)
 
 
-def _read_device(kernel: NetlinkClient, family: int) -> _DeviceState:
+def _read_device(kernel: NetlinkClient, family: int) -> _WireGuardDeviceConfig:
     device: dict[int, bytes] = {}
     peers: dict[bytes, WireGuardPeer] = {}
     for payload in kernel.dump(family, _encode_wireguard_command(_WG_CMD_GET_DEVICE)):
@@ -108,7 +108,7 @@ def _read_device(kernel: NetlinkClient, family: int) -> _DeviceState:
             if first := peers.get(key):  # Its allowed IPs continue from the previous message.
                 peer = first._replace(allowed_cidrs=first.allowed_cidrs | peer.allowed_cidrs)
             peers[key] = peer
-    return _DeviceState(
+    return _WireGuardDeviceConfig(
         device.get(_WGDEVICE_A_PRIVATE_KEY, b""),
         device.get(_WGDEVICE_A_PUBLIC_KEY, b""),
         _U16.unpack(device[_WGDEVICE_A_LISTEN_PORT])[0],

@@ -10,7 +10,7 @@ from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import User
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.cel.kubernetes.authorizer import (
-    AuthorizationQuery,
+    AuthorizationCheckAttributes,
     Authorizer,
     ResourceCheck,
 )
@@ -31,10 +31,10 @@ def cel_authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> d
     loop, loop_thread = asyncio.get_running_loop(), threading.get_ident()
     user = attributes.options.user
 
-    async def authorize_on_event_loop(question: AuthorizationQuery) -> bool:
+    async def authorize_on_event_loop(question: AuthorizationCheckAttributes) -> bool:
         return _is_authorized_by_rbac(guard, user, question)
 
-    def is_allowed(question: AuthorizationQuery) -> bool:
+    def is_allowed(question: AuthorizationCheckAttributes) -> bool:
         if threading.get_ident() == loop_thread:
             return _is_authorized_by_rbac(guard, user, question)
         # A long evaluation runs in a thread, but the roles belong to the loop.
@@ -42,7 +42,7 @@ def cel_authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> d
             _LOOP_TIMEOUT_S
         )
 
-    request = AuthorizationQuery(
+    request = AuthorizationCheckAttributes(
         group=attributes.kind.group,
         resource=attributes.kind.resource,
         subresource=attributes.options.subresource,
@@ -50,12 +50,14 @@ def cel_authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> d
         name=attributes.name,
     )
     return {
-        "authorizer": Authorizer(is_allowed, AuthorizationQuery()),
+        "authorizer": Authorizer(is_allowed, AuthorizationCheckAttributes()),
         "authorizer.requestResource": ResourceCheck(is_allowed, request),
     }
 
 
-def _is_authorized_by_rbac(guard: Guard, user: User | None, question: AuthorizationQuery) -> bool:
+def _is_authorized_by_rbac(
+    guard: Guard, user: User | None, question: AuthorizationCheckAttributes
+) -> bool:
     """Return whether RBAC allows a CEL `authorizer` check. Built-in controllers (no user) pass."""
     if question.service_account is not None:
         namespace, name = question.service_account

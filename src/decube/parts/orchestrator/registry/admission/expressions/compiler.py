@@ -64,30 +64,30 @@ _MUTATIONS: Final = ("applyConfiguration", "jsonPatch")
 _log = structlog.get_logger("decube.kubernetes")
 
 
-def _kubernetes_cel_struct_type(name: str, strings: str, **fields: Type) -> Type:
+def _declare_cel_object_type(name: str, strings: str, **fields: Type) -> Type:
     return struct(f"kubernetes.{name}", {**dict.fromkeys(strings.split(), STRING), **fields}.get)
 
 
 _STRINGS: Final = list_type_of(STRING)
-_KIND: Final = _kubernetes_cel_struct_type("GroupVersionKind", "group version kind")
-_RESOURCE: Final = _kubernetes_cel_struct_type("GroupVersionResource", "group version resource")
-_REQUEST: Final = _kubernetes_cel_struct_type(
+_KIND: Final = _declare_cel_object_type("GroupVersionKind", "group version kind")
+_RESOURCE: Final = _declare_cel_object_type("GroupVersionResource", "group version resource")
+_REQUEST: Final = _declare_cel_object_type(
     "AdmissionRequest",
     "subResource requestSubResource name namespace operation",
     kind=_KIND,
     resource=_RESOURCE,
     requestKind=_KIND,
     requestResource=_RESOURCE,
-    userInfo=_kubernetes_cel_struct_type(
+    userInfo=_declare_cel_object_type(
         "UserInfo", "username uid", groups=_STRINGS, extra=map_type_of(STRING, _STRINGS)
     ),
     dryRun=BOOL,
     options=DYN,
 )
-_NAMESPACE: Final = _kubernetes_cel_struct_type(
+_NAMESPACE: Final = _declare_cel_object_type(
     "Namespace",
     "",
-    metadata=_kubernetes_cel_struct_type(
+    metadata=_declare_cel_object_type(
         "NamespaceMetadata",
         "name generateName namespace UID resourceVersion",
         labels=map_type_of(STRING, STRING),
@@ -98,12 +98,12 @@ _NAMESPACE: Final = _kubernetes_cel_struct_type(
         generation=INT,
         finalizers=_STRINGS,
     ),
-    spec=_kubernetes_cel_struct_type("NamespaceSpec", "", finalizers=_STRINGS),
-    status=_kubernetes_cel_struct_type(
+    spec=_declare_cel_object_type("NamespaceSpec", "", finalizers=_STRINGS),
+    status=_declare_cel_object_type(
         "NamespaceStatus",
         "phase",
         conditions=list_type_of(
-            _kubernetes_cel_struct_type(
+            _declare_cel_object_type(
                 "NamespaceCondition", "status type message reason", lastTransitionTime=TIMESTAMP
             )
         ),
@@ -158,7 +158,7 @@ class ExpressionCompiler:
         finally:
             self._variable_types[name] = declared
 
-    def program_for_stored_expression(self, source: str, role: Role) -> Program | str:
+    def get_or_compile_program(self, source: str, role: Role) -> Program | str:
         """Compile and cache a stored policy's CEL expression; return the program or error text."""
         if (source, role) not in self._stored:
             self.compiled_policy_variables()

@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.cel.execution import run_with_step_limit
+from decube.parts.orchestrator.cel.execution import run_with_cpu_budget
 from decube.parts.orchestrator.cel.kubernetes.environment import (
     CALL_COST_MAX,
     COST_BUDGET,
@@ -95,7 +95,7 @@ class ExpressionEvaluator:
         if not sources:
             return []
         try:
-            return await run_with_step_limit(
+            return await run_with_cpu_budget(
                 partial(self._evaluate_within_cost_budget, sources, role, inputs)
             )
         except CostLimitExceeded:
@@ -124,7 +124,7 @@ class ExpressionEvaluator:
         )
         results = []
         for source in sources:
-            program = self._compiler.program_for_stored_expression(source, role)
+            program = self._compiler.get_or_compile_program(source, role)
             if isinstance(program, str):
                 results.append(ExpressionResult(error=f"compilation error: {program}"))
                 continue

@@ -58,7 +58,9 @@ async def enforce_limit_ranges_on_pod(pod: Pod, listers: ObjectLister | None) ->
             _truncate_violation_list,
             all_violations,
         ):
-            raise forbidden(PODS, pod["metadata"].get("name", ""), _join_violations(violations))
+            raise forbidden(
+                PODS, pod["metadata"].get("name", ""), _join_violation_messages(violations)
+            )
 
 
 async def enforce_limit_ranges_on_pvc(
@@ -71,13 +73,13 @@ async def enforce_limit_ranges_on_pvc(
             violation
             for limit in limit_range["spec"].get("limits") or ()
             if limit["type"] == PERSISTENT_VOLUME_CLAIMS.kind
-            for violation in _min_max_ratio_violations(limit, requests, None)
+            for violation in _limit_range_item_violations(limit, requests, None)
         ]
         if violations:
             raise forbidden(
                 PERSISTENT_VOLUME_CLAIMS,
                 claim["metadata"].get("name", ""),
-                _join_violations(violations),
+                _join_violation_messages(violations),
             )
 
 
@@ -96,7 +98,7 @@ def _truncate_violation_list(violations: Iterator[str]) -> list[str]:
     return list(islice(violations, _VIOLATIONS_MAX))
 
 
-def _join_violations(violations: list[str]) -> str:
+def _join_violation_messages(violations: list[str]) -> str:
     return violations[0] if len(violations) == 1 else f"[{', '.join(dict.fromkeys(violations))}]"
 
 
@@ -134,16 +136,16 @@ def _pod_limit_violations(pod: Pod, limit: LimitRangeItem) -> Iterator[str]:
         for container in (*(spec["containers"] or ()), *spec.get("initContainers", ())):
             resources = container.get("resources", {})
             requests = parse_resources(resources.get("requests"))
-            yield from _min_max_ratio_violations(
+            yield from _limit_range_item_violations(
                 limit, requests, parse_resources(resources.get("limits"))
             )
     elif limit["type"] == "Pod":
         requests = pod_requests(spec, exclude_overhead=True)
         limits = pod_limits(spec, exclude_overhead=True)
-        yield from _min_max_ratio_violations(limit, requests, limits)
+        yield from _limit_range_item_violations(limit, requests, limits)
 
 
-def _min_max_ratio_violations(
+def _limit_range_item_violations(
     limit: LimitRangeItem, requests: ResourceList, limits: ResourceList | None
 ) -> Iterator[str]:
     """Yield the violations of a LimitRange's `min`, `max` and `maxLimitRequestRatio`."""

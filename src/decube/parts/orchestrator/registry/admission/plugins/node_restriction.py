@@ -164,12 +164,12 @@ def _volume_write_denial_reason(node: str, attributes: AdmissionAttributes) -> s
     old = cast("PersistentVolume | None", attributes.old)
     if new is None or old is None or not is_local_volume(old) or node_name_of_volume(old) != node:
         return f'node "{node}" can only update its own local volumes'
-    if _without_node_writable_fields(new) != _without_node_writable_fields(old):
+    if _pv_without_node_writable_fields(new) != _pv_without_node_writable_fields(old):
         return f'node "{node}" can only update the annotations {STATE} and {GENERATION}'
     return ""
 
 
-def _without_node_writable_fields(volume: PersistentVolume) -> Object:
+def _pv_without_node_writable_fields(volume: PersistentVolume) -> Object:
     metadata = {
         name: value for name, value in volume["metadata"].items() if name not in _SERVER_METADATA
     }

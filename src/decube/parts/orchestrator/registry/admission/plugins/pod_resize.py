@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.resize import RESIZABLE_RESOURCES
 from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     pod_requests,
-    resource_quantities_as_integers,
+    resource_list_to_integers,
 )
 
 if TYPE_CHECKING:
@@ -32,9 +32,7 @@ async def validate_resize_fits_node(pod: Pod, listers: ObjectLister | None) -> N
         reason = f'pod resize is only supported on linux nodes, node "{node_name}" is "{system}"'
         raise _resize_forbidden_error(pod, "UnsupportedPlatform", reason)
     allocatable = parse_resources(node.get("status", {}).get("allocatable"))
-    requests, offered = map(
-        resource_quantities_as_integers, (pod_requests(pod["spec"]), allocatable)
-    )
+    requests, offered = map(resource_list_to_integers, (pod_requests(pod["spec"]), allocatable))
     shortages = [
         f"{name}, requested: {requests[name]}, allocatable: {offered.get(name, 0)}"
         for name in RESIZABLE_RESOURCES

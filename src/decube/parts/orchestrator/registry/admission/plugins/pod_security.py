@@ -114,8 +114,8 @@ def _evaluate_pod_security_modes(
         item = item.get(name) or {"metadata": {}, "spec": {}}
     pod = cast("Pod", item)
     enforced, warned = (
-        _namespace_security_level(labels, "enforce"),
-        _namespace_security_level(labels, "warn"),
+        _pod_security_level_for_mode(labels, "enforce"),
+        _pod_security_level_for_mode(labels, "warn"),
     )
     if is_pod and (violation := enforced.violation_message(pod)):
         raise forbidden(PODS, attributes.name, f"violates {violation}")
@@ -125,7 +125,7 @@ def _evaluate_pod_security_modes(
         )
     if _VERSION.fullmatch(warned.version) and (violation := warned.violation_message(pod)):
         attributes.options.warnings.append(f"would violate {violation}")
-    if violation := _namespace_security_level(labels, "audit").violation_message(pod):
+    if violation := _pod_security_level_for_mode(labels, "audit").violation_message(pod):
         name = f"{attributes.kind.resource}/{attributes.namespace}/{attributes.name}"
         _log.warning("an object violates a Pod Security Standard", object=name, error=violation)
 
@@ -140,8 +140,8 @@ async def _validate_namespace_security_labels(
             _validate_pod_security_label(key, value, errors)
     if errors:
         raise invalid(NAMESPACES, attributes.name, errors)
-    standard = _namespace_security_level(labels, "enforce")
-    old_standard = _namespace_security_level(old_labels, "enforce")
+    standard = _pod_security_level_for_mode(labels, "enforce")
+    old_standard = _pod_security_level_for_mode(old_labels, "enforce")
     if attributes.old is None or standard in (old_standard, ("privileged", "latest")):
         return
     pods = await listers.list_in_namespace_with_limit(PODS, attributes.name, _EXISTING_PODS_MAX)
@@ -178,7 +178,7 @@ def _existing_pod_violation_warnings(
         yield f"{first}{more}: {reasons}"
 
 
-def _namespace_security_level(labels: Mapping[str, str], mode: str) -> _PodSecurityLevelVersion:
+def _pod_security_level_for_mode(labels: Mapping[str, str], mode: str) -> _PodSecurityLevelVersion:
     """Return a namespace's Pod Security level and version for a mode; `restricted` if invalid."""
     level = labels.get(f"{_PREFIX}{mode}", _LEVELS[0])
     version = labels.get(f"{_PREFIX}{mode}-version", "latest")

@@ -71,7 +71,7 @@ class _PodSecurityInspector:
             if value is not None and is_forbidden(value)
         }
         names = ["pod"] * len(values) + (
-            [_pluralize_and_quote_names("container", forbidden)] if forbidden else []
+            [_format_noun_with_names("container", forbidden)] if forbidden else []
         )
         return names, [*values, *forbidden.values()]
 
@@ -91,7 +91,7 @@ class _PodSecurityInspector:
         self, is_forbidden: Callable[[Container | EphemeralContainer], object]
     ) -> str:
         """Name the containers that match a predicate, as in `containers "a", "b"`; "" for none."""
-        return _pluralize_and_quote_names(
+        return _format_noun_with_names(
             "container",
             [container["name"] for container in self.containers if is_forbidden(container)],
         )
@@ -118,17 +118,17 @@ def _join_quoted_names(names: Iterable[str]) -> str:
     return ", ".join(f'"{name}"' for name in names)
 
 
-def _pluralize_and_quote_names(noun: str, names: Iterable[str]) -> str:
+def _format_noun_with_names(noun: str, names: Iterable[str]) -> str:
     listed = list(names)
     return f"{noun}{'s' * (len(listed) > 1)} {_join_quoted_names(listed)}" if listed else ""
 
 
-def _with_conjugated_verb_use(subject: str) -> str:
+def _append_use_or_uses(subject: str) -> str:
     """Append the verb to a message's subject: `container "a" uses`, `containers "a", "b" use`."""
     return f"{subject} use" if subject.partition(" ")[0].endswith("s") else f"{subject} uses"
 
 
-def _forbidden_setting_violations(
+def _security_context_violations(
     reason: str, setters: list[str], action: str
 ) -> Iterator[PodSecurityViolation]:
     if setters:
@@ -149,12 +149,12 @@ def _check_app_armor(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolatio
     setters += [f"annotation{'s' * (len(annotated) > 1)}"] if annotated else []
     values = [*sorted(set(types)), *annotated]
     reason = f"forbidden AppArmor profile{'s' * (len(values) > 1)}"
-    return _forbidden_setting_violations(
+    return _security_context_violations(
         reason, setters, f"set AppArmor profile type to {_join_quoted_names(values)}"
     )
 
 
-def _added_capability_violation_details(
+def _describe_forbidden_capabilities(
     pod: _PodSecurityInspector, allowed: frozenset[str]
 ) -> Iterator[str]:
     setters, lists = pod.find_forbidden_security_settings(
@@ -170,7 +170,7 @@ def _added_capability_violation_details(
 def _check_baseline_capabilities(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     return (
         PodSecurityViolation("non-default capabilities", detail)
-        for detail in _added_capability_violation_details(pod, _BASELINE_CAPABILITIES)
+        for detail in _describe_forbidden_capabilities(pod, _BASELINE_CAPABILITIES)
     )
 
 
@@ -181,7 +181,7 @@ def _check_host_namespaces(pod: _PodSecurityInspector) -> Iterator[PodSecurityVi
 
 def _check_host_path_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     if names := [volume["name"] for volume in pod.spec.get("volumes", ()) if "hostPath" in volume]:
-        yield PodSecurityViolation("hostPath volumes", _pluralize_and_quote_names("volume", names))
+        yield PodSecurityViolation("hostPath volumes", _format_noun_with_names("volume", names))
 
 
 def _check_host_ports(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -194,7 +194,7 @@ def _check_host_ports(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
         noun = f"hostPort{'s' * (len(host_ports) > 1)}"
         yield PodSecurityViolation(
             "hostPort",
-            f"{_with_conjugated_verb_use(pod.describe_matching_containers(ports))} "
+            f"{_append_use_or_uses(pod.describe_matching_containers(ports))} "
             f"{noun} {', '.join(host_ports)}",
         )
 
@@ -214,14 +214,14 @@ def _check_probe_hosts(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolat
         reason = "probe or lifecycle host"
         yield PodSecurityViolation(
             reason,
-            f"{_with_conjugated_verb_use(pod.describe_matching_containers(hosts))} "
-            f"{_pluralize_and_quote_names(reason, names)}",
+            f"{_append_use_or_uses(pod.describe_matching_containers(hosts))} "
+            f"{_format_noun_with_names(reason, names)}",
         )
 
 
 def _check_privileged(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     setters, _ = pod.find_forbidden_security_settings("privileged", bool)
-    return _forbidden_setting_violations(
+    return _security_context_violations(
         "privileged", setters, "set securityContext.privileged=true"
     )
 
@@ -231,7 +231,7 @@ def _check_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
         "procMount", lambda value: value != "Default"
     )
     action = f"set securityContext.procMount to {_join_quoted_names(sorted(set(values)))}"
-    return _forbidden_setting_violations("procMount", setters, action)
+    return _security_context_violations("procMount", setters, action)
 
 
 def _check_selinux(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -243,7 +243,7 @@ def _check_selinux(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]
         ),
     )
     if setters:
-        types = _pluralize_and_quote_names(
+        types = _format_noun_with_names(
             "type", sorted({option.get("type", "") for option in options} - allowed)
         )
         names = [name for name in ("user", "role") if any(option.get(name) for option in options)]
@@ -256,7 +256,7 @@ def _check_baseline_seccomp(pod: _PodSecurityInspector) -> Iterator[PodSecurityV
     setters, types = pod.find_forbidden_security_settings(
         "seccompProfile.type", lambda profile: profile not in _ALLOWED_PROFILES
     )
-    return _forbidden_setting_violations(
+    return _security_context_violations(
         "seccompProfile", setters, f"set {_SECCOMP} to {_join_quoted_names(sorted(set(types)))}"
     )
 
@@ -270,9 +270,9 @@ def _check_sysctls(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]
         yield PodSecurityViolation("forbidden sysctls", ", ".join(unsafe))
 
 
-def _check_host_process(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
+def _check_windows_host_process(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     setters, _ = pod.find_forbidden_security_settings("windowsOptions.hostProcess", bool)
-    return _forbidden_setting_violations(
+    return _security_context_violations(
         "hostProcess", setters, "set securityContext.windowsOptions.hostProcess=true"
     )
 
@@ -295,7 +295,7 @@ def _check_restricted_capabilities(pod: _PodSecurityInspector) -> Iterator[PodSe
         lambda container: "ALL" not in (_value_at_field_path(container, field) or ())
     )
     details = [f'{keeping} must set {field}=["ALL"]'] if keeping else []
-    details += _added_capability_violation_details(pod, frozenset({"NET_BIND_SERVICE"}))
+    details += _describe_forbidden_capabilities(pod, frozenset({"NET_BIND_SERVICE"}))
     if details and not pod.is_windows:
         yield PodSecurityViolation("unrestricted capabilities", "; ".join(details))
 
@@ -305,28 +305,28 @@ def _check_restricted_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurit
         volume["name"]: volume.keys() - _RESTRICTED_VOLUME_FIELDS
         for volume in pod.spec.get("volumes", ())
     }
-    if volumes := _pluralize_and_quote_names(
+    if volumes := _format_noun_with_names(
         "volume", [name for name, types in forbidden_types.items() if types]
     ):
-        used = _pluralize_and_quote_names(
+        used = _format_noun_with_names(
             "restricted volume type", sorted(set().union(*forbidden_types.values()))
         )
         yield PodSecurityViolation(
-            "restricted volume types", f"{_with_conjugated_verb_use(volumes)} {used}"
+            "restricted volume types", f"{_append_use_or_uses(volumes)} {used}"
         )
 
 
 def _check_run_as_non_root(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     reason, field = "runAsNonRoot != true", "securityContext.runAsNonRoot"
     setters, _ = pod.find_forbidden_security_settings("runAsNonRoot", lambda value: not value)
-    yield from _forbidden_setting_violations(reason, setters, f"set {field}=false")
+    yield from _security_context_violations(reason, setters, f"set {field}=false")
     if not setters and (containers := pod.describe_containers_without_field("runAsNonRoot")):
         yield PodSecurityViolation(reason, f"pod or {containers} must set {field}=true")
 
 
 def _check_run_as_user(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     setters, _ = pod.find_forbidden_security_settings("runAsUser", lambda uid: uid == 0)
-    return _forbidden_setting_violations("runAsUser=0", setters, "set runAsUser=0")
+    return _security_context_violations("runAsUser=0", setters, "set runAsUser=0")
 
 
 def _check_restricted_seccomp(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -351,7 +351,7 @@ _BASELINE: Final = (
     (_check_selinux, 0),
     (_check_baseline_seccomp, 0),
     (_check_sysctls, 0),
-    (_check_host_process, 0),
+    (_check_windows_host_process, 0),
 )
 """Each check with the Kubernetes minor version that introduced it."""
 _RESTRICTED: Final = (

@@ -40,7 +40,7 @@ async def admit_priority(pod: Pod, listers: ObjectLister | None) -> None:
     """Set `priority` and `preemptionPolicy` from the pod's PriorityClass. Raises `StatusError`."""
     spec, name = pod["spec"], pod["metadata"].get("name", "")
     class_name = spec.get("priorityClassName", "")
-    priority_class = await _named_or_default_priority_class(class_name, listers)
+    priority_class = await _resolve_priority_class(class_name, listers)
     if priority_class is None:
         raise forbidden(PODS, name, f"no PriorityClass with name {class_name} was found")
     if "metadata" in priority_class:
@@ -64,9 +64,7 @@ def _reject_priority_mismatch(pod_name: str, label: str, given: object, computed
         raise forbidden(PODS, pod_name, message)
 
 
-async def _named_or_default_priority_class(
-    name: str, listers: ObjectLister | None
-) -> PriorityClass | None:
+async def _resolve_priority_class(name: str, listers: ObjectLister | None) -> PriorityClass | None:
     """Return the named PriorityClass, or the `globalDefault` one if `name` is empty."""
     if listers is None:
         for system_class in SYSTEM_PRIORITY_CLASSES:

@@ -127,7 +127,7 @@ def _request_matcher_of_binding(binding: AnyBinding) -> RequestMatcher:
     return RequestMatcher(resources.get("resourceRules") or (_MATCH_ALL,), resources)
 
 
-class BindingMisconfigured(Exception):
+class PolicyBindingMisconfigured(Exception):
     """The `paramKind` or `paramRef` of a binding cannot be resolved for a request."""
 
 
@@ -136,7 +136,7 @@ async def collect_policy_params(
 ) -> list[Object | None]:
     """Return the parameter objects that an admission policy binding's `paramRef` selects.
 
-    Returns `[None]` for a policy without parameters. Raises `BindingMisconfigured`.
+    Returns `[None]` for a policy without parameters. Raises `PolicyBindingMisconfigured`.
     """
     param_kind, reference = policy["spec"].get("paramKind"), binding["spec"].get("paramRef")
     if param_kind is None or reference is None:
@@ -144,11 +144,13 @@ async def collect_policy_params(
     kind = listers.find_kind(param_kind["apiVersion"], param_kind["kind"])
     if kind is None:
         gvk = f"{param_kind['apiVersion']}, Kind={param_kind['kind']}"
-        raise BindingMisconfigured(f"failed to find resource referenced by paramKind: '{gvk}'")
+        raise PolicyBindingMisconfigured(
+            f"failed to find resource referenced by paramKind: '{gvk}'"
+        )
     namespace = reference.get("namespace") or ""
     if namespace and not kind.is_namespaced:
         message = "paramRef.namespace must not be provided for a cluster-scoped `paramKind`"
-        raise BindingMisconfigured(message)
+        raise PolicyBindingMisconfigured(message)
     if kind.is_namespaced:
         namespace = namespace or attributes.namespace
         if not namespace:
@@ -156,7 +158,7 @@ async def collect_policy_params(
                 "cannot use namespaced paramRef in policy binding that matches cluster-scoped "
                 "resources"
             )
-            raise BindingMisconfigured(message)
+            raise PolicyBindingMisconfigured(message)
     if name := reference.get("name"):
         named = await listers.get_from_cache_or_store(kind, namespace, name)
         params: list[Object | None] = [] if named is None else [named]
@@ -168,7 +170,7 @@ async def collect_policy_params(
             if selector.matches(labels_of(candidate))
         ]
     if not params and reference.get("parameterNotFoundAction") == "Deny":
-        raise BindingMisconfigured(
+        raise PolicyBindingMisconfigured(
             "no params found for policy binding with `Deny` parameterNotFoundAction"
         )
     return params

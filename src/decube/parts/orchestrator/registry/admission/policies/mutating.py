@@ -22,10 +22,10 @@ from decube.parts.orchestrator.registry.admission.attributes import (
     convert_attributes_to_version,
     convert_object_to_request_version,
 )
-from decube.parts.orchestrator.registry.admission.matching import require_request_namespace
+from decube.parts.orchestrator.registry.admission.matching import get_namespace_object
 from decube.parts.orchestrator.registry.admission.policies.bindings import (
     AdmissionPolicyLister,
-    BindingMisconfigured,
+    PolicyBindingMisconfigured,
     collect_policy_params,
 )
 from decube.parts.orchestrator.registry.field_manager import merge_schema_of_kind
@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     _Failure = tuple[str, Reason]
 
 
-class MutationFailed(StatusError):
+class PolicyMutationFailed(StatusError):
     """The 403 error for a MutatingAdmissionPolicy that could not be evaluated or applied."""
 
     @property
@@ -120,7 +120,7 @@ class MutatingPolicyDispatcher:
                 continue
             if attributes.new != previous:
                 is_changed = True
-                reinvocation.mark_mutated()
+                reinvocation.mark_object_mutated()
             if invocation.policy.source["spec"].get("reinvocationPolicy") == "IfNeeded":
                 reinvocation.invoked.add(invocation.reinvocation_key)
         reinvocation.set_last_invocation_output(attributes.new)
@@ -128,7 +128,7 @@ class MutatingPolicyDispatcher:
             first_message, reason = failures[0]
             details = forbidden(attributes.kind, attributes.name, first_message).details
             causes = [{"message": message} for message, _ in failures]
-            raise MutationFailed(reason, first_message, **{**details, "causes": causes})
+            raise PolicyMutationFailed(reason, first_message, **{**details, "causes": causes})
         return is_changed
 
     async def _matching_invocations(
@@ -137,11 +137,11 @@ class MutatingPolicyDispatcher:
         """Return an invocation for each policy, binding and param object that match a request."""
         invocations = []
         for policy in policies:
-            kind = await policy.matcher.find_matching_kind(attributes, self._listers)
+            kind = await policy.matcher.find_matching_api_version(attributes, self._listers)
             for binding, matcher in policy.bindings if kind else ():
                 if (
                     kind is None
-                    or await matcher.find_matching_kind(attributes, self._listers) is None
+                    or await matcher.find_matching_api_version(attributes, self._listers) is None
                 ):
                     continue
                 name = name_of(binding)
@@ -149,7 +149,7 @@ class MutatingPolicyDispatcher:
                     params = await collect_policy_params(
                         policy.source, binding, attributes, self._listers
                     )
-                except BindingMisconfigured as error:
+                except PolicyBindingMisconfigured as error:
                     message = f"failed to configure binding: {error}"
                     _add_policy_failure(failures, policy, name, message, "Forbidden")
                     continue
@@ -187,9 +187,7 @@ class MutatingPolicyDispatcher:
         self, invocation: _PolicyInvocation, attributes: AdmissionAttributes
     ) -> dict[str, Any]:
         namespaced = attributes.kind.is_namespaced
-        namespace = (
-            await require_request_namespace(attributes, self._listers) if namespaced else None
-        )
+        namespace = await get_namespace_object(attributes, self._listers) if namespaced else None
         converted = await convert_attributes_to_version(
             attributes, invocation.kind, self._listers.converter
         )

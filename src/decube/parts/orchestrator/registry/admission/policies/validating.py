@@ -17,10 +17,10 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.admission.attributes import convert_attributes_to_version
-from decube.parts.orchestrator.registry.admission.matching import require_request_namespace
+from decube.parts.orchestrator.registry.admission.matching import get_namespace_object
 from decube.parts.orchestrator.registry.admission.policies.bindings import (
     AdmissionPolicyLister,
-    BindingMisconfigured,
+    PolicyBindingMisconfigured,
     PolicyWithBindings,
     collect_policy_params,
 )
@@ -60,9 +60,9 @@ class ValidatingPolicyDispatcher:
         """Evaluate all matching policies. Raises a `StatusError` for the first denial."""
         denials: list[StatusError] = []
         for policy in await self._policies.list_policies_with_bindings():
-            kind = await policy.matcher.find_matching_kind(attributes, self._listers)
+            kind = await policy.matcher.find_matching_api_version(attributes, self._listers)
             for binding, matcher in policy.bindings if kind else ():
-                if kind and await matcher.find_matching_kind(attributes, self._listers):
+                if kind and await matcher.find_matching_api_version(attributes, self._listers):
                     violations = await self._policy_violations(policy, binding, attributes, kind)
                     denials += _apply_validation_actions(policy, binding, attributes, violations)
         if denials:
@@ -78,7 +78,7 @@ class ValidatingPolicyDispatcher:
         """Evaluate a policy once for each parameter object of a binding."""
         try:
             params = await collect_policy_params(policy.source, binding, attributes, self._listers)
-        except BindingMisconfigured as error:
+        except PolicyBindingMisconfigured as error:
             errors = _evaluation_errors_to_violations(
                 policy, [f"failed to configure binding: {error}"]
             )
@@ -86,7 +86,7 @@ class ValidatingPolicyDispatcher:
         converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)
         namespace = None
         if attributes.kind.is_namespaced:
-            namespace = await require_request_namespace(attributes, self._listers)
+            namespace = await get_namespace_object(attributes, self._listers)
         violations = []
         for param in params:
             inputs = policy.expressions.cel_variables_for_request(converted, kind, param, namespace)
@@ -121,9 +121,7 @@ async def _evaluate_policy(policy: _Policy, inputs: dict[str, Any]) -> list[_Pol
             violations += _evaluation_errors_to_violations(policy, [error])
         else:
             message = messages.get(rule.get("messageExpression") or "")
-            violations.append(
-                _violation_for_failed_validation(rule, message.value if message else "")
-            )
+            violations.append(_build_policy_violation(rule, message.value if message else ""))
     errors = await _log_audit_annotations(policy, inputs)
     return list(dict.fromkeys([*violations, *_evaluation_errors_to_violations(policy, errors)]))
 
@@ -147,7 +145,7 @@ def _evaluation_errors_to_violations(policy: _Policy, errors: list[str]) -> list
     ]
 
 
-def _violation_for_failed_validation(rule: Validation, message: str) -> _PolicyViolation:
+def _build_policy_violation(rule: Validation, message: str) -> _PolicyViolation:
     """Build the violation for a CEL validation that was false, choosing its message and reason."""
     detail = message or (rule.get("message") or "").strip()
     detail = detail or f"failed expression: {rule['expression'].strip()}"

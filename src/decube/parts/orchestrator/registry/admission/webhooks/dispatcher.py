@@ -91,7 +91,7 @@ class WebhookDispatcher:
                 webhook, attributes, converted, response
             ):
                 is_changed = True
-                reinvocation.mark_mutated()
+                reinvocation.mark_object_mutated()
             if cast("MutatingWebhook", webhook.source).get("reinvocationPolicy") == "IfNeeded":
                 reinvocation.invoked.add(webhook.key)
         reinvocation.set_last_invocation_output(attributes.new)
@@ -119,7 +119,7 @@ class WebhookDispatcher:
 
         The version is None if the webhook does not match.
         """
-        kind = await webhook.matcher.find_matching_kind(attributes, self._listers)
+        kind = await webhook.matcher.find_matching_api_version(attributes, self._listers)
         if kind is None:
             return None, attributes
         converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.cel.language.meter import charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
 from decube.parts.orchestrator.cel.language.values import equals
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
 
-class OldAndNewValue:
+class CorrelatedValue:
     """The new and old value of a custom resource's field, with its schema, for ratcheting."""
 
     __slots__ = ("_is_unchanged", "new", "old", "schema")
@@ -38,17 +38,17 @@ class OldAndNewValue:
         if type(new) is not type(old):
             return False
         if isinstance(new, dict):
-            charge_evaluation_steps(10 * len(new))
+            charge_cpu_budget(10 * len(new))
             return new.keys() == old.keys() and all(
                 (child := self.schema.field_schema(name))
-                and OldAndNewValue(value, old[name], child).is_unchanged()
+                and CorrelatedValue(value, old[name], child).is_unchanged()
                 for name, value in new.items()
             )
         items = self.schema.items
         if not isinstance(new, list) or items is None or not _list_map_key_names(self.schema):
             return equals(new, old)
         return len(new) == len(old) and all(
-            OldAndNewValue(item, old_item, items).is_unchanged()
+            CorrelatedValue(item, old_item, items).is_unchanged()
             for item, old_item in zip(
                 new, match_old_list_items_by_key(new, old, self.schema), strict=True
             )
@@ -61,16 +61,16 @@ def match_old_list_items_by_key(
     """Yield for each new list item the old item with the same list map keys, or None."""
     keys = _list_map_key_names(schema)
     candidates = old if keys and isinstance(old, list) else []
-    charge_evaluation_steps(10 * (len(items) + len(candidates)))
-    by_key = {_list_item_key_values(item, keys): item for item in reversed(candidates)}
+    charge_cpu_budget(10 * (len(items) + len(candidates)))
+    by_key = {_list_map_key_values(item, keys): item for item in reversed(candidates)}
     for item in items:
-        yield by_key.get(key) if by_key and (key := _list_item_key_values(item, keys)) else None
+        yield by_key.get(key) if by_key and (key := _list_map_key_values(item, keys)) else None
 
 
 def _list_map_key_names(schema: StructuralSchema) -> list[str]:
     return schema.source.get("x-kubernetes-list-map-keys") or []
 
 
-def _list_item_key_values(item: JsonValue, keys: list[str]) -> tuple[JsonValue, ...]:
+def _list_map_key_values(item: JsonValue, keys: list[str]) -> tuple[JsonValue, ...]:
     values = tuple(item.get(key) for key in keys) if isinstance(item, dict) else ()
     return values if all(isinstance(value, (str, int, float)) for value in values) else ()

@@ -53,7 +53,7 @@ def find_cel_rule_errors(root: StructuralSchema, path: str) -> FieldErrorList:
             checker.compile_and_check_cel_rules(part)
     except CostLimitExceeded:
         checker.errors.forbidden(path, "the rules are too long to compile: shorten or remove some")
-    checker.check_schema_cel_cost_limit(path)
+    checker.check_total_cost_limit(path)
     if checker.errors:
         return checker.errors
     validator = CelRuleValidator(RuleCompiler(root))
@@ -127,7 +127,7 @@ class _CelRuleChecker:
         try:
             checked, program = compile_expression(rule, field, schema)
         except InvalidExpression as error:
-            self.errors.invalid(path, _rule_with_go_field_names(rule), str(error))
+            self.errors.invalid(path, _format_rule_for_error(rule), str(error))
             return None
         cost = min(checked.estimate_cost(schema.size_range_at_field_path) * count_max, UNBOUNDED)
         self._costs[path] = cost
@@ -140,7 +140,7 @@ class _CelRuleChecker:
             )
         return program.variables
 
-    def check_schema_cel_cost_limit(self, path: str) -> None:
+    def check_total_cost_limit(self, path: str) -> None:
         total = sum(self._costs.values())
         if total <= _SCHEMA_COST_MAX:
             return
@@ -165,7 +165,7 @@ def _cost_budget_exceeded_message(name: str, factor: float) -> str:
     )
 
 
-def _rule_with_go_field_names(rule: Object) -> Object:
+def _format_rule_for_error(rule: Object) -> Object:
     """Rename a CEL rule's keys to Go's field names, to match upstream's error messages."""
     defaults = {
         "rule": "",

@@ -17,11 +17,11 @@ from decube.parts.orchestrator.cel.kubernetes.environment import (
     sanitize_message_expression_result,
 )
 from decube.parts.orchestrator.cel.kubernetes.schema_values import to_cel_value
-from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, charge_evaluation_steps
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, charge_cpu_budget
 from decube.parts.orchestrator.cel.language.values import NO_SUCH_OVERLOAD, NONE, OptionalValue
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
 from decube.parts.orchestrator.registry.custom.rules.correlation import (
-    OldAndNewValue,
+    CorrelatedValue,
     match_old_list_items_by_key,
 )
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import (
@@ -55,7 +55,7 @@ class _FieldUnderValidation(NamedTuple):
     schema: StructuralSchema
     value: JsonValue
     old: JsonValue
-    ratchet: OldAndNewValue | None
+    ratchet: CorrelatedValue | None
 
 
 class _CelCostLimitReached(Exception):
@@ -107,7 +107,7 @@ class CelRuleValidator:
         root = self._compiler.root
         self._validate_within_cost_budget(
             _FieldUnderValidation(
-                "", root, item, old, None if old is None else OldAndNewValue(item, old, root)
+                "", root, item, old, None if old is None else CorrelatedValue(item, old, root)
             )
         )
 
@@ -131,13 +131,13 @@ class CelRuleValidator:
             return
 
     def _validate_field_recursively(self, field: _FieldUnderValidation) -> None:
-        charge_evaluation_steps(_STEPS_PER_VALUE)
+        charge_cpu_budget(_STEPS_PER_VALUE)
         path, schema, value, old, _ = field
         if value is not None and schema.source.get(VALIDATIONS):
             self._evaluate_cel_rules_of_field(field)
         if isinstance(value, dict):
             old_fields = old if isinstance(old, dict) else {}
-            charge_evaluation_steps(len(value))
+            charge_cpu_budget(len(value))
             for name, item in value.items():
                 if (child := schema.field_schema(name)) is not None and child.has_cel_rules:
                     step = f".{name}" if name in schema.property_schemas else f"[{name}]"
@@ -145,14 +145,12 @@ class CelRuleValidator:
                     ratchet = None if not path and name in ("apiVersion", "kind") else field.ratchet
                     child_path = shorten_for_message(f"{path}{step}".removeprefix("."))
                     self._validate_field_recursively(
-                        _child_field_to_validate(
-                            child_path, child, item, old_fields.get(name), ratchet
-                        )
+                        _build_child_field(child_path, child, item, old_fields.get(name), ratchet)
                     )
         elif isinstance(value, list) and (child := schema.items) and child.has_cel_rules:
             for index, old_item in enumerate(match_old_list_items_by_key(value, old, schema)):
                 self._validate_field_recursively(
-                    _child_field_to_validate(
+                    _build_child_field(
                         f"{path}[{index}]", child, value[index], old_item, field.ratchet
                     )
                 )
@@ -177,7 +175,7 @@ class CelRuleValidator:
                 self._add_invalid_field_error(field, f"rule compile error: {compile_error}")
                 continue
             if compile_error:
-                self._warn_rule_failed_type_check(field, rule)
+                self._add_type_check_warning(field, rule)
             is_transition = "oldSelf" in program.variables
             if is_transition and field.old is None and not is_optional:
                 continue
@@ -205,10 +203,7 @@ class CelRuleValidator:
         variables: _SelfAndOldSelfVariables,
     ) -> str:
         """Return the error message of a failed CEL rule, preferring its `messageExpression`."""
-        default = (
-            rule.source.get("message", "").strip()
-            or f"failed rule: {_rule_message_or_expression(rule)}"
-        )
+        default = rule.source.get("message", "").strip() or f"failed rule: {_rule_error_text(rule)}"
         if rule.message.program is None:
             return default
         value, error, cost = rule.message.program.evaluate(variables, CALL_COST_MAX)
@@ -232,7 +227,7 @@ class CelRuleValidator:
     def _add_evaluation_error(
         self, field: _FieldUnderValidation, rule: CompiledValidationRule, error: Exception
     ) -> None:
-        name = _rule_message_or_expression(rule)
+        name = _rule_error_text(rule)
         if isinstance(error, CostLimitExceeded):
             self._add_invalid_field_error(
                 field, f"'{error}': {_STOPPED} due to call cost exceeds limit for rule: {name}"
@@ -249,7 +244,7 @@ class CelRuleValidator:
     def _add_invalid_field_error(self, field: _FieldUnderValidation, detail: str) -> None:
         self.errors.invalid(field.path or _ROOT_PATH, field.schema.source.get("type", ""), detail)
 
-    def _warn_rule_failed_type_check(
+    def _add_type_check_warning(
         self, field: _FieldUnderValidation, rule: CompiledValidationRule
     ) -> None:
         problem = rule.condition.error.partition("\n")[0]
@@ -260,20 +255,20 @@ class CelRuleValidator:
         )
 
 
-def _child_field_to_validate(
+def _build_child_field(
     path: str,
     schema: StructuralSchema,
     value: JsonValue,
     old: JsonValue,
-    parent: OldAndNewValue | None,
+    parent: CorrelatedValue | None,
 ) -> _FieldUnderValidation:
     has_own_ratchet = parent is not None and old is not None
     return _FieldUnderValidation(
-        path, schema, value, old, OldAndNewValue(value, old, schema) if has_own_ratchet else parent
+        path, schema, value, old, CorrelatedValue(value, old, schema) if has_own_ratchet else parent
     )
 
 
-def _rule_message_or_expression(rule: CompiledValidationRule) -> str:
+def _rule_error_text(rule: CompiledValidationRule) -> str:
     return str(rule.source.get("message") or rule.source["rule"]).strip()
 
 

@@ -60,31 +60,31 @@ class SchemaValidator:
         if old is not NO_OLD_VALUE and old == value and type(old) is type(value):
             return
         path, enum = shorten_for_message(path), schema.get("enum") or ()
-        self._charge_validation_budget(
+        self._consume_work_budget(
             1 + (len(enum) + len(schema.get("required", ()))) // _ENTRIES_PER_STEP
         )
         if mismatch := _find_type_mismatch(value, schema):
             expected, actual = mismatch
             detail = f'{path} in body must be of type {expected}: "{actual}"'
-            self._errors.wrong_type(self._error_field_path(path), actual, detail)
+            self._errors.wrong_type(self._field_path_for_error(path), actual, detail)
             if value is None:
                 return
         self._validate_schema_combinators(value, schema, path)
         if isinstance(value, str):
             self._validate_string(value, schema, path)
         elif type(value) in (int, float):
-            _validate_number(value, schema, path, self._error_field_path(path), self._errors)
+            _validate_number(value, schema, path, self._field_path_for_error(path), self._errors)
         elif isinstance(value, list):
             self._validate_array(value, schema, path, old)
         if enum and value not in enum:
             supported = (
                 choice if isinstance(choice, str) else json.dumps(choice) for choice in enum
             )
-            self._errors.unsupported(self._error_field_path(path), value, supported)
+            self._errors.unsupported(self._field_path_for_error(path), value, supported)
         if isinstance(value, dict):
             self._validate_object(value, schema, path, old)
 
-    def _charge_validation_budget(self, steps: int) -> None:
+    def _consume_work_budget(self, steps: int) -> None:
         """Add to the work spent on validating this object. Raises `StatusError` over the limit."""
         self._steps += steps
         if self._steps > _STEPS_MAX:
@@ -94,15 +94,15 @@ class SchemaValidator:
                 "the alternatives, enums and patterns of its schema",
             )
 
-    def _error_field_path(self, path: str) -> str:
+    def _field_path_for_error(self, path: str) -> str:
         if not self._root:
             return path.removeprefix(".") or "<nil>"
         return f"{self._root}.{path.removeprefix('.')}" if path else self._root
 
     def _validate_string(self, value: str, schema: Object, path: str) -> None:
-        field, max_length = self._error_field_path(path), schema.get("maxLength")
+        field, max_length = self._field_path_for_error(path), schema.get("maxLength")
         min_length, pattern = schema.get("minLength", 0), schema.get("pattern")
-        self._charge_validation_budget(
+        self._consume_work_budget(
             len(value) * (regex_program_size(pattern) if pattern else 1) // _BYTES_PER_STEP
         )
         if max_length is not None and len(value) > max_length:
@@ -125,7 +125,7 @@ class SchemaValidator:
             old_by_key = _index_items_by_list_map_key(old, keys)
             for index, item in enumerate(value):
                 old_item = (
-                    old_by_key.get(_list_map_key(item, keys), NO_OLD_VALUE)
+                    old_by_key.get(_encode_list_map_key(item, keys), NO_OLD_VALUE)
                     if old_by_key
                     else NO_OLD_VALUE
                 )
@@ -133,19 +133,19 @@ class SchemaValidator:
         min_items, max_items = schema.get("minItems", 0), schema.get("maxItems")
         if size < min_items:
             detail = f"{path} in body should have at least {min_items} items"
-            self._errors.invalid(self._error_field_path(path), size, detail)
+            self._errors.invalid(self._field_path_for_error(path), size, detail)
         if max_items is not None and size > max_items:
-            self._errors.too_many(self._error_field_path(path), size, max_items)
+            self._errors.too_many(self._field_path_for_error(path), size, max_items)
 
     def _validate_object(self, value: Object, schema: Object, path: str, old: JsonValue) -> None:
         size, old_fields = len(value), old if isinstance(old, dict) else {}
-        self._charge_validation_budget(size // _ENTRIES_PER_STEP)
+        self._consume_work_budget(size // _ENTRIES_PER_STEP)
         min_properties, max_properties = schema.get("minProperties", 0), schema.get("maxProperties")
         if size < min_properties:
             detail = f"{path} in body should have at least {min_properties} properties"
-            self._errors.invalid(self._error_field_path(path), size, detail)
+            self._errors.invalid(self._field_path_for_error(path), size, detail)
         if max_properties is not None and size > max_properties:
-            self._errors.too_many(self._error_field_path(path), size, max_properties)
+            self._errors.too_many(self._field_path_for_error(path), size, max_properties)
         fields, additional = schema.get("properties", {}), schema.get("additionalProperties")
         for name, item in value.items():
             child = fields.get(name, additional)
@@ -154,8 +154,8 @@ class SchemaValidator:
                 self.validate(item, child, child_path, old_fields.get(name, NO_OLD_VALUE))
         for name in schema.get("required", ()):
             if name not in value:
-                self._charge_validation_budget(1)
-                self._errors.required(self._error_field_path(f"{path}.{name}"))
+                self._consume_work_budget(1)
+                self._errors.required(self._field_path_for_error(f"{path}.{name}"))
 
     def _validate_schema_combinators(self, value: JsonValue, schema: Object, path: str) -> None:
         """Validate `anyOf`, `oneOf`, `allOf` and `not`."""
@@ -223,7 +223,7 @@ def _find_type_mismatch(value: JsonValue, schema: Object) -> tuple[str, str] | N
     return format_name, {"integer": "int64", "number": "float64"}.get(actual, "")
 
 
-def _list_map_key(item: JsonValue, names: list[str] | None) -> str:
+def _encode_list_map_key(item: JsonValue, names: list[str] | None) -> str:
     keys = {name: item.get(name) for name in names or ()} if isinstance(item, dict) else {}
     return json.dumps(keys, sort_keys=True)
 
@@ -232,7 +232,7 @@ def _index_items_by_list_map_key(old: JsonValue, names: list[str] | None) -> dic
     """Index the old items of a list by its `x-kubernetes-list-map-keys`."""
     if not names or not isinstance(old, list):
         return {}
-    return {_list_map_key(item, names): item for item in old}
+    return {_encode_list_map_key(item, names): item for item in old}
 
 
 def _validate_number(

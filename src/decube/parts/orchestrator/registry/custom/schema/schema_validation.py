@@ -81,7 +81,7 @@ def _validate_schema_node(
     path = shorten_for_message(path)
     _validate_keywords_and_cel_rules(schema, path, errors)
     _validate_schema_type(schema, path, level, errors)
-    _validate_map_schema(schema, path, level, errors)
+    _validate_map_keywords(schema, path, level, errors)
     _validate_list_type(schema, path, errors)
     _validate_pattern_and_combinators(schema, schema, path, path, errors)
     if level == "root" or schema.get("x-kubernetes-embedded-resource"):
@@ -144,7 +144,7 @@ def _validate_schema_type(schema: Object, path: str, level: str, errors: FieldEr
         errors.required(f"{path}.items", "must be specified")
 
 
-def _validate_map_schema(schema: Object, path: str, level: str, errors: FieldErrorList) -> None:
+def _validate_map_keywords(schema: Object, path: str, level: str, errors: FieldErrorList) -> None:
     field, additional = f"{path}.additionalProperties", schema.get("additionalProperties")
     if additional is not None and level == "root":
         errors.forbidden(field, "must not be used at the root")
@@ -276,7 +276,7 @@ def _validate_list_type(schema: Object, path: str, errors: FieldErrorList) -> No
             errors.invalid(f"{path}.{_LIST_TYPE}", list_type, detail)
     if list_type is None:
         return
-    _validate_schema_type_is_array(schema.get("type"), path, errors)
+    _require_array_type(schema.get("type"), path, errors)
     items = schema.get("items")
     if list_type not in ("atomic", "set", "map"):
         errors.unsupported(f"{path}.{_LIST_TYPE}", list_type, ["atomic", "set", "map"])
@@ -288,12 +288,10 @@ def _validate_list_type(schema: Object, path: str, errors: FieldErrorList) -> No
     if list_type == "map":
         _validate_list_map_keys(keys or [], items, path, errors)
     elif list_type == "set":
-        _validate_set_items(items, path, errors)
+        _validate_set_items_are_atomic(items, path, errors)
 
 
-def _validate_schema_type_is_array(
-    schema_type: str | None, path: str, errors: FieldErrorList
-) -> None:
+def _require_array_type(schema_type: str | None, path: str, errors: FieldErrorList) -> None:
     detail = f"must be array if {_LIST_TYPE} is specified"
     if not schema_type:
         errors.required(f"{path}.type", detail)
@@ -301,7 +299,7 @@ def _validate_schema_type_is_array(
         errors.invalid(f"{path}.type", schema_type, detail)
 
 
-def _validate_set_items(items: Object, path: str, errors: FieldErrorList) -> None:
+def _validate_set_items_are_atomic(items: Object, path: str, errors: FieldErrorList) -> None:
     item_type, detail = items.get("type"), f"must be atomic as item of a list with {_LIST_TYPE}=set"
     if item_type == "array" and items.get(_LIST_TYPE, "atomic") != "atomic":
         errors.invalid(f"{path}.items.{_LIST_TYPE}", items[_LIST_TYPE], detail)

@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.patches.managed.entries import (
     Managers,
     index_managed_fields_by_manager,
     manager_id,
-    remove_changed_fields_from_managers,
+    revoke_ownership_of_changed_fields,
     sorted_managed_fields,
 )
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
@@ -39,7 +39,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     AppliedFieldCollector,
     diff_fields,
-    field_set_including_parents,
+    ensure_named_fields_are_members,
     merge_apply_configuration,
     remove_fields,
     to_field_set,
@@ -49,7 +49,7 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import (
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.patches.managed.shapes import MergeSchema
-    from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectMergeSchema
+    from decube.parts.orchestrator.registry.patches.managed.typed_values import KindMergeSchema
 
 _ERRORS_MAX: Final = 100
 _BEFORE_FIRST_APPLY: Final = "before-first-apply"
@@ -83,7 +83,7 @@ class ApplyResult(NamedTuple):
 def apply_configuration(
     live: Object,
     config: Object,
-    object_type: ObjectMergeSchema,
+    object_type: KindMergeSchema,
     writer: FieldManager,
     *,
     is_forced: bool,
@@ -94,7 +94,7 @@ def apply_configuration(
     """
     shape, managers = (
         object_type.shape,
-        _existing_or_default_field_managers(live, object_type, writer),
+        _field_managers_before_apply(live, object_type, writer),
     )
     mentioned = recursive_difference(fields_of_apply_configuration(config, shape), writer.ignored)
     owned_fields = without_unmanaged_paths(mentioned)
@@ -114,7 +114,7 @@ def apply_configuration(
     ).without_fields(writer.ignored)
     if not is_forced:
         _raise_on_field_conflicts(managers, diff.added_or_modified, entry)
-    remove_changed_fields_from_managers(managers, diff, name)
+    revoke_ownership_of_changed_fields(managers, diff, name)
     if not owned_fields:
         del managers[name]
     elif item == live:
@@ -134,8 +134,8 @@ def fields_of_apply_configuration(config: Object, shape: MergeSchema) -> FieldSe
     return fields
 
 
-def _existing_or_default_field_managers(
-    live: Object, object_type: ObjectMergeSchema, writer: FieldManager
+def _field_managers_before_apply(
+    live: Object, object_type: KindMergeSchema, writer: FieldManager
 ) -> Managers:
     """Return an object's `managedFields` by manager, defaulting to `before-first-apply`."""
     managers = index_managed_fields_by_manager(live["metadata"].get("managedFields"))
@@ -166,16 +166,16 @@ def _prune_fields_no_longer_applied(
 ) -> Object:
     """Remove the fields that a field manager no longer applies, unless another one owns them."""
     last, present = (
-        field_set_including_parents(last, shape),
-        field_set_including_parents(to_field_set(item, shape), shape),
+        ensure_named_fields_are_members(last, shape),
+        ensure_named_fields_are_members(to_field_set(item, shape), shape),
     )
     kept = remove_fields(item, last, shape)
     kept_fields = union(
-        field_set_including_parents(to_field_set(kept, shape), shape),
-        field_set_including_parents(owned, shape),
+        ensure_named_fields_are_members(to_field_set(kept, shape), shape),
+        ensure_named_fields_are_members(owned, shape),
     )
     kept = remove_fields(item, difference(present, kept_fields), shape)
-    lost = difference(present, field_set_including_parents(to_field_set(kept, shape), shape))
+    lost = difference(present, ensure_named_fields_are_members(to_field_set(kept, shape), shape))
     pruned: Object = remove_fields(item, intersection(lost, last), shape)
     return pruned
 
@@ -183,7 +183,7 @@ def _prune_fields_no_longer_applied(
 def apply_with_client_side_migration(
     live: Object,
     config: Object,
-    object_type: ObjectMergeSchema,
+    object_type: KindMergeSchema,
     writer: FieldManager,
     *,
     is_forced: bool,
@@ -196,11 +196,11 @@ def apply_with_client_side_migration(
         return apply_configuration(live, config, object_type, writer, is_forced=is_forced)
     own_managers: tuple[str, ...] = ()
     if writer.manager == _DECUBE:
-        live, own_managers = _take_over_client_side_apply_fields(live, writer), (_DECUBE,)
+        live, own_managers = _migrate_client_side_apply_fields(live, writer), (_DECUBE,)
     try:
         result = apply_configuration(live, config, object_type, writer, is_forced=is_forced)
     except ApplyConflict as conflicts:
-        allowed = _fields_unchanged_since_last_apply(live, object_type.shape)
+        allowed = _fields_matching_last_applied(live, object_type.shape)
         remaining = [
             (entry, rest)
             for entry, fields in conflicts.conflicts
@@ -217,7 +217,7 @@ def apply_with_client_side_migration(
     return ApplyResult({**result.item, "metadata": metadata}, result.entries)
 
 
-def _take_over_client_side_apply_fields(live: Object, writer: FieldManager) -> Object:
+def _migrate_client_side_apply_fields(live: Object, writer: FieldManager) -> Object:
     """Return `live` with the fields of client-side `kubectl apply` reassigned to `writer`."""
     managers = index_managed_fields_by_manager(live["metadata"].get("managedFields"))
     applied = []
@@ -238,7 +238,7 @@ def _take_over_client_side_apply_fields(live: Object, writer: FieldManager) -> O
     return {**live, "metadata": {**live["metadata"], "managedFields": entries}}
 
 
-def _fields_unchanged_since_last_apply(live: Object, shape: MergeSchema) -> FieldSet:
+def _fields_matching_last_applied(live: Object, shape: MergeSchema) -> FieldSet:
     """Return the fields that still have their value from the last-applied annotation."""
     annotations = annotations_of(live)
     try:

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import JsonValue, Object
     from decube.parts.orchestrator.registry.patches.managed.typed_values import (
         FieldDiff,
-        ObjectMergeSchema,
+        KindMergeSchema,
     )
 
 APPLY: Final = "Apply"
@@ -115,7 +115,7 @@ def sorted_managed_fields(managers: Managers) -> list[ManagedEntry]:
     )
 
 
-def merge_oldest_update_managers(managers: Managers) -> None:
+def cap_update_managers(managers: Managers) -> None:
     """Merge the oldest `Update` entries into `ancient-changes`, like `capManagersManager`."""
     updates = [name for name, entry in managers.items() if entry["operation"] == UPDATE]
     extra = len(updates) - _UPDATES_MAX
@@ -151,7 +151,7 @@ def merge_oldest_update_managers(managers: Managers) -> None:
 
 
 def set_managed_fields_on_create(
-    item: Object, object_type: ObjectMergeSchema, writer: FieldManager
+    item: Object, object_type: KindMergeSchema, writer: FieldManager
 ) -> None:
     """Set `managedFields` of a new object."""
     metadata = item["metadata"]
@@ -165,7 +165,7 @@ def set_managed_fields_on_create(
 
 
 def _field_set_of_new_object(
-    item: Object, object_type: ObjectMergeSchema, ignored: FieldSet
+    item: Object, object_type: KindMergeSchema, ignored: FieldSet
 ) -> FieldSet:
     """Return the fields that the creator of a new object owns in `managedFields`."""
     is_generated = "generateName" in item["metadata"]
@@ -176,7 +176,7 @@ def _field_set_of_new_object(
 
 
 def _top_level_field_set(
-    name: str, value: JsonValue, object_type: ObjectMergeSchema, *, is_generated: bool
+    name: str, value: JsonValue, object_type: KindMergeSchema, *, is_generated: bool
 ) -> FieldSet:
     """Return the `FieldsV1` set for one top-level field, such as `spec`, of a new object.
 
@@ -197,7 +197,7 @@ def _top_level_field_set(
 
 
 def set_managed_fields_on_update(
-    item: Object, old: Object, object_type: ObjectMergeSchema, writer: FieldManager
+    item: Object, old: Object, object_type: KindMergeSchema, writer: FieldManager
 ) -> None:
     """Update `managedFields` of a changed object."""
     metadata, old_entries = item["metadata"], old["metadata"].get("managedFields")
@@ -216,7 +216,7 @@ def set_managed_fields_on_update(
     managers = index_managed_fields_by_manager(old_entries) if managers is None else managers
     if managers:
         _take_field_ownership(managers, diff, writer)
-        merge_oldest_update_managers(managers)
+        cap_update_managers(managers)
     if managers:
         metadata["managedFields"] = sorted_managed_fields(managers)
 
@@ -237,7 +237,7 @@ def _client_supplied_managed_fields(client_entries: list[ManagedEntry] | None) -
 def _take_field_ownership(managers: Managers, diff: FieldDiff, writer: FieldManager) -> None:
     """Make the writer of an update the owner of the fields that it changed."""
     written = diff.added_or_modified
-    remove_changed_fields_from_managers(managers, diff)
+    revoke_ownership_of_changed_fields(managers, diff)
     if written:
         entry = writer.managed_fields_entry(UPDATE, written)
         name = manager_id(entry)
@@ -246,7 +246,7 @@ def _take_field_ownership(managers: Managers, diff: FieldDiff, writer: FieldMana
         managers[name] = entry
 
 
-def remove_changed_fields_from_managers(
+def revoke_ownership_of_changed_fields(
     managers: Managers, diff: FieldDiff, kept: JsonValue = None
 ) -> None:
     """Remove the changed fields from the `managedFields` entry of every manager except `kept`."""

@@ -53,11 +53,11 @@ class MergeSchema:
         return self._make_fields()
 
     @cached_property
-    def fields_v1_keys_by_field_name(self) -> Mapping[str, str]:
+    def path_elements_by_field_name(self) -> Mapping[str, str]:
         """The `FieldsV1` key of each field, `f:NAME`, by field name."""
         return {name: f"f:{name}" for name in self.field_schemas}
 
-    def fields_v1_key_of_list_item(self, item: JsonValue) -> str:
+    def path_element_of_item(self, item: JsonValue) -> str:
         """Return the `FieldsV1` key (`k:...` or `v:...`) that identifies an item of this list."""
         if not self.keys or not isinstance(item, dict):
             return list_item_path_element("v", item)
@@ -68,12 +68,12 @@ class MergeSchema:
             if isinstance(value, dict | list) or (
                 type(value) is str and len(value) > _CACHED_KEY_LENGTH_MAX
             ):
-                return _fields_v1_key_for_list_map_keys.__wrapped__(names, *values)
-        return _fields_v1_key_for_list_map_keys(names, *values)
+                return _keyed_item_path_element.__wrapped__(names, *values)
+        return _keyed_item_path_element(names, *values)
 
 
 @lru_cache(_STEPS_MAX, typed=True)
-def _fields_v1_key_for_list_map_keys(names: tuple[str, ...], *values: object) -> str:
+def _keyed_item_path_element(names: tuple[str, ...], *values: object) -> str:
     """Return the `FieldsV1` key `k:{...}` for a list item's key fields, and cache the result."""
     keys = zip(names, values, strict=True)
     return list_item_path_element("k", {name: value for name, value in keys if value is not None})

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     FieldSet,
     difference,
     format_paths,
-    is_member_node,
+    is_node_in_set,
     recursive_difference,
     union,
 )
@@ -60,7 +60,7 @@ class FieldDiff(NamedTuple):
         return FieldDiff(*(recursive_difference(fields, ignored) for fields in self))
 
 
-class ObjectMergeSchema:
+class KindMergeSchema:
     """The root `MergeSchema` of a kind, with the empty object that new objects are compared to.
 
     `sections` caches the `FieldsV1` set of a new object's top-level fields, such as `spec`, by a
@@ -155,7 +155,7 @@ def _diff_associative_lists(old: list[Any], new: list[Any], shape: MergeSchema) 
 def _group_items_by_key(items: Iterable[Any], shape: MergeSchema) -> dict[str, list[Any]]:
     by_step: dict[str, list[Any]] = {}
     for item in items:
-        by_step.setdefault(shape.fields_v1_key_of_list_item(item), []).append(item)
+        by_step.setdefault(shape.path_element_of_item(item), []).append(item)
     return by_step
 
 
@@ -167,7 +167,7 @@ def all_field_paths(value: JsonValue, shape: MergeSchema) -> FieldSet:
     if type(value) is dict:
         fields, steps, items = (
             shape.field_schemas,
-            shape.fields_v1_keys_by_field_name,
+            shape.path_elements_by_field_name,
             shape.items or SCHEMALESS,
         )
         for name, item in value.items():
@@ -179,7 +179,7 @@ def all_field_paths(value: JsonValue, shape: MergeSchema) -> FieldSet:
     if type(value) is not list or shape.keys is None:
         return MEMBER
     for item in value:
-        step = shape.fields_v1_key_of_list_item(item)
+        step = shape.path_element_of_item(item)
         node[step] = MEMBER if step in node else all_field_paths(item, shape.items or SCHEMALESS)
     return node
 
@@ -213,14 +213,14 @@ class AppliedFieldCollector:
             child_fields = self.collect_fields(item, child, child_path)
             if child_fields:
                 fields[f"f:{name}"] = child_fields if field else {SELF: MEMBER, **child_fields}
-            elif field is None or not _has_separately_owned_children(item, child):
+            elif field is None or not _is_granular_container(item, child):
                 fields[f"f:{name}"] = MEMBER
         return fields
 
     def _collect_list_fields(self, value: list[Any], shape: MergeSchema, path: str) -> FieldSet:
         fields: FieldSet = {}
         for item in value if shape.keys is not None else ():
-            step = shape.fields_v1_key_of_list_item(item)
+            step = shape.path_element_of_item(item)
             key = next(format_paths({step: MEMBER}))
             if step in fields:
                 self.errors.append(f"{path}: duplicate entries for key {key}")
@@ -233,7 +233,7 @@ class AppliedFieldCollector:
         return fields
 
 
-def _has_separately_owned_children(value: JsonValue, shape: MergeSchema) -> bool:
+def _is_granular_container(value: JsonValue, shape: MergeSchema) -> bool:
     """Return whether field managers own a value's fields or items instead of the whole value."""
     if shape.is_atomic:
         return False
@@ -247,7 +247,7 @@ def to_field_set(value: JsonValue, shape: MergeSchema) -> FieldSet:
     return AppliedFieldCollector().collect_fields(value, shape)
 
 
-def field_set_including_parents(fields: FieldSet, shape: MergeSchema) -> FieldSet:
+def ensure_named_fields_are_members(fields: FieldSet, shape: MergeSchema) -> FieldSet:
     """Return a `FieldsV1` set plus the parent fields, like `EnsureNamedFieldsAreMembers`."""
     result: FieldSet = {}
     for step, node in fields.items():
@@ -256,7 +256,7 @@ def field_set_including_parents(fields: FieldSet, shape: MergeSchema) -> FieldSe
             continue
         prefix, _, name = step.partition(":")
         field = shape.field_schemas.get(name) if prefix == "f" else None
-        child_fields = field_set_including_parents(node, field or shape.items or SCHEMALESS)
+        child_fields = ensure_named_fields_are_members(node, field or shape.items or SCHEMALESS)
         result[step] = (
             {SELF: MEMBER, **child_fields} if child_fields and field is not None else child_fields
         )
@@ -287,11 +287,11 @@ def _merge_lists(live: list[Any], config: list[Any], shape: MergeSchema) -> list
     An item that is only in the live list keeps its place after the live item that precedes it.
     """
     items, merged = shape.items or SCHEMALESS, []
-    steps = [shape.fields_v1_key_of_list_item(item) for item in live]
+    steps = [shape.path_element_of_item(item) for item in live]
     # Repeated items are not merged with a new one.
     counts = Counter(steps)
     live_by_key = {step: item for step, item in zip(steps, live, strict=True) if counts[step] == 1}
-    applied = {shape.fields_v1_key_of_list_item(item): item for item in config}
+    applied = {shape.path_element_of_item(item): item for item in config}
     order = list(applied)
     positions = {step: position for position, step in enumerate(order)}
     shared = deque(step for step in order if step in counts)
@@ -338,13 +338,13 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
             if (node := nodes[name]) is None
             else remove_fields(item, node, children[name])
             for name, item in value.items()
-            if (node := nodes[name]) is None or not is_member_node(node)
+            if (node := nodes[name]) is None or not is_node_in_set(node)
         } or None
     if shape.keys is None:
         return None
-    with_nodes = [(item, fields.get(shape.fields_v1_key_of_list_item(item))) for item in value]
+    with_nodes = [(item, fields.get(shape.path_element_of_item(item))) for item in value]
     return [
         item if node is None else remove_fields(item, node, shape.items or SCHEMALESS)
         for item, node in with_nodes
-        if node is None or not is_member_node(node)
+        if node is None or not is_node_in_set(node)
     ] or None

@@ -58,16 +58,14 @@ def validate_rule_with_operations(
     operations = rule.get("operations") or []
     if not operations:
         errors.required(f"{path}.operations")
-    _validate_wildcard_is_only_value(operations, f"{path}.operations", "operations", errors)
+    _validate_wildcard_is_exclusive(operations, f"{path}.operations", "operations", errors)
     for index, operation in enumerate(operations):
         if operation not in _OPERATIONS:
             errors.unsupported(f"{path}.operations[{index}]", operation, _OPERATIONS)
     for name, description in (("apiGroups", "API groups"), ("apiVersions", "API versions")):
         if not rule.get(name):
             errors.required(f"{path}.{name}")
-        _validate_wildcard_is_only_value(
-            rule.get(name) or [], f"{path}.{name}", description, errors
-        )
+        _validate_wildcard_is_exclusive(rule.get(name) or [], f"{path}.{name}", description, errors)
     for index, version in enumerate(rule.get("apiVersions") or ()):
         if not version:
             errors.required(f"{path}.apiVersions[{index}]")
@@ -76,7 +74,7 @@ def validate_rule_with_operations(
         errors.unsupported(f"{path}.scope", rule["scope"], _SCOPES)
 
 
-def _validate_wildcard_is_only_value(
+def _validate_wildcard_is_exclusive(
     values: list[str], path: str, description: str, errors: FieldErrorList
 ) -> None:
     if len(values) > 1 and "*" in values:

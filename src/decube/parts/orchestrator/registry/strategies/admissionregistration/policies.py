@@ -27,7 +27,7 @@ from decube.parts.orchestrator.registry.strategies.admissionregistration.matchin
 from decube.parts.orchestrator.validation.formats import qualified_name_error, subdomain
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.values import (
-    enumerate_with_duplicate_flag,
+    enumerate_marking_duplicates,
     validate_enum,
     validate_required_string_format,
 )
@@ -85,7 +85,7 @@ class ValidatingAdmissionPolicyBindingStrategy(
         spec = binding["spec"]
         _validate_common_binding_fields(spec, errors)
         path, actions = "spec.validationActions", spec.get("validationActions") or []
-        for index, action, is_repeated in enumerate_with_duplicate_flag(actions):
+        for index, action, is_repeated in enumerate_marking_duplicates(actions):
             if action not in _VALIDATION_ACTIONS:
                 errors.unsupported(f"{path}[{index}]", action, _VALIDATION_ACTIONS)
             if is_repeated:
@@ -134,7 +134,9 @@ class MutatingAdmissionPolicyStrategy(AdmissionConfigurationStrategy[MutatingAdm
         """Validate a MutatingAdmissionPolicy's spec, without compiling its CEL expressions."""
         spec = policy["spec"]
         _validate_common_policy_fields(spec, errors)
-        _reject_delete_operation(spec.get("matchConstraints"), "spec.matchConstraints", errors)
+        _reject_delete_in_resource_rules(
+            spec.get("matchConstraints"), "spec.matchConstraints", errors
+        )
         if not spec.get("mutations"):
             errors.required("spec.mutations", "mutations must contain at least one item")
         for index, mutation in enumerate(spec.get("mutations") or ()):
@@ -158,12 +160,12 @@ class MutatingAdmissionPolicyBindingStrategy(
     def validate(self, binding: MutatingAdmissionPolicyBinding, errors: FieldErrorList) -> None:
         """Validate `policyName`, `paramRef` and `matchResources`."""
         _validate_common_binding_fields(binding["spec"], errors)
-        _reject_delete_operation(
+        _reject_delete_in_resource_rules(
             binding["spec"].get("matchResources"), "spec.matchResources", errors
         )
 
 
-def _reject_delete_operation(
+def _reject_delete_in_resource_rules(
     match: MatchResources | None, path: str, errors: FieldErrorList
 ) -> None:
     """Reject DELETE in a mutating policy's resource rules: it has no object to mutate."""

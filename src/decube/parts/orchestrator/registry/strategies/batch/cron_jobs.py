@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.strategies.batch.jobs import (
 )
 from decube.parts.orchestrator.registry.strategies.batch.schedules import parse_schedule
 from decube.parts.orchestrator.validation.pod_specs import set_pod_spec_defaults
-from decube.parts.orchestrator.validation.values import validate_enum, validate_non_negative
+from decube.parts.orchestrator.validation.values import validate_enum, validate_non_negative_fields
 from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
 
 if TYPE_CHECKING:
@@ -46,7 +46,7 @@ class CronJobStrategy(Strategy[CronJob]):
         """Validate a CronJob's spec, including its schedule, time zone and `jobTemplate`."""
         spec = cron_job["spec"]
         _validate_schedule(spec.get("schedule", ""), errors)
-        validate_non_negative(spec, ("startingDeadlineSeconds",), "spec", errors)
+        validate_non_negative_fields(spec, ("startingDeadlineSeconds",), "spec", errors)
         _validate_time_zone(spec.get("timeZone"), errors)
         validate_enum(
             spec["concurrencyPolicy"], _CONCURRENCY_POLICIES, "spec.concurrencyPolicy", errors
@@ -61,7 +61,7 @@ class CronJobStrategy(Strategy[CronJob]):
             path = "spec.jobTemplate.spec.manualSelector"
             errors.unsupported(path, job_spec["manualSelector"], ("nil", "false"))
         limits = ("successfulJobsHistoryLimit", "failedJobsHistoryLimit")
-        validate_non_negative(spec, limits, "spec", errors)
+        validate_non_negative_fields(spec, limits, "spec", errors)
 
     def validate_create(self, cron_job: CronJob, errors: FieldErrorList) -> None:
         """Validate a new CronJob, and that its name leaves room for its Jobs' name suffix."""

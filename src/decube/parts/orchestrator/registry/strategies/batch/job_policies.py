@@ -11,7 +11,7 @@ from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.pod_specs import CONTAINER_LISTS
 from decube.parts.orchestrator.validation.values import (
-    enumerate_with_duplicate_flag,
+    enumerate_marking_duplicates,
     validate_format,
 )
 
@@ -94,7 +94,7 @@ def _validate_on_exit_codes(
         errors.invalid(f"{path}.values", values, "at least one value is required")
     elif len(values) > _EXIT_CODES_MAX:
         errors.too_many(f"{path}.values", len(values), _EXIT_CODES_MAX)
-    for index, value, is_repeated in enumerate_with_duplicate_flag(values):
+    for index, value, is_repeated in enumerate_marking_duplicates(values):
         if codes.get("operator") == "In" and not value:
             detail = "must not be 0 for the In operator"
             errors.invalid(f"{path}.values[{index}]", value, detail)

@@ -35,7 +35,7 @@ def validate_job_status_transition(job: Job, old: Job, errors: FieldErrorList) -
     _validate_job_conditions(status, old_status, errors)
     _validate_start_and_completion_time(spec, status, old_status, errors)
     _validate_pod_counts(spec, status, old_status, errors)
-    _validate_uncounted_pods(status, errors)
+    _validate_uncounted_terminated_pods(status, errors)
     _validate_job_status_indexes(spec, status, errors)
 
 
@@ -124,7 +124,7 @@ def _validate_pod_counts(
             errors.invalid(f"status.{name}", count, f"cannot decrease the {name} counter")
 
 
-def _validate_uncounted_pods(status: JobStatus, errors: FieldErrorList) -> None:
+def _validate_uncounted_terminated_pods(status: JobStatus, errors: FieldErrorList) -> None:
     uncounted = cast("Object", status.get("uncountedTerminatedPods", {}))
     path = "status.uncountedTerminatedPods"
     seen: set[str] = set()

@@ -29,7 +29,7 @@ from decube.parts.orchestrator.validation.pod_specs import (
     validate_pod_template,
 )
 from decube.parts.orchestrator.validation.values import (
-    validate_non_negative,
+    validate_non_negative_fields,
     validate_required_string_format,
 )
 from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
@@ -138,14 +138,14 @@ class JobStrategy(Strategy[Job]):
                 detail = "can only be modified in tandem with spec.parallelism"
                 errors.invalid("spec.completions", spec["completions"], detail)
         validate_immutable_fields(spec, old_spec, ("selector",), errors)
-        if spec["template"] != _old_pod_template_with_allowed_changes(job, old):
+        if spec["template"] != _copy_mutable_template_fields(job, old):
             errors.invalid("spec.template", spec["template"], IMMUTABLE)
         validate_immutable_fields(spec, old_spec, _IMMUTABLE_FIELDS, errors)
 
     def validate_status_update(self, job: Job, _old: Job, errors: FieldErrorList) -> None:
         """Validate that the counts of pods are not negative."""
         counts = ("active", "succeeded", "failed", "ready", "terminating")
-        validate_non_negative(job["status"], counts, "status", errors)
+        validate_non_negative_fields(job["status"], counts, "status", errors)
 
     def validate_status_transition(self, job: Job, old: Job, errors: FieldErrorList) -> None:
         """Validate a Job status transition that an external controller makes."""
@@ -196,7 +196,7 @@ def job_spec_warnings(spec: JobSpec, path: str) -> Iterator[str]:
 
 def validate_job_spec(spec: JobSpec, path: str, errors: FieldErrorList) -> None:
     """Validate the spec of a Job or Job template, except for its selector."""
-    validate_non_negative(spec, _NON_NEGATIVE_FIELDS, path, errors)
+    validate_non_negative_fields(spec, _NON_NEGATIVE_FIELDS, path, errors)
     if "managedBy" in spec:
         validate_required_string_format(
             spec["managedBy"], formats.domain_prefixed_path_error, f"{path}.managedBy", errors
@@ -253,7 +253,7 @@ def _set_default_job_labels(job: Job) -> None:
         job["metadata"]["labels"] = dict(labels)
 
 
-def _old_pod_template_with_allowed_changes(job: Job, old: Job) -> PodTemplateSpec:
+def _copy_mutable_template_fields(job: Job, old: Job) -> PodTemplateSpec:
     """Return a Job's old pod template with its mutable fields copied from the updated Job.
 
     Fields are mutable only while the Job is suspended and has no active pods: the template's

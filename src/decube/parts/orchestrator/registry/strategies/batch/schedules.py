@@ -168,13 +168,13 @@ def _parse_cron_range(term: str, bounds: _CronFieldBounds) -> _ParsedCronField:
     span, *steps = term.split("/")
     low, *highs = span.split("-")
     is_star = low in ("*", "?")
-    first = bounds.minimum if is_star else _parse_cron_number_or_name(low, bounds)
+    first = bounds.minimum if is_star else _parse_cron_value(low, bounds)
     if is_star or (steps and not highs):
         last = bounds.maximum
     elif len(highs) > 1:
         raise ValueError(f"too many hyphens: {term}")
     else:
-        last = _parse_cron_number_or_name(highs[0], bounds) if highs else first
+        last = _parse_cron_value(highs[0], bounds) if highs else first
     if len(steps) > 1:
         raise ValueError(f"too many slashes: {term}")
     step = _parse_non_negative_int(steps[0]) if steps else 1
@@ -189,7 +189,7 @@ def _parse_cron_range(term: str, bounds: _CronFieldBounds) -> _ParsedCronField:
     return _ParsedCronField(frozenset(range(first, last + 1, step)), is_star and step == 1)
 
 
-def _parse_cron_number_or_name(text: str, bounds: _CronFieldBounds) -> int:
+def _parse_cron_value(text: str, bounds: _CronFieldBounds) -> int:
     name = text.lower()
     return (
         bounds.minimum + bounds.names.index(name)

@@ -50,10 +50,10 @@ class EndpointsStrategy(StatuslessStrategy[Endpoints]):
                 errors.required(subset_path, "must specify `addresses` or `notReadyAddresses`")
             for name in _ADDRESS_FIELDS:
                 for position, address in enumerate(subset.get(name, ())):
-                    _validate_address(address, f"{subset_path}.{name}[{position}]", errors)
+                    _validate_endpoint_address(address, f"{subset_path}.{name}[{position}]", errors)
             ports = subset.get("ports", ())
             for position, port in enumerate(ports):
-                _validate_port(
+                _validate_endpoint_port(
                     port, f"{subset_path}.ports[{position}]", errors, needs_name=len(ports) > 1
                 )
 
@@ -65,7 +65,7 @@ class EndpointsStrategy(StatuslessStrategy[Endpoints]):
                     yield from ip_warnings(address["ip"], f"subsets[{index}].{name}[{position}].ip")
 
 
-def _validate_address(address: EndpointAddress, path: str, errors: FieldErrorList) -> None:
+def _validate_endpoint_address(address: EndpointAddress, path: str, errors: FieldErrorList) -> None:
     validate_ip(address["ip"], f"{path}.ip", errors)
     validate_endpoint_ip(address["ip"], f"{path}.ip", errors)
     if address.get("hostname"):
@@ -94,7 +94,7 @@ def validate_endpoint_ip(address: str, path: str, errors: FieldErrorList) -> Non
         errors.invalid(path, address, detail)
 
 
-def _validate_port(
+def _validate_endpoint_port(
     port: Mapping[str, Any], path: str, errors: FieldErrorList, *, needs_name: bool
 ) -> None:
     if port.get("name"):

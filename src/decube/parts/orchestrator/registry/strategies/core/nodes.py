@@ -14,7 +14,7 @@ from decube.parts.orchestrator.validation.resources import (
 )
 from decube.parts.orchestrator.validation.scheduling import TAINT_EFFECTS
 from decube.parts.orchestrator.validation.values import (
-    enumerate_with_duplicate_flag,
+    enumerate_marking_duplicates,
     validate_cidr,
     validate_enum,
     validate_format,
@@ -83,7 +83,7 @@ class NodeStrategy(CoreGroupStrategy[Node]):
         _validate_node_resources(node["status"], errors)
         addresses = node["status"].get("addresses", [])
         pairs = ((address["type"], address["address"]) for address in addresses)
-        for index, _, is_repeated in enumerate_with_duplicate_flag(pairs):
+        for index, _, is_repeated in enumerate_marking_duplicates(pairs):
             if is_repeated:
                 errors.duplicate(f"status.addresses[{index}]", addresses[index])
 

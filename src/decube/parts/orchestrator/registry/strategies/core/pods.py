@@ -66,7 +66,7 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         """Keep a pod's stored status, and restore spec fields such as `priority` if omitted."""
         copy_or_remove_field(pod, old, "status")
         if has_no_containers(old):
-            self._keep_spec_of_containerless_pod(pod, old)
+            self._undo_containerless_pod_defaulting(pod, old)
             return
         add_default_tolerations(pod["spec"])
         # Pods stored by earlier releases lack the default, and their spec is immutable.
@@ -77,13 +77,13 @@ class PodStrategy(CoreGroupStrategy[Pod]):
     def prepare_for_subresource_update(self, pod: Pod, old: Pod, subresource: str) -> None:
         """Let the subresources `ephemeralcontainers` and `resize` change only their fields."""
         if subresource == _EPHEMERAL_CONTAINERS:
-            _keep_only_ephemeral_container_changes(pod, old)
+            _drop_non_ephemeral_container_updates(pod, old)
         elif subresource == RESIZE_SUBRESOURCE and not has_no_containers(old):
-            _keep_only_resource_changes(pod, old)
+            _drop_non_resize_updates(pod, old)
         else:
             super().prepare_for_subresource_update(pod, old, subresource)
 
-    def _keep_spec_of_containerless_pod(self, pod: Pod, old: Pod) -> None:
+    def _undo_containerless_pod_defaulting(self, pod: Pod, old: Pod) -> None:
         """Restore a containerless pod's stored spec if the new one differs only by defaulting."""
         defaulted = deepcopy(old)
         self.set_defaults(defaulted)
@@ -174,17 +174,17 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         yield from pod_warnings(pod)
 
 
-def _keep_only_ephemeral_container_changes(pod: Pod, old: Pod) -> None:
+def _drop_non_ephemeral_container_updates(pod: Pod, old: Pod) -> None:
     """Undo all changes to a pod except those of `spec.ephemeralContainers`."""
     containers = pod["spec"].get("ephemeralContainers")
     spec = old["spec"].copy()
     spec.pop("ephemeralContainers", None)
     if containers:
         spec["ephemeralContainers"] = containers
-    _reset_to_old_pod_except_spec(pod, old, spec)
+    _revert_all_but_spec(pod, old, spec)
 
 
-def _keep_only_resource_changes(pod: Pod, old: Pod) -> None:
+def _drop_non_resize_updates(pod: Pod, old: Pod) -> None:
     """Undo all changes but those of `resources` and `resizePolicy`, like `dropNonResizeUpdates`."""
     sent, spec = pod["spec"], deepcopy(old["spec"])
     for field in CONTAINER_LISTS:
@@ -199,10 +199,10 @@ def _keep_only_resource_changes(pod: Pod, old: Pod) -> None:
         spec["resources"] = sent["resources"]
     if spec != old["spec"]:
         set_default_pod_level_resources(spec)
-    _reset_to_old_pod_except_spec(pod, old, spec)
+    _revert_all_but_spec(pod, old, spec)
 
 
-def _reset_to_old_pod_except_spec(pod: Pod, old: Pod, spec: PodSpec) -> None:
+def _revert_all_but_spec(pod: Pod, old: Pod, spec: PodSpec) -> None:
     """Overwrite `pod` with `old`, but use `spec` and keep `pod`'s own `managedFields`."""
     metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}
     fields = cast("Object", pod)

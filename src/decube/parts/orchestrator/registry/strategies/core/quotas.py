@@ -240,10 +240,10 @@ def _validate_limit_range_item(limit: Mapping[str, Any], path: str, errors: Fiel
                 errors.invalid(
                     f"{path}.{reported_path}[{resource}]", limit[reported_value][resource], detail
                 )
-    _validate_limit_request_ratios(limit, f"{path}.maxLimitRequestRatio", errors)
+    _validate_max_limit_request_ratio(limit, f"{path}.maxLimitRequestRatio", errors)
 
 
-def _validate_limit_request_ratios(
+def _validate_max_limit_request_ratio(
     limit: Mapping[str, Any], path: str, errors: FieldErrorList
 ) -> None:
     """Validate that each `maxLimitRequestRatio` is at least 1 and at most `max` / `min`."""

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.validation.pod_specs import (
     set_pod_spec_defaults,
     validate_pod_template,
 )
-from decube.parts.orchestrator.validation.values import validate_non_negative
+from decube.parts.orchestrator.validation.values import validate_non_negative_fields
 from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
 from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
@@ -64,7 +64,7 @@ class ReplicationControllerStrategy(CoreGroupStrategy[ReplicationController]):
         """Validate the replica count, the selector and the template."""
         spec, path = controller["spec"], "spec.template"
         template, selector = spec.get("template"), spec.get("selector", {})
-        validate_non_negative(spec, ("minReadySeconds", "replicas"), "spec", errors)
+        validate_non_negative_fields(spec, ("minReadySeconds", "replicas"), "spec", errors)
         if not selector:
             errors.required("spec.selector")
         if template is None:

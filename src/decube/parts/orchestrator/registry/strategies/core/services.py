@@ -232,7 +232,7 @@ def _validate_ports(spec: ServiceSpec, errors: FieldErrorList) -> None:
     node_ports: set[tuple[str, int]] = set()
     for index, port in enumerate(ports):
         path = f"spec.ports[{index}]"
-        _validate_port(port, path, names, errors)
+        _validate_service_port(port, path, names, errors)
         if not port.get("name") and len(ports) > 1:
             errors.required(f"{path}.name")
         if (port["protocol"], port["port"]) in service_ports:
@@ -248,7 +248,9 @@ def _validate_ports(spec: ServiceSpec, errors: FieldErrorList) -> None:
         node_ports.add((port["protocol"], port["nodePort"]))
 
 
-def _validate_port(port: ServicePort, path: str, names: set[str], errors: FieldErrorList) -> None:
+def _validate_service_port(
+    port: ServicePort, path: str, names: set[str], errors: FieldErrorList
+) -> None:
     if name := port.get("name"):
         validate_format(name, formats.dns_label_error, f"{path}.name", errors)
         if name in names:

@@ -98,7 +98,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
         now = volume["metadata"]["creationTimestamp"]
         volume["status"] = {"phase": "Pending", "lastPhaseTransitionTime": now}
 
-    def record_transition_times(
+    def set_status_timestamps(
         self, volume: PersistentVolume, old: PersistentVolume, now: str
     ) -> None:
         """Set `lastPhaseTransitionTime` to now if the phase changed and the client set no time."""
@@ -131,7 +131,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
             errors.required("spec.nodeAffinity", "Local volume requires node affinity")
         if name := spec.get("storageClassName"):
             validate_format(name, formats.subdomain, "spec.storageClassName", errors)
-        _validate_attributes_class_name(spec, errors)
+        _validate_volume_attributes_class(spec, errors)
         if spec["volumeMode"] not in VOLUME_MODES:
             errors.unsupported("spec.volumeMode", spec["volumeMode"], VOLUME_MODES)
 
@@ -168,7 +168,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
         yield from volume_source_warnings(spec, "spec")
 
 
-def _validate_attributes_class_name(spec: PersistentVolumeSpec, errors: FieldErrorList) -> None:
+def _validate_volume_attributes_class(spec: PersistentVolumeSpec, errors: FieldErrorList) -> None:
     name, path = spec.get("volumeAttributesClassName"), "spec.volumeAttributesClassName"
     if name is None:
         return

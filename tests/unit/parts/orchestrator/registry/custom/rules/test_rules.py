@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
-from decube.parts.orchestrator.registry.cel_validation import finish_validation_with_cel
+from decube.parts.orchestrator.registry.cel_validation import validate_cel_and_raise_errors
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 Json = dict[str, Any]
@@ -43,7 +43,7 @@ async def errors_and_warnings(
         kind=kind, operation="UPDATE", new=new, old=old, options=options
     )
     try:
-        await finish_validation_with_cel(attributes, errors)
+        await validate_cel_and_raise_errors(attributes, errors)
     except StatusError:
         return [str(error) for error in errors], options.warnings
     return [], options.warnings
