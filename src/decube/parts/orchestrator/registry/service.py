@@ -82,7 +82,8 @@ from decube.parts.orchestrator.registry.updating import (
     prepare_and_validate_update,
     set_defaults_and_managed_fields,
 )
-from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, RangeRequest, Revision
+from decube.store.revisions import read_current_revision
+from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -165,8 +166,7 @@ class Registry:
 
     async def current_store_revision(self) -> Revision:
         """Return the store's current revision, which includes all acknowledged writes."""
-        result = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
-        return result.revision
+        return await read_current_revision(self._store)
 
     async def get(self, kind: ResourceKind[ObjectT], namespace: str, name: str) -> ObjectT:
         """Read an object from the store, not from a cache. Raises `StatusError`."""

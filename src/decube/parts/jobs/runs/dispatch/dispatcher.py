@@ -43,7 +43,8 @@ from decube.parts.jobs.runs.states import (
     unblock,
 )
 from decube.parts.jobs.runs.storage import RUNS, RunStorage, RunUpdate
-from decube.store.types import KeyRange, RangeRequest, Revision
+from decube.store.revisions import read_current_revision
+from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
@@ -292,8 +293,7 @@ class Dispatcher:
         """Close the session of an executor that shuts down. Raises `Conflict` if it expired."""
         await self.sessions.renew(name, session)
         # A run that was assigned a moment ago must not be left behind, to count as lost later.
-        empty_read = await self._storage.store.range(RangeRequest(range=KeyRange(run_key(""))))
-        await self._sync_cache(empty_read.revision)
+        await self._sync_cache(await read_current_revision(self._storage.store))
         transition = partial(apply_executor_shutdown, session=session, now=self._clock.now())
         await self._update_runs(list(self.runs.select("session", session)), transition)
         await self.sessions.end(name, session)

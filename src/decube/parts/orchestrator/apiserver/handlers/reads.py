@@ -28,7 +28,6 @@ from decube.parts.orchestrator.apiserver.tables.convertor import (
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.cache.delegator import CacheDelegator
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
-from decube.parts.orchestrator.registry.storage.current_revision import EMPTY_READ
 from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
@@ -42,6 +41,7 @@ from decube.parts.orchestrator.registry.storage.selection import (
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 from decube.parts.orchestrator.registry.storage.versioned_store import convert_stored_objects
+from decube.store.revisions import read_current_revision
 from decube.store.types import LATEST, KeyValue
 
 if TYPE_CHECKING:
@@ -141,12 +141,12 @@ class ReadHandler:
 
     async def _reject_too_large_resource_version(self, revision: int) -> None:
         """Raise `StatusError` for a resourceVersion newer than the store's, to force a relist."""
-        current = await self._store.range(EMPTY_READ)
-        if revision > current.revision:
+        current = await read_current_revision(self._store)
+        if revision > current:
             message = "Too large resource version"
             raise StatusError(
                 "Timeout",
-                f"Timeout: {message}: {revision}, current: {current.revision}",
+                f"Timeout: {message}: {revision}, current: {current}",
                 causes=[{"reason": "ResourceVersionTooLarge", "message": message}],
                 retryAfterSeconds=1,
             )

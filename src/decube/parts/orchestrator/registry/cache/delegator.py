@@ -28,13 +28,11 @@ from decube.parts.orchestrator.registry.cache.node_listing import (
     is_node_scoped_pod_list,
 )
 from decube.parts.orchestrator.registry.cache.snapshot import CacheSnapshot
-from decube.parts.orchestrator.registry.storage.current_revision import (
-    EMPTY_READ,
-    CurrentRevisionReader,
-)
+from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
 from decube.parts.orchestrator.registry.storage.listing import ListIterator
 from decube.parts.orchestrator.registry.storage.rows import read_stored_object
 from decube.parts.orchestrator.registry.storage.versioned_store import store_with_version_conversion
+from decube.store.revisions import EMPTY_READ
 from decube.store.types import LATEST
 from decube.store.wrappers import DelegatingStore
 

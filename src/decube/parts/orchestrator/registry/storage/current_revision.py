@@ -1,18 +1,15 @@
-"""Reads the store's current revision, which a consistent read from a cache has to wait for."""
+"""Lets concurrent requests share their reads of the store's current revision."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.revisions import read_current_revision
 
 if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import Revision
-
-EMPTY_READ: Final = RangeRequest(range=KeyRange(b"/decube/"), count_only=True)
-"""The cheapest linearizable read: of one key that does not exist."""
 
 
 class CurrentRevisionReader:
@@ -39,7 +36,7 @@ class CurrentRevisionReader:
     async def _read_after_previous_read(self) -> Revision:
         async with self._one_at_a_time:
             self._next_read = None
-            return (await self._store.range(EMPTY_READ)).revision
+            return await read_current_revision(self._store)
 
 
 def _mark_exception_retrieved(read: asyncio.Task[Revision]) -> None:
