@@ -96,6 +96,9 @@ def test_an_agent_without_its_server_restores_flushed_rules(cluster: Cluster) ->
     saved = agent.directory / "data" / "nftables" / "decube_services.nft"
     address = cluster.pod("web")["status"]["podIP"]
     wait_until(lambda: saved.exists() and f"{address} . 8080" in saved.read_text(), "it is saved")
+    # The server sends a policy's peers later. An update in progress is loaded, but not yet saved.
+    policies, peer = saved.with_name("decube_policies.nft"), rf"pods_\w+ {{ {re.escape(address)} }}"
+    wait_until(lambda: policies.exists() and re.search(peer, policies.read_text()), "it is a peer")
     agent.stop()
     intact = rules()
     cluster.stop()

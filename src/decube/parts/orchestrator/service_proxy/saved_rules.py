@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -60,6 +61,8 @@ class NftablesRulesFile:
         self._needs_save = asyncio.Event()
         # Not the elapsed time: a slow disk would postpone the next save for minutes.
         self._save_cpu_s = 0.0
+        # One thread keeps the writes in order, and the process waits for it at exit.
+        self._writer = ThreadPoolExecutor(1, thread_name_prefix="decube-rules")
 
     async def restore_rules_until_synced(self, has_desired_state: Awaitable[object]) -> None:
         """Restore missing or modified nftables rules until the desired state is known."""
@@ -90,8 +93,10 @@ class NftablesRulesFile:
     async def _save_rules(self) -> None:
         if self._unsaved is None:
             return
+        writing = self._writer.submit(self._write_rules_file, self._unsaved())
         try:
-            await asyncio.to_thread(self._write_rules_file, self._unsaved())
+            # A cancellation would drop a write that has not started, such as the last one.
+            await asyncio.shield(asyncio.wrap_future(writing))
         except OSError as error:
             with suppress(OSError):  # Outdated rules could lead to the wrong pods.
                 self._file.unlink()
