@@ -10,7 +10,7 @@ The control plane writes through a `RegistryEventSink`, agents through an `ApiEv
 from __future__ import annotations
 
 import asyncio
-from collections import Counter, OrderedDict
+from collections import Counter, OrderedDict, deque
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, Protocol
 
 import structlog
@@ -93,14 +93,18 @@ class EventRecorder:
     def __init__(self, sink: EventSink, clock: Clock) -> None:
         self._sink = sink
         self._clock = clock
-        self._queue: asyncio.Queue[tuple[PendingEvent, datetime]] = asyncio.Queue(_QUEUED_MAX)
+        self._queue: deque[tuple[PendingEvent, datetime]] = deque()
+        self._has_events = asyncio.Event()
         self._written: OrderedDict[PendingEvent, _EventRepeatCounter] = OrderedDict()
 
     def record(self, record: PendingEvent) -> None:
         """Enqueue an event, or drop it if the queue is full."""
-        if not self._queue.full():
+        if len(self._queue) >= _QUEUED_MAX:
+            return
+        if len(record.message) > _MESSAGE_LENGTH_MAX:
             record = record._replace(message=record.message[:_MESSAGE_LENGTH_MAX])
-            self._queue.put_nowait((record, self._clock.now()))
+        self._queue.append((record, self._clock.now()))
+        self._has_events.set()
 
     async def run(self) -> None:
         """Write queued events until cancelled."""
@@ -113,12 +117,14 @@ class EventRecorder:
 
     async def _wait_for_event_batch(self) -> list[tuple[PendingEvent, datetime]]:
         """Wait for an event, and briefly for more unless the batch is full."""
-        batch, size_max = [await self._queue.get()], self._sink.batch_size_max
-        if len(batch) + self._queue.qsize() < size_max:
+        await self._has_events.wait()
+        queue, size_max = self._queue, self._sink.batch_size_max
+        if len(queue) < size_max:
             # The delay also keeps this write from competing with the one that the event reports.
             await self._clock.sleep(_BATCH_DELAY_S)
-        while len(batch) < size_max and not self._queue.empty():
-            batch.append(self._queue.get_nowait())
+        batch = [queue.popleft() for _ in range(min(len(queue), size_max))]
+        if not queue:
+            self._has_events.clear()
         return batch
 
     async def _write_event_batch(self, batch: list[tuple[PendingEvent, datetime]]) -> None:
