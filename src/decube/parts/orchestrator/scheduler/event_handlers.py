@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, TypeVar
 
 import msgspec
@@ -28,6 +29,7 @@ from decube.parts.orchestrator.scheduler.queue import QueuedPod, SchedulingQueue
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import ObjectKey
+    from decube.parts.orchestrator.scheduler.algorithm import PodBinding
     from decube.reconcile.supervisor import ControllerStatus
     from decube.store.types import KeyValue
 
@@ -51,6 +53,19 @@ StructT = TypeVar("StructT")
 _log = structlog.get_logger("decube.scheduler")
 
 
+@dataclass(slots=True)
+class _AssumedPod:
+    """A pod whose binding the watch has not delivered yet, and the revision of that write."""
+
+    pod: QueuedPod
+    node: str
+    revision: int = _BINDING_IN_FLIGHT
+
+    def differs_only_by_binding(self, row: KeyValue) -> bool:
+        """Return whether a row is the result of the binding, with no other write before it."""
+        return row.mod_revision == self.revision and row.version == self.pod.row.version + 1
+
+
 class SchedulerEventHandler:
     """Updates the scheduler's cache and queue when pods, nodes and storage objects change.
 
@@ -65,8 +80,7 @@ class SchedulerEventHandler:
         self._queue = queue
         self._status = status
         self._pod_infos = PodInfoCache()
-        self._assumed: dict[ObjectKey, int] = {}
-        """The revision of each assumed pod's binding, or `_BINDING_IN_FLIGHT`."""
+        self._assumed: dict[ObjectKey, _AssumedPod] = {}
 
     def handle_watch_event(
         self, kind: ResourceKind, store_key: bytes, row: KeyValue | None
@@ -92,15 +106,15 @@ class SchedulerEventHandler:
         else:
             self._status.record_success((kind.resource, *key))
 
-    def mark_pod_assumed(self, pod: QueuedPod) -> None:
+    def mark_pod_assumed(self, binding: PodBinding) -> None:
         """Keep a pod on its chosen node while its binding is written, like `AssumePod`."""
-        self._assumed[pod.key] = _BINDING_IN_FLIGHT
+        self._assumed[binding.pod.key] = _AssumedPod(*binding)
 
     def finish_binding(self, pod: QueuedPod, revision: int) -> None:
         """Record the revision at which an assumed pod was bound, and dequeue the pod."""
         self._queue.remove(pod.key)
         if pod.key in self._assumed:
-            self._assumed[pod.key] = revision
+            self._assumed[pod.key].revision = revision
 
     def forget_assumed_pod(self, pod: QueuedPod) -> None:
         """Remove an assumed pod from its node after its binding failed, like `ForgetPod`."""
@@ -108,19 +122,30 @@ class SchedulerEventHandler:
             self._cache.remove_pod(pod.key)
 
     def _handle_pod_event(self, key: ObjectKey, row: KeyValue | None) -> None:
-        pod = None if row is None else _POD_DECODER.decode(row.value)
-        if row is None or pod is None or not _is_active_pod_with_containers(pod):
+        assumed = self._assumed.get(key)
+        if row is None:
+            self._remove_pod(key)
+        elif assumed is not None and assumed.differs_only_by_binding(row):
+            del self._assumed[key]
+            pod = assumed.pod
+            self._cache.add_pod(key, AssignedPod(pod.info, assumed.node, pod.uid, pod.start_time))
+        else:
+            self._add_or_update_pod(key, row)
+
+    def _add_or_update_pod(self, key: ObjectKey, row: KeyValue) -> None:
+        pod = _POD_DECODER.decode(row.value)
+        if not pod.spec.containers or pod.status.phase in TERMINAL_PHASES:
             self._remove_pod(key)
             return
         info, metadata = self._pod_infos.get_or_create(pod), pod.metadata
+        start_time = pod.status.start_time or metadata.creation_timestamp
         if node := pod.spec.node_name:
             self._assumed.pop(key, None)
             self._queue.remove(key)
-            start_time = pod.status.start_time or metadata.creation_timestamp
             self._cache.add_pod(key, AssignedPod(info, node, metadata.uid, start_time))
             return
         if key in self._assumed:
-            if not row.mod_revision > self._assumed[key] > _BINDING_IN_FLIGHT:
+            if not row.mod_revision > self._assumed[key].revision > _BINDING_IN_FLIGHT:
                 return
             # Unbound after its binding: the pod was recreated, or the write was lost.
             del self._assumed[key]
@@ -131,7 +156,9 @@ class SchedulerEventHandler:
         nominated_node = pod.status.nominated_node_name
         if nominated_node and key not in self._cache.pods:
             self._cache.add_pod(key, AssignedPod(info, nominated_node, metadata.uid))
-        self._queue.add(QueuedPod(key, metadata.uid, info, row, metadata.creation_timestamp))
+        self._queue.add(
+            QueuedPod(key, metadata.uid, info, row, metadata.creation_timestamp, start_time)
+        )
 
     def _remove_pod(self, key: ObjectKey) -> None:
         self._assumed.pop(key, None)
@@ -179,11 +206,6 @@ def _update_cached_object(
         objects.pop(key, None)
     else:
         objects[key] = msgspec.json.decode(row.value, type=struct)
-
-
-def _is_active_pod_with_containers(pod: structs.Pod) -> bool:
-    """Return whether a pod has containers and is not in a terminal phase."""
-    return bool(pod.spec.containers) and pod.status.phase not in TERMINAL_PHASES
 
 
 def _should_schedule_pod(pod: structs.Pod) -> bool:

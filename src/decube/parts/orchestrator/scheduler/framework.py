@@ -1,6 +1,9 @@
 """Runs the filter and score plugins, in kube-scheduler's order and with its default weights.
 
-All filters run on all nodes. A node's reported reasons come from the first filter that rejects it.
+Filters run on all nodes. A node's reported reasons come from the first filter that rejects it.
+
+Like upstream's `PreFilter` and `PreScore`, a first step skips the plugins that cannot apply to a
+pod. It also runs the filters that read only Node objects. Replicas share it until a node changes.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ from weakref import WeakKeyDictionary
 import numpy as np
 
 from decube.parts.orchestrator.scheduler.plugins.image_locality import ImageLocalityPlugin
+from decube.parts.orchestrator.scheduler.plugins.interface import PerPodResultCache
 from decube.parts.orchestrator.scheduler.plugins.node_affinity import NodeAffinityPlugin
 from decube.parts.orchestrator.scheduler.plugins.node_ports import NodePortsPlugin
 from decube.parts.orchestrator.scheduler.plugins.node_resources import NodeResourcesPlugin
@@ -28,9 +32,11 @@ from decube.parts.orchestrator.scheduler.plugins.volume_limits import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
+
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask, NodeValues
-    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
+    from decube.parts.orchestrator.scheduler.plugins.interface import Filter, Rejections, Scorer
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 NO_NODES: Final = "no nodes available to schedule pods"
@@ -90,38 +96,33 @@ class ScheduleResult(NamedTuple):
     diagnosis: FilterDiagnosis
 
 
+class _PreFilterState(NamedTuple):
+    """What holds for all pods of a `PodInfo` until a node changes."""
+
+    diagnosis: FilterDiagnosis
+    """The result of the filters that read only Node objects."""
+    filters: list[Filter]
+    """The remaining filters that apply."""
+    weighted_scorers: list[tuple[int, Scorer]]
+
+
 class Framework:
     """Finds the best node for a pod by running the plugins on the scheduler's cache."""
 
     def __init__(self, cache: SchedulerCache) -> None:
         self.cache = cache
         self.volume_binding = VolumeBindingPlugin(cache)
+        self._unschedulable = NodeUnschedulablePlugin(cache.nodes)
+        self._taints = TaintTolerationPlugin(cache.nodes)
+        self._node_affinity = NodeAffinityPlugin(cache.nodes)
+        self._ports = NodePortsPlugin(cache)
         self._resources = NodeResourcesPlugin(cache)
-        taints = TaintTolerationPlugin(cache.nodes)
-        node_affinity = NodeAffinityPlugin(cache.nodes)
-        topology_spread = PodTopologySpreadPlugin(cache, node_affinity, taints)
-        pod_affinity = InterPodAffinityPlugin(cache)
-        self._filters = (
-            NodeUnschedulablePlugin(cache.nodes).filter,
-            taints.filter,
-            node_affinity.filter,
-            NodePortsPlugin(cache).filter,
-            self._resources.filter,
-            VolumeRestrictionsPlugin(cache).filter,
-            NodeVolumeLimitsPlugin(cache).filter,
-            self.volume_binding.filter,
-            topology_spread.filter,
-            pod_affinity.filter_affinity,
-            pod_affinity.filter_anti_affinity,
-            pod_affinity.filter_existing_anti_affinity,
-        )
-        self._weighted_scorers = (
-            (3, taints.score),
-            (2, node_affinity.score),
-            (2, topology_spread.score),
-            (2, pod_affinity.score),
-            (1, ImageLocalityPlugin(cache.nodes).score),
-        )
+        self._volume_restrictions = VolumeRestrictionsPlugin(cache)
+        self._volume_limits = NodeVolumeLimitsPlugin(cache)
+        self._topology_spread = PodTopologySpreadPlugin(cache, self._node_affinity, self._taints)
+        self._pod_affinity = InterPodAffinityPlugin(cache)
+        self._images = ImageLocalityPlugin(cache.nodes)
+        self._states = PerPodResultCache(self._pre_filter)
         self._round_robin = 0
         # The replicas of an unschedulable pod are not filtered again until the cache changes.
         self._failed: WeakKeyDictionary[PodInfo, tuple[int, ScheduleResult]] = WeakKeyDictionary()
@@ -132,38 +133,80 @@ class Framework:
         failed_version, failed = self._failed.get(pod, (-1, None))
         if failed is not None and failed_version == version:
             return failed
-        diagnosis = self.run_filters(pod)
-        if not diagnosis.feasible.any():
+        state = self._states.get_or_compute(pod, self.cache.nodes.version)
+        diagnosis = self._run_remaining_filters(pod, state)
+        if not np.count_nonzero(diagnosis.feasible):
             result = ScheduleResult("", diagnosis)
             self._failed[pod] = version, result
             return result
-        scores = np.where(diagnosis.feasible, self._run_score_plugins(pod, diagnosis.feasible), -1)
-        best_rows = np.flatnonzero(scores == scores.max())
+        scores = self._run_score_plugins(pod, state, diagnosis.feasible)
+        (best_rows,) = (scores == scores[scores.argmax()]).nonzero()  # Faster than `max`.
         self._round_robin += 1
         row = best_rows[self._round_robin % len(best_rows)]
         return ScheduleResult(self.cache.nodes.names[row], diagnosis)
 
     def run_filters(self, pod: PodInfo) -> FilterDiagnosis:
-        """Run all filter plugins for a pod on all nodes."""
-        exists = self.cache.nodes.exists.copy()
-        if message := self.volume_binding.pre_filter(pod):
-            return FilterDiagnosis(np.zeros_like(exists), (), exists, message)
-        feasible = exists.copy()
-        results = []
-        for run_filter in self._filters:
-            if rejections := run_filter(pod):
-                results.append(rejections)
-                for rejection in rejections:
-                    feasible &= ~rejection.nodes
-        return FilterDiagnosis(feasible, tuple(results), exists)
+        """Run the filter plugins for a pod on all nodes."""
+        state = self._states.get_or_compute(pod, self.cache.nodes.version)
+        return self._run_remaining_filters(pod, state)
 
-    def _run_score_plugins(self, pod: PodInfo, feasible: NodeMask) -> NodeValues:
+    def _pre_filter(self, pod: PodInfo) -> _PreFilterState:
+        """Run the filters that read only Node objects, and select the other plugins that apply."""
+        node_filters = (self._unschedulable.filter, self._taints.filter, self._node_affinity.filter)
+        filters: list[tuple[object, Filter]] = [
+            (pod.host_ports, self._ports.filter),
+            (True, self._resources.filter),
+            (pod.claims, self._volume_restrictions.filter),
+            (pod.claims, self._volume_limits.filter),
+            (pod.claims, self.volume_binding.filter),
+            (pod.hard_spread_constraints, self._topology_spread.filter),
+            (pod.required_affinity, self._pod_affinity.filter_affinity),
+            (pod.required_anti_affinity, self._pod_affinity.filter_anti_affinity),
+            (True, self._pod_affinity.filter_existing_anti_affinity),
+        ]
+        scorers: list[tuple[object, int, Scorer]] = [
+            (self._taints.has_scores(pod), 3, self._taints.score),
+            (self._node_affinity.has_scores(pod), 2, self._node_affinity.score),
+            (pod.soft_spread_constraints, 2, self._topology_spread.score),
+            (True, 2, self._pod_affinity.score),
+            (self._images.has_scores(pod), 1, self._images.score),
+        ]
+        exists = self.cache.nodes.exists.copy()
+        return _PreFilterState(
+            _apply_filters(node_filters, pod, FilterDiagnosis(exists, (), exists)),
+            [run_filter for applies, run_filter in filters if applies],
+            [(weight, score) for applies, weight, score in scorers if applies],
+        )
+
+    def _run_remaining_filters(self, pod: PodInfo, state: _PreFilterState) -> FilterDiagnosis:
+        if pod.claims and (message := self.volume_binding.pre_filter(pod)):
+            exists = state.diagnosis.exists
+            return FilterDiagnosis(np.zeros_like(exists), (), exists, message)
+        return _apply_filters(state.filters, pod, state.diagnosis)
+
+    def _run_score_plugins(
+        self, pod: PodInfo, state: _PreFilterState, feasible: NodeMask
+    ) -> NodeValues:
+        """Return the total score of each feasible node, and -1 for the others."""
         total = self._resources.score(pod)
-        for weight, score in self._weighted_scorers:
+        for weight, score in state.weighted_scorers:
             scores = score(pod, feasible)
             if scores is not None:
                 total = total + weight * scores
-        return total
+        return np.where(feasible, total, -1)
+
+
+def _apply_filters(
+    filters: Iterable[Filter], pod: PodInfo, earlier: FilterDiagnosis
+) -> FilterDiagnosis:
+    """Return the diagnosis of earlier filters, extended by the rejections of more filters."""
+    feasible, results = earlier.feasible.copy(), earlier.rejections
+    for run_filter in filters:
+        if rejections := run_filter(pod):
+            results += (rejections,)
+            for rejection in rejections:
+                feasible[rejection.nodes] = False
+    return FilterDiagnosis(feasible, results, earlier.exists)
 
 
 def fit_error_message(node_count: int, reasons: Counter[str]) -> str:

@@ -87,6 +87,13 @@ class AffinityTerm(NamedTuple):
     weight: int = 0
 
 
+class ExistingPodAffinityTerm(NamedTuple):
+    """An affinity or anti-affinity term of a pod that is already on a node."""
+
+    term: AffinityTerm
+    is_required_anti_affinity: bool
+
+
 class SpreadConstraint(NamedTuple):
     """A topology spread constraint, with its `labelSelector` parsed."""
 
@@ -101,6 +108,9 @@ class PodInfo:
     namespace: str
     labels: Mapping[str, str]
     spec: PodSpec
+    priority: int
+    pod_group_name: str
+    """The name of the pod's group for gang scheduling, or ""."""
     is_terminating: bool
     requests: Mapping[str, int]
     """CPU in millicores, other resources in whole units, and 1 of the resource `pods`."""
@@ -115,23 +125,15 @@ class PodInfo:
     required_anti_affinity: tuple[AffinityTerm, ...]
     preferred_affinity: tuple[AffinityTerm, ...]
     """Affinity terms have a positive weight, anti-affinity terms a negative one."""
+    affinity_terms: tuple[ExistingPodAffinityTerm, ...]
+    """All the terms above, as they affect other pods once this one is on a node."""
     hard_spread_constraints: tuple[SpreadConstraint, ...]
     soft_spread_constraints: tuple[SpreadConstraint, ...]
-
-    @property
-    def priority(self) -> int:
-        """The pod's `spec.priority`."""
-        return self.spec.priority
 
     @property
     def has_hard_affinity_or_spread(self) -> bool:
         """Whether the pod has required pod affinity or a `DoNotSchedule` spread constraint."""
         return bool(self.required_affinity or self.hard_spread_constraints)
-
-    @property
-    def pod_group_name(self) -> str:
-        """The name of the pod's group for gang scheduling, or ""."""
-        return self.labels.get(GROUP_LABEL, "")
 
     @property
     def pod_group_min_size(self) -> int:
@@ -157,8 +159,7 @@ class PodInfoCache:
                 metadata.labels,
                 bool(metadata.deletion_timestamp),
                 _is_replica_set_pod(pod),
-                _pod_claim_names(pod),
-                _ephemeral_claim_owners(pod),
+                _pod_claims(pod),
                 spec,
             )
         )
@@ -190,24 +191,33 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
     api_spec: api.PodSpec = msgspec.to_builtins(spec)
     non_zero = pod_requests(api_spec, non_missing=_NON_ZERO_REQUESTS)
     affinity, anti_affinity = spec.affinity.pod_affinity, spec.affinity.pod_anti_affinity
+    required = tuple(_parse_affinity_term(term, pod) for term in affinity.required)
+    required_anti = tuple(_parse_affinity_term(term, pod) for term in anti_affinity.required)
+    preferred = tuple(
+        _parse_affinity_term(term.pod_affinity_term, pod, sign * term.weight)
+        for sign, terms in ((1, affinity.preferred), (-1, anti_affinity.preferred))
+        for term in terms
+    )
+    claims, ephemeral_claims = _pod_claims(pod)
     constraints = _spread_constraints(pod)
     return PodInfo(
         namespace=pod.metadata.namespace,
         labels=pod.metadata.labels,
         spec=spec,
+        priority=spec.priority,
+        pod_group_name=pod.metadata.labels.get(GROUP_LABEL, ""),
         is_terminating=bool(pod.metadata.deletion_timestamp),
         requests={**resource_list_to_integers(pod_requests(api_spec)), POD_COUNT: 1},
         non_zero_requests=(non_zero[CPU].milli_value, non_zero[MEMORY].value),
         host_ports=_pod_host_ports(spec),
-        claims=_pod_claim_names(pod),
-        ephemeral_claims=_ephemeral_claim_owners(pod),
-        required_affinity=tuple(_parse_affinity_term(term, pod) for term in affinity.required),
-        required_anti_affinity=tuple(
-            _parse_affinity_term(term, pod) for term in anti_affinity.required
-        ),
-        preferred_affinity=tuple(
-            _parse_affinity_term(term.pod_affinity_term, pod, sign * term.weight)
-            for sign, terms in ((1, affinity.preferred), (-1, anti_affinity.preferred))
+        claims=tuple(claims),
+        ephemeral_claims=tuple(ephemeral_claims),
+        required_affinity=required,
+        required_anti_affinity=required_anti,
+        preferred_affinity=preferred,
+        affinity_terms=tuple(
+            ExistingPodAffinityTerm(term, is_anti)
+            for terms, is_anti in ((required, False), (required_anti, True), (preferred, False))
             for term in terms
         ),
         hard_spread_constraints=tuple(filter(_is_hard_spread_constraint, constraints)),
@@ -226,30 +236,26 @@ def _pod_host_ports(spec: PodSpec) -> tuple[ContainerPort, ...]:
     return tuple(port for container in containers for port in container.ports if port.host_port)
 
 
-def _pod_claim_names(pod: Pod) -> tuple[str, ...]:
-    return tuple(
-        ephemeral_claim_name(pod.metadata.name, volume.name)
-        if volume.persistent_volume_claim is None
-        else volume.persistent_volume_claim.claim_name
-        for volume in pod.spec.volumes
-        if volume.persistent_volume_claim is not None or volume.ephemeral is not None
-    )
-
-
-def _ephemeral_claim_owners(pod: Pod) -> tuple[tuple[str, str], ...]:
-    return tuple(
-        [
-            (ephemeral_claim_name(pod.metadata.name, volume.name), pod.metadata.uid)
-            for volume in pod.spec.volumes
-            if volume.ephemeral is not None
-        ]
-    )
+def _pod_claims(pod: Pod) -> tuple[list[str], list[tuple[str, str]]]:
+    """Return the names of a pod's claims, and its ephemeral claims with their owner's uid."""
+    names, ephemeral = [], []
+    for volume in pod.spec.volumes:
+        if volume.ephemeral is not None:
+            name = ephemeral_claim_name(pod.metadata.name, volume.name)
+            ephemeral.append((name, pod.metadata.uid))
+        if volume.persistent_volume_claim is not None:
+            names.append(volume.persistent_volume_claim.claim_name)
+        elif volume.ephemeral is not None:
+            names.append(name)
+    return names, ephemeral
 
 
 def _is_replica_set_pod(pod: Pod) -> bool:
     """Return whether a ReplicaSet or ReplicationController controls a pod."""
     owners = pod.metadata.owner_references
-    return any(owner.controller and owner.kind in _REPLICATING_KINDS for owner in owners)
+    return bool(owners) and any(
+        owner.controller and owner.kind in _REPLICATING_KINDS for owner in owners
+    )
 
 
 def _parse_affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> AffinityTerm:

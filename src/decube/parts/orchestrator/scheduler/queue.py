@@ -37,6 +37,8 @@ class QueuedPod:
     row: KeyValue
     """The latest stored version of the pod."""
     creation_timestamp: str = ""
+    start_time: str = ""
+    """Its `start_time` as an `AssignedPod`, once it is bound."""
     attempts: int = 0
     message: str = ""
     """The message last written to its `PodScheduled` condition."""
@@ -56,11 +58,15 @@ class SchedulingQueue:
         self._sequence = itertools.count()
         self._flushed_s = clock.monotonic_s()
 
+    def __len__(self) -> int:
+        """Return the number of pending pods."""
+        return len(self._pods)
+
     def add(self, pod: QueuedPod) -> None:
         """Add or update a pending pod. Reactivates a known pod only if its constraints changed."""
         old = self._pods.get(pod.key)
         if old is not None and old.uid == pod.uid and old.info is pod.info:
-            old.row = pod.row
+            old.row, old.start_time = pod.row, pod.start_time
             return
         self.remove(pod.key)
         self._pods[pod.key] = pod

@@ -97,7 +97,8 @@ class Scheduler:
                 if entry is not None:
                     row = None if event.after is None else event.after.row
                     self._handlers.handle_watch_event(kind, entry.row.key, row)
-            self._changed.set()
+            if self._queue:
+                self._changed.set()
 
     async def _schedule_forever(self) -> None:
         while True:
@@ -152,7 +153,7 @@ class Scheduler:
             self._status.errors += 1
             return new_unschedulable_plan(pods, f"the scheduler failed for this pod: {error!r}")
         for binding in plan.bindings:
-            self._handlers.mark_pod_assumed(binding.pod)
+            self._handlers.mark_pod_assumed(binding)
         return plan
 
     async def _run_binding_cycle(self, plan: SchedulingPlan, *, atomic: bool = False) -> None:
@@ -172,5 +173,7 @@ class Scheduler:
             self._queue.add_unschedulable(binding.pod)
         for failure in plan.failures:
             self._queue.add_unschedulable(failure.pod)
-        await self._binder.start_claim_binding(plan.delayed)
-        await self._binder.handle_scheduling_failures(plan.failures)
+        if plan.delayed:
+            await self._binder.start_claim_binding(plan.delayed)
+        if plan.failures:
+            await self._binder.handle_scheduling_failures(plan.failures)

@@ -16,7 +16,9 @@ from decube.parts.orchestrator.model.api import NodeAffinity, NodeSelector, Tain
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 
 
-class _PartialObjectStruct(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class _PartialObjectStruct(
+    msgspec.Struct, frozen=True, rename="camel", omit_defaults=True, gc=False
+):
     """The base class of immutable structs that decode only some fields of an API type."""
 
 

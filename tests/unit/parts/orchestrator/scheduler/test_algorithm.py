@@ -121,3 +121,18 @@ def test_a_bound_pod_can_request_a_resource_that_no_node_has() -> None:
     cluster.cache.add_pod(("", "a"), AssignedPod(PodInfoCache().get_or_create(pod), "node-0"))
     (failure,) = cluster.algorithm.schedule_one(cluster.pod("b")).failures
     assert "1 Insufficient cpu" in failure.message
+
+
+def test_a_replica_prefers_the_node_that_has_pulled_its_image_since_the_last_one() -> None:
+    cluster = Cluster(3)
+    pod = msgspec.convert({"spec": {"containers": [{"image": "web"}]}}, Pod)
+    info = PodInfoCache().get_or_create(pod)
+    (first,) = cluster.algorithm.schedule_one(QueuedPod(("", "a"), "a", info, ROW)).bindings
+    status = {
+        "allocatable": {"cpu": "2", "memory": "4Gi", "pods": "10"},
+        "images": [{"names": ["web:latest"], "sizeBytes": 2**31}],
+    }
+    node = {"metadata": {"name": first.node}, "status": status}
+    cluster.cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+    (second,) = cluster.algorithm.schedule_one(QueuedPod(("", "b"), "b", info, ROW)).bindings
+    assert second.node == first.node

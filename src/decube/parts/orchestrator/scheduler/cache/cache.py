@@ -118,11 +118,7 @@ class SchedulerCache:
     def _update_node_usage_for_pod(self, pod: AssignedPod, delta: int) -> None:
         info, nodes = pod.info, self.nodes
         row = nodes.get_or_add_node_index(pod.node)
-        for name, amount in info.requests.items():
-            column = nodes.get_or_add_resource_index(name)  # This can replace `nodes.requested`.
-            nodes.requested[row, column] += delta * amount
-        for column, amount in enumerate(info.non_zero_requests):
-            nodes.non_zero_requested[row, column] += delta * amount
+        nodes.update_requested(info, row, delta)
         self.pod_counts.update_pod_counts(info, row, delta)
         for claim in info.claims:
             users = self.claim_users.setdefault((info.namespace, claim), Counter())
@@ -147,12 +143,9 @@ class NodeChangeLog:
 
     def __init__(self) -> None:
         self.start = 0
-        self._rows: list[int] = []
-
-    @property
-    def end_position(self) -> int:
+        self.end_position = 0
         """The position after the log's last entry, to pass to `node_indexes_changed_since`."""
-        return self.start + len(self._rows)
+        self._rows: list[int] = []
 
     def add(self, row: int) -> None:
         """Log the index of a node whose pods changed. A full log drops its older half."""
@@ -160,6 +153,7 @@ class NodeChangeLog:
             del self._rows[: _DIRTY_ROWS_MAX // 2]
             self.start += _DIRTY_ROWS_MAX // 2
         self._rows.append(row)
+        self.end_position += 1
 
     def node_indexes_changed_since(self, position: int) -> list[int]:
         """Return the indexes of the nodes whose pods changed since a position in the log."""

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.orchestrator.model.api import Taint
+    from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 NodeMask = NDArray[np.bool_]
 """A boolean for each row of the node table."""
@@ -44,6 +45,8 @@ class NodeTable:
     """All nodes and their resources, in arrays indexed by node. `version` counts node changes."""
 
     def __init__(self) -> None:
+        self.node_array_length = _INITIAL_ROWS
+        """The length of the per-node arrays, including entries that no node uses."""
         self.rows: dict[str, int] = {}
         self.nodes = [_NO_NODE] * _INITIAL_ROWS
         self.names = [""] * _INITIAL_ROWS
@@ -59,11 +62,6 @@ class NodeTable:
         self.taint_set_index: NodeValues = np.zeros(_INITIAL_ROWS, np.int64)
         self.version = 0
         self._domains: dict[str, NodeValues] = {}
-
-    @property
-    def node_array_length(self) -> int:
-        """The length of the per-node arrays, including entries that no node uses."""
-        return len(self.names)
 
     @property
     def node_count(self) -> int:
@@ -96,6 +94,16 @@ class NodeTable:
             self.exists[row] = False
             self.nodes[row] = _NO_NODE
             self._bump_node_version()
+
+    def update_requested(self, pod: PodInfo, row: int, delta: int) -> None:
+        """Add a pod's requests to those of its node (`delta` 1), or subtract them (-1)."""
+        for name, amount in pod.requests.items():
+            if name not in self.columns:
+                self.get_or_add_resource_index(name)
+            self.requested[row, self.columns[name]] += delta * amount
+        cpu, memory = pod.non_zero_requests
+        self.non_zero_requested[row, CPU_COLUMN] += delta * cpu
+        self.non_zero_requested[row, MEMORY_COLUMN] += delta * memory
 
     def get_or_add_node_index(self, name: str) -> int:
         """Return a node's index in the per-node arrays, allocating one if necessary."""
@@ -166,6 +174,7 @@ class NodeTable:
         if len(self.rows) < self.node_array_length // 2:
             return
         extra = self.node_array_length
+        self.node_array_length += extra
         self.names += [""] * extra
         self.nodes += [_NO_NODE] * extra
         self.exists = np.pad(self.exists, (0, extra))

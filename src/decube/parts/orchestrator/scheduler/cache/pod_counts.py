@@ -6,8 +6,8 @@ selector is counted from its first use, so a cluster without such constraints pa
 
 from __future__ import annotations
 
-from collections import Counter
-from typing import TYPE_CHECKING, Final, NamedTuple
+from collections import defaultdict
+from typing import TYPE_CHECKING, Final
 
 import numpy as np
 
@@ -15,16 +15,13 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, NodeValues
-    from decube.parts.orchestrator.scheduler.pod_info import AffinityTerm, PodInfo, PodSelector
+    from decube.parts.orchestrator.scheduler.pod_info import (
+        ExistingPodAffinityTerm,
+        PodInfo,
+        PodSelector,
+    )
 
 _SELECTORS_MAX: Final = 1000
-
-
-class ExistingPodAffinityTerm(NamedTuple):
-    """An affinity or anti-affinity term of a pod that is already on a node."""
-
-    term: AffinityTerm
-    is_required_anti_affinity: bool
 
 
 class MatchingPodCounter:
@@ -34,7 +31,7 @@ class MatchingPodCounter:
         self._nodes = nodes
         self._size = nodes.node_array_length
         self.namespace_labels: dict[str, Mapping[str, str]] = {}
-        self._rows_by_pod: dict[PodInfo, Counter[int]] = {}
+        self._rows_by_pod: defaultdict[PodInfo, dict[int, int]] = defaultdict(dict)
         self._by_selectors: dict[tuple[PodSelector, ...], NodeValues] = {}
         self._by_term: dict[ExistingPodAffinityTerm, NodeValues] = {}
         # Memos of the entries above that concern a pod. Cleared when those entries change.
@@ -54,13 +51,13 @@ class MatchingPodCounter:
     def update_pod_counts(self, pod: PodInfo, row: int, delta: int) -> None:
         """Count a pod that was added to a node (`delta` 1) or removed from it (-1)."""
         self._grow_per_node_count_arrays()
-        rows = self._rows_by_pod.setdefault(pod, Counter())
-        rows[row] += delta
+        rows = self._rows_by_pod[pod]
+        rows[row] = rows.get(row, 0) + delta
         if not rows[row]:
             del rows[row]
         for counts in self._selector_counters_for_pod(pod):
             counts[row] += delta
-        for term in _pod_affinity_terms(pod):
+        for term in pod.affinity_terms:
             if term not in self._by_term:
                 self._by_term[term] = np.zeros(self._size, np.int64)
                 self._terms_selecting.clear()
@@ -87,6 +84,8 @@ class MatchingPodCounter:
         self, pod: PodInfo
     ) -> list[tuple[ExistingPodAffinityTerm, NodeValues]]:
         """Return existing pods' affinity terms that select a pod, with their counts per node."""
+        if not self._by_term:
+            return []
         self._grow_per_node_count_arrays()
         terms = self._terms_selecting.get(pod)
         if terms is None:
@@ -117,7 +116,7 @@ class MatchingPodCounter:
         del self._rows_by_pod[pod]
         self._selector_counts_of.pop(pod, None)
         self._terms_selecting.pop(pod, None)
-        for term in _pod_affinity_terms(pod):
+        for term in pod.affinity_terms:
             if term in self._by_term and not self._by_term[term].any():
                 del self._by_term[term]
                 self._terms_selecting.clear()
@@ -136,15 +135,3 @@ class MatchingPodCounter:
         self._size = self._nodes.node_array_length
         self._by_term = {term: np.pad(counts, padding) for term, counts in self._by_term.items()}
         self._clear_pod_counts_by_selector()
-
-
-def _pod_affinity_terms(pod: PodInfo) -> list[ExistingPodAffinityTerm]:
-    return [
-        ExistingPodAffinityTerm(term, is_required_anti_affinity)
-        for terms, is_required_anti_affinity in (
-            (pod.required_affinity, False),
-            (pod.required_anti_affinity, True),
-            (pod.preferred_affinity, False),
-        )
-        for term in terms
-    ]

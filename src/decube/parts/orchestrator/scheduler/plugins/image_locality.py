@@ -26,17 +26,21 @@ class ImageLocalityPlugin:
         self._scaled_sizes: dict[str, NodeValues] = {}
         self._scores = PerPodResultCache(self._compute_image_locality_scores)
 
-    def score(self, pod: PodInfo, _feasible: NodeMask) -> NodeValues | None:
-        """Score each node by the pod's images that it has. None if no node reports any image."""
-        if self._version != self._nodes.version:
-            self._version = self._nodes.version
-            self._index_image_sizes()
-        return self._scores.get_or_compute(pod, self._version) if self._scaled_sizes else None
+    def has_scores(self, pod: PodInfo) -> bool:
+        """Return whether any node has one of a pod's images."""
+        self._index_image_sizes()
+        return any(name in self._scaled_sizes for name in _image_names(pod))
+
+    def score(self, pod: PodInfo, _feasible: NodeMask) -> NodeValues:
+        """Score each node by the pod's images that it has."""
+        return self._scores.get_or_compute(pod, self._nodes.version)
 
     def _index_image_sizes(self) -> None:
         """Index each image's size times the share of nodes with it, like `scaledImageScore`."""
         nodes = self._nodes
-        self._scaled_sizes = {}
+        if self._version == nodes.version:
+            return
+        self._version, self._scaled_sizes = nodes.version, {}
         for row in np.flatnonzero(nodes.exists):
             for image in nodes.nodes[row].status.images:
                 for name in image.names:
@@ -49,14 +53,18 @@ class ImageLocalityPlugin:
             sizes[:] = (sizes * spread).astype(np.int64)
 
     def _compute_image_locality_scores(self, pod: PodInfo) -> NodeValues:
-        containers = (*pod.spec.init_containers, *pod.spec.containers)
+        self._index_image_sizes()
+        names = _image_names(pod)
         total = np.zeros(self._nodes.node_array_length, np.int64)
-        for container in containers:
-            sizes = self._scaled_sizes.get(_normalized_image_name(container.image))
-            if sizes is not None:
-                total += sizes
-        low, high = _MIN_THRESHOLD, _MAX_THRESHOLD_PER_CONTAINER * len(containers)
+        for name in names:
+            total += self._scaled_sizes.get(name, 0)
+        low, high = _MIN_THRESHOLD, _MAX_THRESHOLD_PER_CONTAINER * len(names)
         return MAX_NODE_SCORE * (np.clip(total, low, high) - low) // (high - low)
+
+
+def _image_names(pod: PodInfo) -> list[str]:
+    containers = (*pod.spec.init_containers, *pod.spec.containers)
+    return [_normalized_image_name(container.image) for container in containers]
 
 
 def _normalized_image_name(image: str) -> str:

@@ -2,12 +2,13 @@
 
 A plugin evaluates one pod on all nodes at once. Its `filter` returns the nodes that it rejects, by
 reason. Its `score` returns 0 to 100 for each node, or None if it has no opinion about the pod; only
-the scores of feasible nodes are meaningful.
+the scores of feasible nodes are meaningful. The framework calls them only for pods to which they
+apply.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeAlias, TypeVar
 from weakref import WeakKeyDictionary
 
 if TYPE_CHECKING:
@@ -30,6 +31,8 @@ class FilterRejection(NamedTuple):
 
 
 Rejections = tuple[FilterRejection, ...]
+Filter: TypeAlias = "Callable[[PodInfo], Rejections]"
+Scorer: TypeAlias = "Callable[[PodInfo, NodeMask], NodeValues | None]"
 
 
 def new_unresolvable_rejection(reason: str, nodes: NodeMask) -> FilterRejection:

@@ -40,10 +40,12 @@ class NodeAffinityPlugin:
         reason = "node(s) didn't match Pod's node affinity/selector"
         return (new_unresolvable_rejection(reason, ~self.matching_nodes(pod)),)
 
-    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
+    def has_scores(self, pod: PodInfo) -> bool:
+        """Return whether a pod has preferred node affinity terms."""
+        return bool(_preferred_affinity_terms(pod))
+
+    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues:
         """Score each node by the weights of the preferred node affinity terms that it matches."""
-        if not _preferred_affinity_terms(pod):
-            return None
         return normalize_scores(self._weights.get_or_compute(pod, self._nodes.version), feasible)
 
     def _nodes_matching_required_affinity(self, pod: PodInfo) -> NodeMask:

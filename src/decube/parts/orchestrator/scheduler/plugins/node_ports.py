@@ -20,8 +20,6 @@ class NodePortsPlugin:
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject the nodes on which one of the pod's host ports is in use."""
-        if not pod.host_ports:
-            return ()
         conflicts = self._cache.nodes.new_node_mask(value=False)
         for port in pod.host_ports:
             in_use = self._cache.host_ports.get((port.protocol, port.host_port), {})

@@ -7,7 +7,8 @@ again, so the replicas of a large Deployment cost little.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeAlias
 from weakref import WeakKeyDictionary
 
 import numpy as np
@@ -30,15 +31,24 @@ _SINGLE_NODES_MAX: Final = 6
 """Up to this number of changed nodes, plain numbers are faster than arrays."""
 
 
+class _ScoredRequests(NamedTuple):
+    """The requests of a pod that count for its scores."""
+
+    cpu: int
+    memory: int
+    non_zero: tuple[int, int]
+
+
 @dataclass(slots=True)
 class _CachedFilterAndScores:
     """A pod's cached filter and score results: the nodes short of each resource, and the scores."""
 
     nodes_version: int
     log_position: int
-    resources: list[str]
-    insufficient: NodeMask
-    exceeds_allocatable: NodeMask
+    scored_requests: _ScoredRequests
+    fit_checks: list[tuple[int, int, NodeMask]]
+    """For each requested resource: its column, the amount, and the mask of its rejection."""
+    rejections: Rejections
     scores: NodeValues
 
 
@@ -52,9 +62,7 @@ class NodeResourcesPlugin:
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject, for each requested resource, the nodes that have too little of it left."""
-        state = self._get_filter_and_scores(pod)
-        reasons = map(insufficient_resource_reason, state.resources)
-        return tuple(map(FilterRejection, reasons, state.insufficient, state.exceeds_allocatable))
+        return self._get_filter_and_scores(pod).rejections
 
     def score(self, pod: PodInfo) -> NodeValues:
         """Return the sum of the least-allocated and the balanced-allocation score of each node."""
@@ -64,37 +72,55 @@ class NodeResourcesPlugin:
         nodes, log = self._nodes, self._dirty_rows
         state = self._states.get(pod)
         if state is None or state.nodes_version != nodes.version or state.log_position < log.start:
-            resources = [name for name, amount in pod.requests.items() if amount]
-            masks = np.zeros((len(resources), nodes.node_array_length), np.bool_)
-            scores = np.zeros(nodes.node_array_length, np.int64)
-            state = _CachedFilterAndScores(nodes.version, 0, resources, masks, masks.copy(), scores)
-            self._states[pod] = state
-            self._recompute_filter_and_scores(pod, state, np.arange(nodes.node_array_length))
+            state = self._states[pod] = self._new_filter_and_scores(pod)
         elif state.log_position < log.end_position:
             changed = log.node_indexes_changed_since(state.log_position)
-            for rows in changed if len(changed) <= _SINGLE_NODES_MAX else [np.array(changed)]:
-                self._recompute_filter_and_scores(pod, state, rows)
+            if len(changed) > _SINGLE_NODES_MAX:
+                self._evaluate_nodes(state, np.array(changed))
+            else:
+                for row in changed:
+                    self._evaluate_node(state, row)
         state.log_position = log.end_position
         return state
 
-    def _recompute_filter_and_scores(
-        self, pod: PodInfo, state: _CachedFilterAndScores, rows: int | NodeValues
-    ) -> None:
-        """Recompute whether a pod's requests fit on the given nodes, and these nodes' scores."""
+    def _new_filter_and_scores(self, pod: PodInfo) -> _CachedFilterAndScores:
+        nodes, fit_checks, rejections = self._nodes, [], []
+        for name, request in pod.requests.items():
+            if request:
+                column = nodes.get_or_add_resource_index(name)
+                insufficient = nodes.new_node_mask(value=False)
+                exceeds_allocatable = request > nodes.allocatable[:, column]
+                reason = insufficient_resource_reason(name)
+                fit_checks.append((column, request, insufficient))
+                rejections.append(FilterRejection(reason, insufficient, exceeds_allocatable))
+        requests = _ScoredRequests(
+            pod.requests.get(CPU, 0), pod.requests.get(MEMORY, 0), pod.non_zero_requests
+        )
+        scores = np.zeros(nodes.node_array_length, np.int64)
+        state = _CachedFilterAndScores(
+            nodes.version, 0, requests, fit_checks, tuple(rejections), scores
+        )
+        self._evaluate_nodes(state, slice(None))
+        return state
+
+    def _evaluate_nodes(self, state: _CachedFilterAndScores, rows: slice | NodeValues) -> None:
+        """Compute whether a pod's requests fit on the given nodes, and these nodes' scores."""
         nodes = self._nodes
-        columns = list(map(nodes.get_or_add_resource_index, state.resources))
-        allocatable, requested, non_zero_requested = (
-            table[rows].tolist() if isinstance(rows, int) else list(table[rows].T)
-            for table in (nodes.allocatable, nodes.requested, nodes.non_zero_requested)
-        )
-        for index, column in enumerate(columns):
-            request = pod.requests[state.resources[index]]
-            state.insufficient[index, rows] = request > allocatable[column] - requested[column]
-            state.exceeds_allocatable[index, rows] = request > allocatable[column]
-        least_allocated = _least_allocated_score(pod, allocatable, non_zero_requested)
-        state.scores[rows] = least_allocated + _balanced_allocation_score(
-            pod, allocatable, requested
-        )
+        allocatable, requested = list(nodes.allocatable[rows].T), list(nodes.requested[rows].T)
+        non_zero = list(nodes.non_zero_requested[rows].T)
+        for column, request, insufficient in state.fit_checks:
+            insufficient[rows] = request > allocatable[column] - requested[column]
+        state.scores[rows] = _score(state.scored_requests, allocatable, requested, non_zero)
+
+    def _evaluate_node(self, state: _CachedFilterAndScores, row: int) -> None:
+        """Do the same for one node, with plain numbers."""
+        nodes = self._nodes
+        allocatable = tuple(nodes.allocatable[row].tolist())
+        requested = tuple(nodes.requested[row].tolist())
+        non_zero = tuple(nodes.non_zero_requested[row].tolist())
+        for column, request, insufficient in state.fit_checks:
+            insufficient[row] = request > allocatable[column] - requested[column]
+        state.scores[row] = _memoized_score(state.scored_requests, allocatable, requested, non_zero)
 
 
 def insufficient_resource_reason(resource: str) -> str:
@@ -102,29 +128,42 @@ def insufficient_resource_reason(resource: str) -> str:
     return "Too many pods" if resource == POD_COUNT else f"Insufficient {resource}"
 
 
+def _score(
+    pod: _ScoredRequests,
+    allocatable: Sequence[_Amount],
+    requested: Sequence[_Amount],
+    non_zero_requested: Sequence[_Amount],
+) -> _Amount:
+    least_allocated = _least_allocated_score(pod, allocatable, non_zero_requested)
+    return least_allocated + _balanced_allocation_score(pod, allocatable, requested)
+
+
+# Nodes of one size pass through the same states while replicas fill them.
+_memoized_score: Final = lru_cache(256)(_score)
+
+
 def _least_allocated_score(
-    pod: PodInfo, allocatable: Sequence[_Amount], non_zero_requested: Sequence[_Amount]
+    pod: _ScoredRequests, allocatable: Sequence[_Amount], non_zero_requested: Sequence[_Amount]
 ) -> _Amount:
     """Return the mean percentage of CPU and memory that stays free, like `leastResourceScorer`."""
     total = resource_count = 0
     for column in (CPU_COLUMN, MEMORY_COLUMN):
         capacity = allocatable[column]
-        free = capacity - non_zero_requested[column] - pod.non_zero_requests[column]
+        free = capacity - non_zero_requested[column] - pod.non_zero[column]
         total += _clamp(free, capacity) * MAX_NODE_SCORE // _nonzero_divisor(capacity)
         resource_count += 1 * (capacity > 0)
     return total // _nonzero_divisor(resource_count)
 
 
 def _balanced_allocation_score(
-    pod: PodInfo, allocatable: Sequence[_Amount], requested: Sequence[_Amount]
+    pod: _ScoredRequests, allocatable: Sequence[_Amount], requested: Sequence[_Amount]
 ) -> _Amount:
     """Score nodes by how much the pod improves the balance of their CPU and memory use."""
-    more_cpu, more_memory = pod.requests.get(CPU, 0), pod.requests.get(MEMORY, 0)
-    if not (more_cpu or more_memory):
+    if not (pod.cpu or pod.memory):
         return 0
     cpu, memory = requested[CPU_COLUMN], requested[MEMORY_COLUMN]
     before = _cpu_memory_balance_score(allocatable, cpu, memory)
-    after = _cpu_memory_balance_score(allocatable, cpu + more_cpu, memory + more_memory)
+    after = _cpu_memory_balance_score(allocatable, cpu + pod.cpu, memory + pod.memory)
     return MAX_NODE_SCORE // 2 + (MAX_NODE_SCORE // 2 + after - before) // 2
 
 

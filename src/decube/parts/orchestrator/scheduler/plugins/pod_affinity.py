@@ -35,8 +35,6 @@ class InterPodAffinityPlugin:
         Accepts every node with the topology labels if no existing pod matches the affinity terms
         but the incoming pod does.
         """
-        if not pod.required_affinity:
-            return ()
         nodes = self._nodes
         selectors = [term.selector for term in pod.required_affinity]
         keys = [term.topology_key for term in pod.required_affinity]
@@ -54,8 +52,6 @@ class InterPodAffinityPlugin:
 
     def filter_anti_affinity(self, pod: PodInfo) -> Rejections:
         """Reject the nodes that violate the pod's required anti-affinity."""
-        if not pod.required_anti_affinity:
-            return ()
         rejected = self._nodes.new_node_mask(value=False)
         for term in pod.required_anti_affinity:
             matching = self._pod_counts.matching_pods_per_node(term.selector)
@@ -64,8 +60,11 @@ class InterPodAffinityPlugin:
 
     def filter_existing_anti_affinity(self, pod: PodInfo) -> Rejections:
         """Reject the nodes where the pod would violate an existing pod's required anti-affinity."""
+        existing_terms = self._pod_counts.affinity_terms_selecting_pod(pod)
+        if not existing_terms:
+            return ()
         rejected = self._nodes.new_node_mask(value=False)
-        for existing, counts in self._pod_counts.affinity_terms_selecting_pod(pod):
+        for existing, counts in existing_terms:
             if existing.is_required_anti_affinity:
                 rejected |= (
                     self._nodes.sum_by_topology_domain(existing.term.topology_key, counts) > 0
@@ -77,13 +76,16 @@ class InterPodAffinityPlugin:
     def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
         """Score nodes by the preferred pod affinity of this pod, and by existing pods' terms."""
         pod_counts = self._pod_counts
+        existing_terms = pod_counts.affinity_terms_selecting_pod(pod)
+        if not (pod.preferred_affinity or existing_terms):
+            return None
         terms = [
             (term, pod_counts.matching_pods_per_node(term.selector))
             for term in pod.preferred_affinity
         ]
         terms += [
             (existing.term, counts)
-            for existing, counts in pod_counts.affinity_terms_selecting_pod(pod)
+            for existing, counts in existing_terms
             if not existing.is_required_anti_affinity
         ]
         total = None

@@ -54,6 +54,7 @@ class TaintTolerationPlugin:
     def __init__(self, nodes: NodeTable) -> None:
         self._nodes = nodes
         self._tolerated = PerPodResultCache(self._find_tolerated_nodes)
+        self._soft_taints = PerPodResultCache(self._count_untolerated_soft_taints)
 
     def tolerated_nodes(self, pod: PodInfo) -> NodeMask:
         """Return the nodes whose `NoSchedule` and `NoExecute` taints a pod tolerates."""
@@ -67,8 +68,16 @@ class TaintTolerationPlugin:
             ),
         )
 
-    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
+    def has_scores(self, pod: PodInfo) -> bool:
+        """Return whether a node has a `PreferNoSchedule` taint that a pod does not tolerate."""
+        return bool(self._soft_taints.get_or_compute(pod, self._nodes.version).any())
+
+    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues:
         """Score a node lower for each `PreferNoSchedule` taint that the pod does not tolerate."""
+        counts = self._soft_taints.get_or_compute(pod, self._nodes.version)
+        return MAX_NODE_SCORE - normalize_scores(counts, feasible)
+
+    def _count_untolerated_soft_taints(self, pod: PodInfo) -> NodeValues:
         by_taint_set = [
             sum(
                 taint["effect"] == "PreferNoSchedule"
@@ -77,10 +86,7 @@ class TaintTolerationPlugin:
             )
             for taints in self._nodes.taint_sets
         ]
-        if not any(by_taint_set):
-            return None
-        counts = np.array(by_taint_set, np.int64)[self._nodes.taint_set_index]
-        return MAX_NODE_SCORE - normalize_scores(counts, feasible)
+        return np.array(by_taint_set, np.int64)[self._nodes.taint_set_index]
 
     def _find_tolerated_nodes(self, pod: PodInfo) -> NodeMask:
         by_taint_set = [

@@ -40,8 +40,6 @@ class PodTopologySpreadPlugin:
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject the nodes that lack a topology label, or where `maxSkew` would be exceeded."""
         constraints = pod.hard_spread_constraints
-        if not constraints:
-            return ()
         nodes = self._nodes
         missing_label, skewed = (
             nodes.new_node_mask(value=False),
@@ -70,11 +68,9 @@ class PodTopologySpreadPlugin:
             FilterRejection(_REASON, skewed),
         )
 
-    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
+    def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues:
         """Prefer the nodes whose topology domains have the fewest matching pods."""
         constraints = pod.soft_spread_constraints
-        if not constraints:
-            return None
         # The system's default constraints also apply to nodes without the topology labels.
         explicit = constraints if pod.spec.topology_spread_constraints else ()
         labeled = self._nodes_with_topology_labels(explicit, self._nodes.exists)

@@ -65,14 +65,12 @@ class VolumeBindingPlugin:
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject the nodes that cannot access a bound volume, or cannot get a missing one."""
-        return (
-            self._rejections.get_or_compute(pod, self._cache.node_and_storage_generation)
-            if pod.claims
-            else ()
-        )
+        return self._rejections.get_or_compute(pod, self._cache.node_and_storage_generation)
 
     def claims_to_bind(self, pod: PodInfo, node: str) -> list[ClaimBinding]:
         """Return the pod's unbound claims, each with the smallest suitable volume on a node."""
+        if not pod.claims:
+            return []
         row = self._nodes.rows[node]
         return [
             ClaimBinding(claim, next((name for name in volumes if volumes[name][row]), ""))

@@ -46,8 +46,6 @@ class NodeVolumeLimitsPlugin:
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject the nodes where the pod's volumes would exceed a limit in the CSINode object."""
-        if not pod.claims:
-            return ()
         return (
             FilterRejection("node(s) exceed max volume count", self._nodes_over_volume_limit(pod)),
         )

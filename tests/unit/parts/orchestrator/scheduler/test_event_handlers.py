@@ -1,0 +1,54 @@
+"""Watch events confirm the pods that the scheduler has assumed on their nodes."""
+
+from __future__ import annotations
+
+import msgspec
+import pytest
+
+from decube.kit.clock import ManualClock
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.scheduler.algorithm import PodBinding
+from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
+from decube.parts.orchestrator.scheduler.event_handlers import SchedulerEventHandler
+from decube.parts.orchestrator.scheduler.queue import SchedulingQueue
+from decube.reconcile.supervisor import ControllerStatus
+from decube.store.types import KeyValue, Revision
+
+KEY = ("default", "a")
+CREATED = "2026-01-01T00:00:00Z"
+
+
+def stored_pod(version: int, app: str, node: str = "") -> KeyValue:
+    """Return a version of the pod, written at ten times that number as its revision."""
+    metadata = {"uid": "1", "labels": {"app": app}, "creationTimestamp": CREATED}
+    pod = {"metadata": metadata, "spec": {"containers": [{"image": "web"}], "nodeName": node}}
+    return KeyValue(
+        key=PODS.key(*KEY),
+        value=msgspec.json.encode(pod),
+        create_revision=Revision(10),
+        mod_revision=Revision(10 * version),
+        version=version,
+    )
+
+
+@pytest.mark.parametrize(
+    ("writes", "app"),
+    [
+        ([stored_pod(2, "web", "node")], "web"),
+        ([stored_pod(2, "db"), stored_pod(3, "db", "node")], "db"),
+    ],
+    ids=["only bound", "relabeled before its binding"],
+)
+def test_a_bound_pod_is_cached_as_it_is_stored(writes: list[KeyValue], app: str) -> None:
+    cache, queue = SchedulerCache(), SchedulingQueue(ManualClock())
+    handler = SchedulerEventHandler(cache, queue, ControllerStatus())
+    handler.handle_watch_event(PODS, PODS.key(*KEY), stored_pod(1, "web"))
+    (pod,) = queue.pop(1)
+    cache.add_pod(KEY, AssignedPod(pod.info, "node", pod.uid))
+    handler.mark_pod_assumed(PodBinding(pod, "node"))
+    handler.finish_binding(pod, writes[-1].mod_revision)
+    for row in writes:
+        handler.handle_watch_event(PODS, row.key, row)
+        assert not queue
+    bound = cache.pods[KEY]
+    assert (bound.node, bound.start_time, bound.info.labels) == ("node", CREATED, {"app": app})
