@@ -11,6 +11,7 @@ import heapq
 import itertools
 import time
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from typing import Protocol
 
 from decube.kit.errors import require
@@ -33,15 +34,10 @@ class Clock(Protocol):
 
 
 class SystemClock:
-    """The machine's clocks."""
+    """The machine's clocks, read without a call of Python code."""
 
-    def monotonic_s(self) -> float:
-        """Return seconds since an arbitrary epoch; never decreases."""
-        return time.monotonic()
-
-    def now(self) -> datetime:
-        """Return the wall time, in UTC."""
-        return datetime.now(UTC)  # noqa: TID251 - the one place that reads it
+    monotonic_s = staticmethod(time.monotonic)
+    now = staticmethod(partial(datetime.now, UTC))  # noqa: TID251 - the one place that reads it
 
     async def sleep(self, duration_s: float) -> None:
         """Wait; zero or less only lets other tasks run."""

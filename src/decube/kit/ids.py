@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import os
 import secrets
 from typing import Protocol
 
@@ -31,7 +32,7 @@ class RandomIds:
 
     def uid(self) -> str:
         """Create a version 4 UUID."""
-        digits = secrets.token_hex(16)
+        digits = os.urandom(16).hex()
         variant = "89ab"[int(digits[16], 16) & 3]
         # `uuid.uuid4` takes several times as long.
         return (
@@ -40,7 +41,7 @@ class RandomIds:
 
     def request_id(self) -> str:
         """Create 24 hexadecimal digits."""
-        return secrets.token_hex(REQUEST_ID_BYTES)
+        return os.urandom(REQUEST_ID_BYTES).hex()
 
     def token(self, size_bytes: int = 32) -> str:
         """Create a secret in URL-safe base64."""
