@@ -1,8 +1,7 @@
 """A store with metrics of its calls: their number, result and duration.
 
 The REST and gRPC APIs and the background tasks use the store through this one. Clients of the etcd
-port are counted there. Counting costs about two microseconds a call. Dumps are not counted, since
-snapshots have their own metrics.
+port are counted there. Dumps are not counted, since snapshots have their own metrics.
 """
 
 from __future__ import annotations
@@ -10,10 +9,11 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, TypeVar
 
-from prometheus_client import Counter, Gauge, Histogram
+from prometheus_client import Gauge
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
+from decube.kit.metrics import CounterVector, HistogramVector
 from decube.store.wrappers import WRITES, DelegatingStore
 
 if TYPE_CHECKING:
@@ -41,22 +41,24 @@ class MeteredStore(DelegatingStore):
     ) -> None:
         super().__init__(store)
         self._monotonic_s = clock.monotonic_s
-        self._operations = Counter(
+        operations = CounterVector(
             "decube_storage_operations",
             "Calls of the store by the APIs and background tasks, by result",
             ("operation", "result"),
-            registry=metrics,
         )
-        durations = Histogram(
+        durations = HistogramVector(
             "decube_storage_operation_duration_seconds",
             "Duration of successful calls of the store",
             ("operation",),
-            registry=metrics,
-            buckets=_BUCKETS_S,
+            _BUCKETS_S,
         )
+        metrics.register(operations)
+        metrics.register(durations)
+        self._counts = operations.series
         # A watch has no duration: it stays open until its consumer closes it.
-        self._done = {name: self._operations.labels(name, _OK) for name in (*_TIMED, "watch")}
-        self._timers = {name: durations.labels(name) for name in _TIMED}
+        for name in (*_TIMED, "watch"):
+            self._counts[name, _OK] += 0  # exposes the series from the start
+        self._timers = {name: durations.series[(name,)] for name in _TIMED}
         self._watches = Gauge(
             "decube_storage_watches",
             "Open watches of the APIs and background tasks",
@@ -70,12 +72,12 @@ class MeteredStore(DelegatingStore):
         try:
             async with self._store.watch(request) as batches:
                 is_open = True
-                self._done["watch"].inc()
+                self._counts["watch", _OK] += 1
                 with self._watches.track_inprogress():
                     yield batches
         except DecubeError as error:
             if not is_open:
-                self._operations.labels("watch", error.code).inc()
+                self._counts["watch", error.code] += 1
             raise
 
     async def close(self) -> None:
@@ -87,8 +89,8 @@ class MeteredStore(DelegatingStore):
         try:
             result = await call(self._store)
         except DecubeError as error:
-            self._operations.labels(operation, error.code).inc()
+            self._counts[operation, error.code] += 1
             raise
-        self._done[operation].inc()
+        self._counts[operation, _OK] += 1
         self._timers[operation].observe(self._monotonic_s() - started_s)
         return result

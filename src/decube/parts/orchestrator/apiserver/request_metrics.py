@@ -5,7 +5,9 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
-from prometheus_client import Counter, Gauge, Histogram
+from prometheus_client import Gauge
+
+from decube.kit.metrics import CounterVector, HistogramVector
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -25,18 +27,16 @@ class RequestMetrics:
 
     def __init__(self, clock: Clock) -> None:
         self._monotonic_s = clock.monotonic_s
-        self._requests = Counter(
+        self._requests = CounterVector(
             "apiserver_request",
             "Completed requests for objects of the Kubernetes API",
             (*_LABELS, "code"),
-            registry=None,
         )
-        self._durations = Histogram(
+        self._durations = HistogramVector(
             "apiserver_request_duration_seconds",
             "Time from a request to the end of its response, watches left out",
             _LABELS,
-            registry=None,
-            buckets=_BUCKETS_S,
+            _BUCKETS_S,
         )
         self._watches = Gauge(
             "apiserver_longrunning_requests",
@@ -44,8 +44,6 @@ class RequestMetrics:
             _LABELS,
             registry=None,
         )
-        self._counters: dict[tuple[tuple[str, ...], int], Counter] = {}
-        self._timers: dict[tuple[str, ...], Histogram] = {}
 
     def register_with(self, registry: CollectorRegistry) -> None:
         """Register the metrics with a Prometheus registry."""
@@ -55,8 +53,8 @@ class RequestMetrics:
     def record_request(self, target: ResourceRequest, status: int, started_s: float) -> None:
         """Record the status code and duration of a finished API request in the metrics."""
         labels = _request_metric_labels(target)
-        self._increment_request_counter(labels, status)
-        self._observe_request_duration(labels, started_s)
+        self._requests.series[(*labels, status)] += 1
+        self._durations.series[labels].observe(self._monotonic_s() - started_s)
 
     @contextmanager
     def track_streamed_request(
@@ -64,30 +62,17 @@ class RequestMetrics:
     ) -> Iterator[None]:
         """Record a streamed API request, such as a watch, in the metrics during a `with` block."""
         labels = _request_metric_labels(target)
-        self._increment_request_counter(labels, status)
+        self._requests.series[(*labels, status)] += 1
         if target.verb == "watch":
             with self._watches.labels(*labels).track_inprogress():
                 yield
             return
         yield
-        self._observe_request_duration(labels, started_s)
-
-    def _increment_request_counter(self, labels: tuple[str, ...], status: int) -> None:
-        counter = self._counters.get((labels, status))
-        if counter is None:
-            counter = self._requests.labels(*labels, str(status))
-            self._counters[labels, status] = counter
-        counter.inc()
-
-    def _observe_request_duration(self, labels: tuple[str, ...], started_s: float) -> None:
-        timer = self._timers.get(labels)
-        if timer is None:
-            timer = self._timers[labels] = self._durations.labels(*labels)
-        timer.observe(self._monotonic_s() - started_s)
+        self._durations.series[labels].observe(self._monotonic_s() - started_s)
 
 
 def _request_metric_labels(target: ResourceRequest) -> tuple[str, ...]:
     kind = target.kind
     scope = "resource" if target.name else "namespace" if target.namespace else "cluster"
-    verb = _VERBS.get(target.verb, target.verb.upper())
+    verb = _VERBS.get(target.verb) or target.verb.upper()
     return verb, kind.group, kind.version, kind.resource, target.subresource, scope
