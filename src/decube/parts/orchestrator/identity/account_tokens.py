@@ -10,6 +10,7 @@ from __future__ import annotations
 import base64
 import hmac
 from datetime import datetime
+from functools import cached_property
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ServiceAccount
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+    from decube.store.types import KeyValue
 
 BINDABLE_KINDS: Final[Mapping[str, ResourceKind]] = {
     "pod": PODS,
@@ -65,8 +67,63 @@ class _ObjectWithUid(msgspec.Struct):
 _DECODER: Final = msgspec.json.Decoder(_ObjectWithUid)
 
 
+class _BoundObject:
+    """An object without which a token is invalid."""
+
+    def __init__(self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any]) -> None:
+        self.kind = kind
+        self.namespace = namespace if kind.is_namespaced else ""
+        self.name: str = reference["name"]
+        self.uid: str = reference["uid"]
+        self.row: KeyValue | None = None
+        """The last stored row that had the uid. It need not be decoded again."""
+
+
+class _VerifiedToken:
+    """A token with a valid signature, and what follows from its claims alone."""
+
+    def __init__(self, jwt: Jwt, default_audiences: Sequence[str]) -> None:
+        self.jwt = jwt
+        self.audiences = jwt.string_list_claim("aud") or list(default_audiences)
+
+    @cached_property
+    def bound_objects(self) -> list[_BoundObject]:
+        """The ServiceAccount and the bound object. Not for legacy tokens."""
+        claims = self.jwt.claims["kubernetes.io"]
+        namespace = claims["namespace"]
+        objects = [_BoundObject(SERVICE_ACCOUNTS, namespace, claims["serviceaccount"])]
+        for name, kind in BINDABLE_KINDS.items():
+            # In a pod-bound token, the node claim is only informational.
+            if claims.get(name) is not None and (name != "node" or "pod" not in claims):
+                objects.append(_BoundObject(kind, namespace, claims[name]))
+        return objects
+
+    @cached_property
+    def user(self) -> User:
+        """The user for as long as the token is valid. Not for legacy tokens."""
+        claims = self.jwt.claims
+        private_claims = claims["kubernetes.io"]
+        extra = {"credential-id": f"JTI={claims['jti']}"}
+        for name in ("pod", "node"):
+            if (bound := private_claims.get(name)) is not None:
+                extra |= {
+                    f"{name}-{field}": bound[field] for field in ("name", "uid") if bound[field]
+                }
+        return User(
+            name=claims["sub"],
+            uid=private_claims["serviceaccount"]["uid"],
+            groups=service_account_groups(private_claims["namespace"]),
+            method="jwt",
+            credential=claims["jti"],
+            expires_at_s=claims["exp"] + _LEEWAY_S,
+            extra=tuple(
+                (f"{_EXTRA_PREFIX}{name}", (value,)) for name, value in sorted(extra.items())
+            ),
+        )
+
+
 class ServiceAccountAuthenticator:
-    """Authenticates service account tokens, and caches verified signatures."""
+    """Authenticates service account tokens. Caches verified signatures, but no decisions."""
 
     def __init__(
         self,
@@ -79,7 +136,7 @@ class ServiceAccountAuthenticator:
         self.key = key
         self._listers = listers
         self._clock = clock
-        self._verified: dict[bytes, Jwt] = {}
+        self._verified: dict[bytes, _VerifiedToken] = {}
 
     async def authenticate_token(
         self, encoded: str, audiences: Sequence[str] = ()
@@ -92,20 +149,21 @@ class ServiceAccountAuthenticator:
         token = self._verify_service_account_jwt(encoded)
         if token is None:
             return None
-        claims = token.claims
+        claims = token.jwt.claims
         audiences = audiences or self.key.audiences
-        token_audiences = token.string_list_claim("aud") or list(self.key.audiences)
-        matched = tuple(audience for audience in token_audiences if audience in audiences)
+        matched = tuple(filter(audiences.__contains__, token.audiences))
         if not matched:
             raise token_error(
-                f"it is for the audiences {token_audiences}, not for {list(audiences)}"
+                f"it is for the audiences {token.audiences}, not for {list(audiences)}"
             )
         if claims["iss"] == _LEGACY_ISSUER:
             return TokenUserAndAudiences(await self._user_of_legacy_token(claims, encoded), matched)
-        expires_s = token.end_s(self._clock.now().timestamp(), _LEEWAY_S)
-        return TokenUserAndAudiences(await self._user_of_bound_token(claims, expires_s), matched)
+        token.jwt.end_s(self._clock.now().timestamp(), _LEEWAY_S)  # raises unless it is valid now
+        for bound in token.bound_objects:
+            await self._validate_bound_object(bound, claims["iat"])
+        return TokenUserAndAudiences(token.user, matched)
 
-    def _verify_service_account_jwt(self, encoded: str) -> Jwt | None:
+    def _verify_service_account_jwt(self, encoded: str) -> _VerifiedToken | None:
         digest = sha256(encoded.encode(errors="surrogateescape")).digest()
         if cached := self._verified.get(digest):
             return cached
@@ -118,38 +176,8 @@ class ServiceAccountAuthenticator:
             raise token_error("its signature is wrong")
         if len(self._verified) >= _VERIFIED_MAX:
             self._verified.clear()
-        self._verified[digest] = token
-        return token
-
-    async def _user_of_bound_token(self, claims: dict[str, Any], expires_s: float) -> User:
-        """Return a service account token's user, if its account and bound object still exist."""
-        private_claims = claims["kubernetes.io"]
-        namespace, account = private_claims["namespace"], private_claims["serviceaccount"]
-        await self._validate_bound_object(SERVICE_ACCOUNTS, namespace, account, claims["iat"])
-        extra = {"credential-id": f"JTI={claims['jti']}"}
-        for name, kind in BINDABLE_KINDS.items():
-            if (bound := private_claims.get(name)) is None:
-                continue
-            # In a pod-bound token, the node claim is only informational.
-            if name != "node" or "pod" not in private_claims:
-                await self._validate_bound_object(
-                    kind, namespace if kind.is_namespaced else "", bound, claims["iat"]
-                )
-            if name != "secret":
-                extra |= {
-                    f"{name}-{field}": bound[field] for field in ("name", "uid") if bound[field]
-                }
-        return User(
-            name=claims["sub"],
-            uid=account["uid"],
-            groups=service_account_groups(namespace),
-            method="jwt",
-            credential=claims["jti"],
-            expires_at_s=expires_s,
-            extra=tuple(
-                (f"{_EXTRA_PREFIX}{name}", (value,)) for name, value in sorted(extra.items())
-            ),
-        )
+        verified = self._verified[digest] = _VerifiedToken(token, self.key.audiences)
+        return verified
 
     async def _user_of_legacy_token(self, claims: dict[str, Any], encoded: str) -> User:
         """Return the user of a legacy token, if its Secret still holds it."""
@@ -164,20 +192,24 @@ class ServiceAccountAuthenticator:
         # A legacy token has no `iat` claim.
         metadata = secret["metadata"]
         issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
-        await self._validate_bound_object(SECRETS, namespace, metadata, issued_s)
+        await self._validate_bound_object(_BoundObject(SECRETS, namespace, metadata), issued_s)
         uid = claims[f"{_LEGACY_PREFIX}service-account.uid"]
         account = {"name": claims[f"{_LEGACY_PREFIX}service-account.name"], "uid": uid}
-        await self._validate_bound_object(SERVICE_ACCOUNTS, namespace, account, issued_s)
+        await self._validate_bound_object(
+            _BoundObject(SERVICE_ACCOUNTS, namespace, account), issued_s
+        )
         groups = service_account_groups(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 
-    async def _validate_bound_object(
-        self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any], issued_s: float
-    ) -> None:
+    async def _validate_bound_object(self, bound: _BoundObject, issued_s: float) -> None:
         """Reject a token if its ServiceAccount or bound object is gone, or it was revoked."""
-        row = await self._listers.get_stored_object(kind, namespace, reference["name"])
-        if row is None or _DECODER.decode(row.value).metadata.uid != reference["uid"]:
-            raise token_error(f"its {kind.singular} {reference['name']} does not exist any more")
+        kind = bound.kind
+        row = await self._listers.get_stored_object(kind, bound.namespace, bound.name)
+        if row is None or (
+            row is not bound.row and _DECODER.decode(row.value).metadata.uid != bound.uid
+        ):
+            raise token_error(f"its {kind.singular} {bound.name} does not exist any more")
+        bound.row = row
         if issued_s < await self._revocations.revocation_cutoff_time_s(row):
             raise token_error(f"it was revoked before a restore brought its {kind.singular} back")
 
