@@ -327,18 +327,17 @@ class _AccessStateWatcher:
         self._seen = Revision(0)
         self._resumed = asyncio.Event()
         self._resumed.set()
-
-    @property
-    def is_paused(self) -> bool:
+        self.is_paused = False
         """Whether changes of the stored on/off state are ignored, during a restore."""
-        return not self._resumed.is_set()
 
     def pause(self) -> None:
         """Ignore changes of the on/off state, while a snapshot replaces the data."""
+        self.is_paused = True
         self._resumed.clear()
 
     def resume(self) -> None:
         """Follow changes of the on/off state again, after `pause`."""
+        self.is_paused = False
         self._resumed.set()
 
     async def read(self) -> None:

@@ -41,7 +41,8 @@ class RuleResolver:
 
     def rules_of(self, user: User, namespace: str) -> RuleSet:
         """Return a user's rules in a namespace, or with "" the cluster-wide ones."""
-        self._clear_stale_cache()
+        if self._changes != self._policies.changes:
+            self._clear_cache()
         key = (user.name, user.groups, namespace)
         rule_set = self._by_user.get(key)
         if rule_set is None:
@@ -52,7 +53,8 @@ class RuleResolver:
 
     def rules_of_role(self, ref: RoleRef, namespace: str = "") -> RuleSet | None:
         """Return the rules of the role that a binding in `namespace` refers to, or None."""
-        self._clear_stale_cache()
+        if self._changes != self._policies.changes:
+            self._clear_cache()
         key = (ref, namespace)
         if (rule_set := self._by_role.get(key)) is None:
             role = self._policies.role(ref, namespace)
@@ -63,12 +65,10 @@ class RuleResolver:
             rule_set = self._by_role[key] = RuleSet(self._collect_role_rules(role))
         return rule_set
 
-    def _clear_stale_cache(self) -> None:
-        changes = self._policies.changes
-        if changes != self._changes:
-            self._changes = changes
-            self._by_user.clear()
-            self._by_role.clear()
+    def _clear_cache(self) -> None:
+        self._changes = self._policies.changes
+        self._by_user.clear()
+        self._by_role.clear()
 
     def _rules_from_bindings(self, user: User, namespace: str) -> Iterator[Rule]:
         yield from _implicit_rules(user)

@@ -17,6 +17,7 @@ from decube.parts.orchestrator.identity.files import SERVER_NAME
 from decube.serving.rest.transport.connection import certificate_of
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable
     from pathlib import Path
 
     from decube.parts.orchestrator.apiserver.app import KubernetesApi, Receive, Scope, Send
@@ -33,10 +34,10 @@ class PeerFileServer:
         self._api = api
         self._directory = DirectoryLocation(data_directory)
 
-    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request."""
+    def __call__(self, scope: Scope, receive: Receive, send: Send) -> Awaitable[None]:
+        """Return the coroutine that serves one request."""
         serve = self._serve_peer if scope["path"] == protocol.PATH else self._api
-        await serve(scope, receive, send)
+        return serve(scope, receive, send)
 
     async def _serve_peer(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:

@@ -20,7 +20,7 @@ class Scope(TypedDict):
     headers: Iterable[tuple[bytes, bytes]]
     client: tuple[str, int] | None
     server: tuple[str, int | None] | None
-    extensions: dict[str, Any] | None
+    extensions: dict[str, Any]
     state: dict[str, Any]
     """What the layers of the application have found out about this request."""
     path_params: dict[str, str]

@@ -81,7 +81,9 @@ class Aggregator:
 
     def extension_server_for_path(self, path: str) -> ExtensionServer | None:
         """Return the extension API server for a URL path, or None if the path is served locally."""
-        if not (servers := self.servers):
+        if self._changes != self._cache.changes:
+            self._sync_servers_with_api_services()
+        if not (servers := self._serving):
             return None
         match path.split("/", 6):
             case ["", "apis", group, version, *_]:

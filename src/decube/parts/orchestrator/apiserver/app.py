@@ -16,21 +16,18 @@ from decube.kit.errors import (
     Unauthenticated,
     status_codes_for_error,
 )
+from decube.kit.offload import offload
 from decube.parts.orchestrator.apiserver.http.request import ApiRequest
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     HijackedResponse,
     Response,
-    convert_response_to_protobuf,
     encode_watch_error_event,
     error_response,
     warning_headers,
     with_warnings,
 )
-from decube.parts.orchestrator.apiserver.http.websockets import (
-    process_websocket_handshake,
-    wrap_send_for_websocket_watch,
-)
+from decube.parts.orchestrator.apiserver.http.websockets import wrap_send_for_websocket_watch
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE
@@ -59,6 +56,8 @@ if TYPE_CHECKING:
 
 _OK, _INTERNAL = 200, 500
 _SLICE_BYTES: Final = 128 * 1024
+_PROTOBUF_BYTES_PER_UNIT: Final = 500
+"""For `kit.offload`: the Rust core converts much faster than Python decodes."""
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
 _CHUNKED: Final = ((b"content-type", b"application/json"), (b"transfer-encoding", b"chunked"))
@@ -92,65 +91,64 @@ class KubernetesApi:
         request = ApiRequest(scope, receive)
         audit = self._auditor.begin_request_audit(request, started_s)
         try:
-            response = await self._route_or_error_response(request, audit)
+            try:
+                response = await self._router.route(request)
+            except Exception as error:  # noqa: BLE001 - the root of all requests
+                response = _failure_response(request, error)
             if warnings := request.warnings:
                 response = with_warnings(response, warnings)
-            if isinstance(response, Response):
-                audit.record_response(response)
-                if request.responds_in_protobuf:
-                    response = await convert_response_to_protobuf(response)
-                request.release_seat()
-                headers = [*response.headers, *audit.headers, *request.flow_control_headers]
-                await _send_response(response, headers, scope, send)
-                if request.target is not None:
-                    self._metrics.record_request(request.target, response.status, started_s)
+            if not isinstance(response, Response):
+                await self._stream_response(request, response, audit, send, started_s)
+                if is_disconnected(cast("RestScope", scope)):
+                    await wait_for_disconnect(receive)
                 return
-            if isinstance(response, HijackedResponse) or response.is_endless:
-                request.release_seat()  # Only a list works while it is sent.
-            if request.target is not None:
-                running = self._metrics.track_streamed_request(request.target, _OK, started_s)
-                request.cleanup_callbacks.enter_context(running)
-            revocation = self.streams.add(
-                self._router.access.stream_reauthorization_callbacks(request)
-            )
-            request.cleanup_callbacks.callback(revocation.cancel)
-            if isinstance(response, ChunkedResponse) and response.is_endless:
-                await self._stream_watch_response(
-                    request,
-                    response,
-                    revocation,
-                    wrap_send_for_websocket_watch(request, audit.wrap_send_for_audit(send)),
-                )
-            else:
-                observed = audit.wrap_send_for_audit(
-                    send, is_long_running=isinstance(response, HijackedResponse)
-                )
-                await _send_streamed_response(response, revocation, request, observed)
-            if revocation.done():
-                audit.reason = revocation.result().message
-            if is_disconnected(cast("RestScope", scope)):
-                await wait_for_disconnect(receive)
-        finally:
+            added_headers = request.flow_control_headers
+            if audit is not None:
+                audit.record_response(response)
+                added_headers = (audit.header, *added_headers)
+            if request.responds_in_protobuf:
+                weight = len(response.body) // _PROTOBUF_BYTES_PER_UNIT
+                await offload(weight, response.convert_to_protobuf)
             request.release_seat()
-            request.run_cleanup_callbacks()
-            audit.log_response_complete()
+            status, body = response.status, response.body
+            headers = [*response.headers, *added_headers]
+            if len(body) > _SLICE_BYTES or not respond_in_one_write(
+                cast("RestScope", scope), status, headers, body
+            ):
+                await _send_in_slices(status, headers, body, send)
+            if request.target is not None:
+                self._metrics.record_request(request.target, status, started_s)
+        finally:
+            request.close()
+            if audit is not None:
+                audit.log_response_complete()
 
-    async def _route_or_error_response(
-        self, request: ApiRequest, audit: RequestAuditContext
-    ) -> Response | ChunkedResponse | HijackedResponse:
-        try:
-            if request.is_websocket:
-                process_websocket_handshake(request)
-            return await self._router.route(request)
-        except StatusError as error:
-            failure = error
-        except DecubeError as error:
-            failure = _to_status_error(error)
-        except Exception:  # noqa: BLE001 - the root of all requests
-            _log.exception("a request failed", path=request.path)
-            failure = StatusError("InternalError", "the server could not serve the request")
-        audit.reason = failure.message
-        return error_response(failure)
+    async def _stream_response(
+        self,
+        request: ApiRequest,
+        response: ChunkedResponse | HijackedResponse,
+        audit: RequestAuditContext | None,
+        send: Send,
+        started_s: float,
+    ) -> None:
+        """Send a response that is not complete yet, for as long as its user has access."""
+        is_long_running = isinstance(response, HijackedResponse) or response.is_endless
+        if is_long_running:
+            request.release_seat()  # Only a list works while it is sent.
+        if request.target is not None:
+            running = self._metrics.track_streamed_request(request.target, _OK, started_s)
+            request.cleanup_callbacks.enter_context(running)
+        revocation = self.streams.add(self._router.access.stream_reauthorization_callbacks(request))
+        request.cleanup_callbacks.callback(revocation.cancel)
+        if audit is not None:
+            send = audit.wrap_send_for_audit(send, is_long_running=is_long_running)
+        if isinstance(response, ChunkedResponse) and response.is_endless:
+            send = wrap_send_for_websocket_watch(request, send)
+            await self._stream_watch_response(request, response, revocation, send)
+        else:
+            await _send_streamed_response(response, revocation, request, send)
+        if revocation.done():
+            request.failure_reason = revocation.result().message
 
     async def _stream_watch_response(
         self, request: ApiRequest, watch: ChunkedResponse, revocation: Revocation, send: Send
@@ -175,12 +173,20 @@ class KubernetesApi:
         await send({"type": _BODY, "body": last})
 
 
-async def _send_response(response: Response, headers: Headers, scope: Scope, send: Send) -> None:
-    status, body = response.status, response.body
-    if len(body) <= _SLICE_BYTES and respond_in_one_write(
-        cast("RestScope", scope), status, headers, body
-    ):
-        return
+def _failure_response(request: ApiRequest, error: Exception) -> Response:
+    """Return the response for the exception that is being handled, and log an unexpected one."""
+    if isinstance(error, StatusError):
+        failure = error
+    elif isinstance(error, DecubeError):
+        failure = _to_status_error(error)
+    else:
+        _log.exception("a request failed", path=request.path)
+        failure = StatusError("InternalError", "the server could not serve the request")
+    request.failure_reason = failure.message
+    return error_response(failure)
+
+
+async def _send_in_slices(status: int, headers: Headers, body: bytes, send: Send) -> None:
     await send({"type": _START, "status": status, "headers": headers})
     # `send` waits for a slow client, so the request counts against its user's limits until then.
     for start in range(0, len(body), _SLICE_BYTES):

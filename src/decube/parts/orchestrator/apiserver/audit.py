@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.access.audit.policy import Stage
     from decube.access.guard import Guard
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
-    from decube.parts.orchestrator.apiserver.http.responses import Headers, Response
+    from decube.parts.orchestrator.apiserver.http.responses import Response
     from decube.serving.rest.asgi import Scope
 
     Send = Callable[[dict[str, Any]], Awaitable[None]]
@@ -43,42 +43,38 @@ class Auditor:
     def __init__(self, guard: Guard) -> None:
         self._guard = guard
 
-    def begin_request_audit(self, request: ApiRequest, started_s: float) -> RequestAuditContext:
-        """Return the audit context of a new request."""
-        return RequestAuditContext(self._guard.audit, request, started_s)
+    def begin_request_audit(
+        self, request: ApiRequest, started_s: float
+    ) -> RequestAuditContext | None:
+        """Return the audit context of a new request, or None without an audit log."""
+        log = self._guard.audit
+        return None if log is None else RequestAuditContext(log, request, started_s)
 
 
 class RequestAuditContext:
-    """Collects and writes one request's audit events. `reason` says why the request failed."""
+    """Collects and writes one request's audit events."""
 
-    __slots__ = ("_body", "_id", "_log", "_request", "_started_s", "_status", "reason")
+    __slots__ = ("_body", "_id", "_log", "_request", "_started_s", "_status", "header")
 
-    def __init__(self, log: AuditLog | None, request: ApiRequest, started_s: float) -> None:
+    def __init__(self, log: AuditLog, request: ApiRequest, started_s: float) -> None:
         self._log = log
         self._request = request
         self._started_s = started_s
-        self._id = "" if log is None else _get_or_generate_audit_id(request)
+        self._id = _get_or_generate_audit_id(request)
         self._status, self._body = _INTERNAL, b""
-        self.reason = ""
-
-    @property
-    def headers(self) -> Headers:
-        """The `Audit-Id` header, if requests are audited."""
-        return [] if self._log is None else [(b"audit-id", self._id.encode())]
+        self.header = b"audit-id", self._id.encode()
 
     def record_response(self, response: Response) -> None:
         """Keep a response's status and JSON body for the audit event, before protobuf encoding."""
         self._status, self._body = response.status, response.body
 
-    def wrap_send_for_audit(self, send: Send, *, is_long_running: bool = True) -> Send:
+    def wrap_send_for_audit(self, send: Send, *, is_long_running: bool) -> Send:
         """Wrap the ASGI `send` to record a streamed response's status code and add `Audit-Id`."""
-        if self._log is None:
-            return send
 
         def send_and_record_status(message: dict[str, Any]) -> Awaitable[None]:
             if message["type"] == "http.response.start":
                 self._status = message["status"]
-                message["headers"] = [*message["headers"], *self.headers]
+                message["headers"] = [*message["headers"], self.header]
                 if is_long_running:
                     self._write_audit_event("response-started")
             return send(message)
@@ -91,8 +87,6 @@ class RequestAuditContext:
 
     def _write_audit_event(self, stage: Stage) -> None:
         log, request = self._log, self._request
-        if log is None:
-            return
         info = _request_info_for_audit(request)
         attributes = _audited_request_attributes(request, info)
         user = request.impersonator or request.user or ANONYMOUS
@@ -115,7 +109,7 @@ class RequestAuditContext:
                 action=attributes,
                 is_allowed=is_allowed,
                 status=self._status,
-                reason=self.reason,
+                reason=request.failure_reason,
                 duration_s=_CLOCK.monotonic_s() - self._started_s,
                 stage=stage,
                 request_body=request.content if has_request else b"",

@@ -28,14 +28,8 @@ from decube.parts.orchestrator.apiserver.handlers.probes import (
     health_endpoint_response,
 )
 from decube.parts.orchestrator.apiserver.handlers.reads import ReadHandler
-from decube.parts.orchestrator.apiserver.handlers.resource_metrics import (
-    ResourceMetricsHandler,
-    is_resource_metrics_request,
-)
-from decube.parts.orchestrator.apiserver.handlers.reviews import (
-    AuthReviewHandler,
-    is_token_or_access_review,
-)
+from decube.parts.orchestrator.apiserver.handlers.resource_metrics import ResourceMetricsHandler
+from decube.parts.orchestrator.apiserver.handlers.reviews import REVIEW_GROUPS, AuthReviewHandler
 from decube.parts.orchestrator.apiserver.handlers.scale import ScaleHandler
 from decube.parts.orchestrator.apiserver.handlers.token_requests import TokenRequestHandler
 from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
@@ -57,6 +51,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     json_response,
     path_not_found_error,
 )
+from decube.parts.orchestrator.apiserver.http.websockets import process_websocket_handshake
 from decube.parts.orchestrator.apiserver.openapi.handler import openapi_v3_response
 from decube.parts.orchestrator.apiserver.streaming.handler import (
     AGENTS_PATH,
@@ -71,9 +66,10 @@ from decube.parts.orchestrator.model.kinds import API_SERVICES
 from decube.parts.orchestrator.model.networks import NETWORKS_PATH
 from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.registry.storage.node_leases import LeaseRenewalCache, NodeLeaseStore
+from decube.parts.orchestrator.usage.kinds import USAGE_GROUPS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from decube.access.control import AlwaysOnGuard
     from decube.kit.clock import Clock
@@ -108,6 +104,8 @@ VERSION: Final = {
     "compiler": "",
 }
 _CREATED: Final = 201
+_OWN_PATHS: Final = (*PROBE_PATHS, JOIN_PATH)
+"""The prefixes of probes and DeCube's own paths, which decide themselves whom they serve."""
 _HUGE_BODY_BYTES: Final = 256 * 1024
 _HUGE_WRITES_MAX: Final = 4
 """Further large writes wait undecoded: a decoded body needs up to 30 times the memory."""
@@ -178,59 +176,51 @@ class Router:
         self._pod_streams = PodStreamHandler(registry, addresses, links)
         self._metrics = ResourceMetricsHandler(usage, watch_caches, clock)
 
-    async def route(self, request: ApiRequest) -> Response | ChunkedResponse | HijackedResponse:
+    async def route(  # noqa: C901, PLR0911 - the steps of a request, in their order
+        self, request: ApiRequest
+    ) -> Response | ChunkedResponse | HijackedResponse:
         """Authenticate, authorize and handle a request. Raises `StatusError`."""
+        if request.is_websocket:
+            process_websocket_handshake(request)
         if request.query.get("timeout"):
             _validate_timeout(request)
-        if request.path.startswith(PROBE_PATHS):
-            return health_endpoint_response(request.path, request.query, self._readiness)
-        if request.path.rstrip("/") == "/version":
-            return await self._serve_version(request)
-        if request.path.startswith((HISTORY_PATH, WHY_PATH)):
-            user = await self.access.authenticate_request(request)
-            await self._flow_control.admit(request, user)
-            handler = self.diagnosis if request.path.startswith(WHY_PATH) else self.history
-            return await handler.handle(user, request)
-        if request.path.startswith(JOIN_PATH):
-            return await self._route_kubelet_or_join_request(request)
+        if request.path.startswith(_OWN_PATHS) or request.path.rstrip("/") == "/version":
+            return await self._route_own_path(request)
         user = await self.access.authenticate_request(request)
-        if not self._aggregator.is_loaded and request.path.startswith("/apis"):
+        if request.path.startswith("/apis") and not self._aggregator.is_loaded:
             await self._watch_caches.wait_until_synced(API_SERVICES)
         if server := self._aggregator.extension_server_for_path(request.path):
             await self._flow_control.admit(request, user)
             return await self._aggregated_api_handler.handle(server, user, request)
-        return await self._route_non_aggregated_request(user, request)
-
-    async def _route_non_aggregated_request(
-        self, user: User, request: ApiRequest
-    ) -> Response | ChunkedResponse | HijackedResponse:
-        """Authorize and handle a request that is not proxied to an aggregated API server."""
-        target = resolve_resource_request(
+        target = request.target = resolve_resource_request(
             self._catalogue, request.method, request.path, request.query
-        )
+        ) or await self._resolve_with_latest_definitions(request)
         if target is None:
-            # The cache may not have a CustomResourceDefinition that was just created.
-            await self._definitions.wait_for_revision(await self._registry.current_store_revision())
-            target = resolve_resource_request(
-                self._catalogue, request.method, request.path, request.query
-            )
-        request.target = target
-        if target is None or target.subresource not in STREAMING_SUBRESOURCES:
             await self._flow_control.admit(request, user)
-        if target is None:
             self.access.authorize_unknown_resource_request(user, request)
             return await self._serve_non_resource_url(request)
-        self.access.authorize_request(user, target, request.query)
         if target.subresource in STREAMING_SUBRESOURCES:
+            self.access.authorize_request(user, target, request.query)
             return await self._pod_streams.handle(target, request)
-        if is_resource_metrics_request(target):
+        await self._flow_control.admit(request, user)
+        self.access.authorize_request(user, target, request.query)
+        if target.kind.group in USAGE_GROUPS:
             return await self._metrics.handle(target, request)
-        if not is_token_or_access_review(target):
+        if target.kind.group not in REVIEW_GROUPS:
             await self._watch_caches.wait_until_synced(target.kind)
-        return await (
-            self._route_read_request(target, request)
-            if target.verb in ("get", "list", "watch")
-            else self._read_body_and_route_write(target, request, user)
+        if target.verb in ("get", "list", "watch"):
+            return await self._route_read_request(target, request)
+        request.content = await request.read_body()
+        if len(request.content) < _HUGE_BODY_BYTES:
+            return await self._route_write_request(target, request, user)
+        async with self._huge_writes:
+            return await self._route_write_request(target, request, user)
+
+    async def _resolve_with_latest_definitions(self, request: ApiRequest) -> ResourceRequest | None:
+        """Resolve a path again, since the cache may lack a CRD that was just created."""
+        await self._definitions.wait_for_revision(await self._registry.current_store_revision())
+        return resolve_resource_request(
+            self._catalogue, request.method, request.path, request.query
         )
 
     @cached_property
@@ -241,10 +231,19 @@ class Router:
 
         return aggregated.AggregatedApiHandler(self.access)
 
-    async def _route_kubelet_or_join_request(
+    async def _route_own_path(
         self, request: ApiRequest
     ) -> Response | ChunkedResponse | HijackedResponse:
-        """Route a request from a node agent (kubelet), or from a machine joining the cluster."""
+        """Route a probe, `/version`, or a path that kube-apiserver lacks."""
+        if request.path.startswith(PROBE_PATHS):
+            return health_endpoint_response(request.path, request.query, self._readiness)
+        if request.path.rstrip("/") == "/version":
+            return await self._serve_version(request)
+        if request.path.startswith((HISTORY_PATH, WHY_PATH)):
+            user = await self.access.authenticate_request(request)
+            await self._flow_control.admit(request, user)
+            handler = self.diagnosis if request.path.startswith(WHY_PATH) else self.history
+            return await handler.handle(user, request)
         if request.path.startswith(AGENTS_PATH):
             user = await self.access.authenticate_request(request)
             return await self._pod_streams.handle_agent_request(user, request)
@@ -271,51 +270,59 @@ class Router:
             options.authorize_grant = partial(self.access.authorize_join_token_secret_write, user)
         return options
 
-    async def _read_body_and_route_write(
+    def _route_write_request(
         self, target: ResourceRequest, request: ApiRequest, user: User
-    ) -> Response | ChunkedResponse:
-        content = request.content = await request.read_body()
-        if len(content) < _HUGE_BODY_BYTES:
-            return await self._route_write_request(target, request, user, content)
-        async with self._huge_writes:
-            return await self._route_write_request(target, request, user, content)
-
-    async def _route_write_request(
-        self, target: ResourceRequest, request: ApiRequest, user: User, content: bytes
-    ) -> Response | ChunkedResponse:
-        content_type = request.header(b"content-type")
+    ) -> Awaitable[Response | ChunkedResponse]:
+        """Return the coroutine that handles a write whose body has been read."""
         options = self._build_write_options(target, request, user)
         if target.subresource == "scale":
-            return await self._scale.update(target, content, content_type, options)
+            content_type = request.header(b"content-type")
+            return self._scale.update(target, request.content, content_type, options)
         if target.subresource == "eviction":
-            sent = (await decode_body(content, content_type)).as_json_object()
-            return await self._evictions.handle(target, sent, options)
+            return self._evict(target, request, options)
         if target.verb in ("delete", "deletecollection"):
-            body = await decode_body(content, content_type)
-            return await self._deletions.handle(target, request, body, options)
-        if not (is_token_or_access_review(target) or target.subresource == "token"):
-            return await self._writes.handle(target, request, options)
+            return self._delete(target, request, options)
+        if target.subresource == "token" or target.kind.group in REVIEW_GROUPS:
+            return self._create_review_or_token(target, request, user, options)
+        return self._writes.handle(target, request, options)
+
+    async def _evict(
+        self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
+    ) -> Response:
+        body = await decode_body(request.content, request.header(b"content-type"))
+        return await self._evictions.handle(target, body.as_json_object(), options)
+
+    async def _delete(
+        self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
+    ) -> Response | ChunkedResponse:
+        body = await decode_body(request.content, request.header(b"content-type"))
+        return await self._deletions.handle(target, request, body, options)
+
+    async def _create_review_or_token(
+        self, target: ResourceRequest, request: ApiRequest, user: User, options: WriteOptions
+    ) -> Response:
         if representation_from_accept_header(request.header(b"accept")) == "Table":
             raise StatusError(
                 "NotAcceptable", "a review or token request cannot be returned as a table"
             )
-        sent = (await decode_body(content, content_type)).as_json_object()
+        body = await decode_body(request.content, request.header(b"content-type"))
         if target.subresource == "token":
-            result = await self._token_requests.handle(target, sent, options)
+            result = await self._token_requests.handle(target, body.as_json_object(), options)
         else:
-            result = await self._reviews.handle(target, user, sent, options)
+            result = await self._reviews.handle(target, user, body.as_json_object(), options)
         return json_response(result, _CREATED)
 
-    async def _route_read_request(
+    def _route_read_request(
         self, target: ResourceRequest, request: ApiRequest
-    ) -> Response | ChunkedResponse:
+    ) -> Awaitable[Response | ChunkedResponse]:
+        """Return the coroutine that handles a `get`, `list` or `watch`."""
         if target.subresource == "scale":
-            return await self._scale.get(target, request.header(b"accept"))
+            return self._scale.get(target, request.header(b"accept"))
         if target.verb == "watch":
-            return await self._reads.watch(target, request)
+            return self._reads.watch(target, request)
         if target.verb == "list":
-            return await self._reads.list(target, request)
-        return await self._reads.get(target, request.query, request.header(b"accept"))
+            return self._reads.list(target, request)
+        return self._reads.get(target, request.query, request.header(b"accept"))
 
     async def _serve_openapi_v2(self, request: ApiRequest) -> Response:
         from decube.parts.orchestrator.apiserver.openapi import v2  # noqa: PLC0415 - rarely needed

@@ -18,6 +18,7 @@ EXCHANGE: Final = "decube.exchange"
 _UPGRADE: Final = "decube.upgrade"
 _CERTIFICATE: Final = "decube.certificate"
 _IS_OWNER: Final = "decube.owner"
+_NO_EXTENSIONS: Final[Mapping[str, Any]] = {}
 
 
 class ReceivedBytes(Protocol):
@@ -33,7 +34,7 @@ def abort_connection(scope: Scope) -> None:
 
     The application then waits for the disconnect event and returns.
     """
-    exchange: Exchange = _asgi_extensions(scope)[EXCHANGE]
+    exchange: Exchange = scope["extensions"][EXCHANGE]
     exchange.abort()
 
 
@@ -41,7 +42,7 @@ def respond_in_one_write(
     scope: Scope, status: int, headers: Iterable[tuple[bytes, bytes]], body: bytes
 ) -> bool:
     """Send head and body with one call, if possible. `headers` include the length."""
-    exchange: Exchange | None = _asgi_extensions(scope).get(EXCHANGE)
+    exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
     if exchange is None or exchange.is_started:
         return False
     exchange.respond(status, headers, body)
@@ -50,20 +51,20 @@ def respond_in_one_write(
 
 def is_disconnected(scope: Scope) -> bool:
     """Return whether the client has disconnected, so that it gets no response."""
-    exchange: Exchange | None = _asgi_extensions(scope).get(EXCHANGE)
+    exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
     return exchange is not None and exchange.is_disconnected
 
 
 def on_disconnect(scope: Scope, callback: Callable[[], None] | None) -> None:
     """Set the callback for the client's disconnect, or remove it with None."""
-    exchange: Exchange | None = _asgi_extensions(scope).get(EXCHANGE)
+    exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
     if exchange is not None:
         exchange.set_on_disconnect(callback)
 
 
 def requested_upgrade(scope: Scope) -> str:
     """Return the request's `Upgrade` header, such as `websocket`, or "". The headers lack it."""
-    protocol: str = _asgi_extensions(scope).get(_UPGRADE, "")
+    protocol: str = scope.get("extensions", _NO_EXTENSIONS).get(_UPGRADE, "")
     return protocol
 
 
@@ -72,7 +73,7 @@ def take_over_connection(scope: Scope) -> ReceivedBytes:
 
     The application ends with `abort_connection`. With HTTP/2, the client gets a 400 instead.
     """
-    exchange: Exchange = _asgi_extensions(scope)[EXCHANGE]
+    exchange: Exchange = scope["extensions"][EXCHANGE]
     return exchange
 
 
@@ -84,18 +85,18 @@ def address_of(scope: Scope) -> str:
 
 def certificate_of(scope: Scope) -> bytes | None:
     """Return the client's certificate in DER, which the handshake has verified."""
-    certificate: bytes | None = _asgi_extensions(scope).get(_CERTIFICATE)
+    certificate: bytes | None = scope.get("extensions", _NO_EXTENSIONS).get(_CERTIFICATE)
     return certificate
 
 
 def is_owner(scope: Scope) -> bool:
     """Return whether the client used the Unix socket in the data directory."""
-    return _IS_OWNER in _asgi_extensions(scope)
+    return _IS_OWNER in scope.get("extensions", _NO_EXTENSIONS)
 
 
 def peer_identity_of(scope: Scope) -> dict[str, Any]:
     """Return the extensions that identify the peer, to act on its behalf later."""
-    extensions = _asgi_extensions(scope)
+    extensions = scope.get("extensions", _NO_EXTENSIONS)
     return {name: extensions[name] for name in (_CERTIFICATE, _IS_OWNER) if name in extensions}
 
 
@@ -103,11 +104,7 @@ def with_peer_identity(scope: Scope, identity: Mapping[str, Any]) -> Scope:
     """Return a scope with the peer identity of another connection."""
     unrelated = {
         name: value
-        for name, value in _asgi_extensions(scope).items()
+        for name, value in scope.get("extensions", _NO_EXTENSIONS).items()
         if name not in (_CERTIFICATE, _IS_OWNER)
     }
     return {**scope, "extensions": {**unrelated, **identity}}
-
-
-def _asgi_extensions(scope: Scope) -> dict[str, Any]:
-    return scope.get("extensions") or {}

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.apiserver.auth.signers import SignerAuthorizer
 from decube.parts.orchestrator.apiserver.http.request_info import parse_unknown_resource_request
 from decube.parts.orchestrator.identity.join_tokens import is_join_token_secret
 from decube.parts.orchestrator.model.errors import StatusError, forbidden
-from decube.parts.orchestrator.model.node_users import node_name_of_user
+from decube.parts.orchestrator.model.node_users import NODES_GROUP, node_name_of_user
 from decube.serving.open_streams import Permit
 from decube.serving.rest.sessions import check_session, session_of
 from decube.serving.rest.transport.connection import address_of, certificate_of, is_owner
@@ -123,11 +123,11 @@ class AccessControl:
     ) -> None:
         """Authorize a verb on a resource, by node authorizer or RBAC. Raises `StatusError`."""
         kind = target.kind
-        if self._node_authorizer.allows(user, target, query or {}):
+        if NODES_GROUP in user.groups and self._node_authorizer.allows(user, target, query or {}):
             return
-        suffix = f"/{target.subresource}" if target.subresource else ""
-        permission = Permission(cast("Verb", target.verb), f"{kind.resource}{suffix}", kind.group)
-        name = target.name or name_from_field_selector(target.verb, query)
+        resource = f"{kind.resource}/{target.subresource}" if target.subresource else kind.resource
+        permission = Permission(cast("Verb", target.verb), resource, kind.group)
+        name = target.name or (name_from_field_selector(target.verb, query) if query else "")
         action = Attributes(permission, target.authorization_namespace, name)
         try:
             self._guard.check(user, action)
@@ -182,9 +182,9 @@ def _request_credential(request: ApiRequest) -> RequestCredentials | None:
     return RequestCredentials(authorization, certificate, address_of(scope))
 
 
-def name_from_field_selector(verb: str, query: Mapping[str, str] | None) -> str:
+def name_from_field_selector(verb: str, query: Mapping[str, str]) -> str:
     """Return the `metadata.name` that a list's or watch's field selector requires, or ""."""
-    if not query or verb not in ("list", "watch"):
+    if verb not in ("list", "watch"):
         return ""
     selector = query.get("fieldSelector", "")
     if "\\" in selector:

@@ -91,10 +91,14 @@ class FlowControlFilter:
     def _classify_request(
         self, request: ApiRequest, user: User
     ) -> FlowSchemaWithPriorityLevel | None:
-        self._reload_flow_control_config()
+        if self._changes != self._schemas.changes + self._levels.changes:
+            self._reload_flow_control_config()
         target = request.target
         # Only keys of a bounded size are cached, and these are nearly all requests.
-        if target is None or len(target.authorization_namespace) > _NAMESPACE_LENGTH_MAX:
+        if (
+            target is None
+            or len(namespace := target.authorization_namespace) > _NAMESPACE_LENGTH_MAX
+        ):
             return self._find_matching_flow_schema(_build_request_digest(request, user))
         key = (
             user.name,
@@ -102,7 +106,7 @@ class FlowControlFilter:
             target.verb,
             target.kind.group_resource,
             target.subresource,
-            target.authorization_namespace,
+            namespace,
         )
         found = self._cached.get(key)
         if found is None and (

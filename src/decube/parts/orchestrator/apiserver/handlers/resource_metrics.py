@@ -33,7 +33,6 @@ from decube.parts.orchestrator.registry.storage.selection import (
     IndexedFields,
     parse_selection_predicate,
 )
-from decube.parts.orchestrator.usage.kinds import USAGE_GROUPS
 from decube.parts.orchestrator.usage.reports import UsageReportList, parse_usage_reports
 
 if TYPE_CHECKING:
@@ -59,11 +58,6 @@ _CREATED: Final = 201
 _NANO: Final = 10**9
 _MI: Final = 2**20
 _DECODER: Final = msgspec.json.Decoder(UsageReportList)
-
-
-def is_resource_metrics_request(target: ResourceRequest) -> bool:
-    """Return whether a request is for resource metrics, or submits a node's usage report."""
-    return target.kind.group in USAGE_GROUPS
 
 
 class ResourceMetricsHandler:

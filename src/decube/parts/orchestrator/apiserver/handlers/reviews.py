@@ -24,13 +24,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
 
-_GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
+REVIEW_GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
 _GROUPS_MAX: Final = 10_000
-
-
-def is_token_or_access_review(target: ResourceRequest) -> bool:
-    """Return whether a request is for the authentication or authorization API group."""
-    return target.kind.group in _GROUPS
 
 
 class AuthReviewHandler:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -26,6 +27,7 @@ _FIELD_VALIDATIONS: Final[dict[str, FieldValidation]] = {
 }  # fmt: skip
 
 
+@lru_cache(maxsize=64)
 def _default_field_manager(user_agent: str) -> str:
     """Return the field manager for a request without `fieldManager`: its user agent's prefix."""
     name = user_agent.partition("/")[0]
@@ -109,15 +111,18 @@ def parse_write_options(
     target: ResourceRequest, query: QueryParameters, user_agent: str
 ) -> WriteOptions:
     """Parse the options of a write from its query and user agent. Raises `StatusError`."""
+    if not query:
+        manager = _default_field_manager(user_agent)
+        return WriteOptions(manager=manager, subresource=target.subresource)
     validation, dry_run = query.get("fieldValidation", ""), query.get("dryRun")
-    if query:
-        errors = FieldErrorList()
-        _validate_field_manager(query.get("fieldManager", ""), errors)
-        _validate_dry_run([dry_run] if dry_run else [], errors)
-        if validation not in _FIELD_VALIDATIONS:
-            errors.unsupported("fieldValidation", validation, _FIELD_VALIDATIONS.keys())
-        verb = target.verb.removesuffix("collection")
-        _raise_if_options_invalid(f"{verb.capitalize()}Options", errors)
+    errors = FieldErrorList()
+    _validate_field_manager(query.get("fieldManager", ""), errors)
+    if dry_run:
+        _validate_dry_run([dry_run], errors)
+    if validation not in _FIELD_VALIDATIONS:
+        errors.unsupported("fieldValidation", validation, _FIELD_VALIDATIONS.keys())
+    verb = target.verb.removesuffix("collection")
+    _raise_if_options_invalid(f"{verb.capitalize()}Options", errors)
     return WriteOptions(
         manager=query.get("fieldManager") or _default_field_manager(user_agent),
         validation=_FIELD_VALIDATIONS[validation],

@@ -38,6 +38,7 @@ class ApiRequest:
         self.query = parse_query(scope["query_string"])
         self.upgrade = requested_upgrade(cast("Scope", scope))
         """The protocol to which the client wants to switch, such as `websocket`, or ""."""
+        self.is_websocket = self.upgrade.lower() == "websocket"
         self.user: User | None = None
         """The effective user, set by authentication."""
         self.impersonator: User | None = None
@@ -55,6 +56,8 @@ class ApiRequest:
         self.write_options: WriteOptions | None = None
         self.content = b""
         """The body of a write, once it was read."""
+        self.failure_reason = ""
+        """Why the request failed, for the audit log."""
         # Holds only the last value of a repeated header.
         self._headers_by_name = dict(scope["headers"])
         self._cleanup: ExitStack | None = None
@@ -73,8 +76,10 @@ class ApiRequest:
             self.seat_releaser = None
             release()
 
-    def run_cleanup_callbacks(self) -> None:
-        """Run the request's cleanup callbacks, after its response has been sent."""
+    def close(self) -> None:
+        """Release the request's seat and run its cleanup callbacks, after its response."""
+        if self.seat_releaser is not None:
+            self.release_seat()
         if self._cleanup is not None:
             self._cleanup.close()
 
@@ -88,11 +93,6 @@ class ApiRequest:
     def original_path(self) -> str:
         """The URL path before any mount prefix, such as `/kubernetes`, was stripped."""
         return f"{self.scope.get('root_path', '')}{self.path}"
-
-    @property
-    def is_websocket(self) -> bool:
-        """Whether the request is a WebSocket handshake."""
-        return self.upgrade.lower() == "websocket"
 
     @property
     def responds_in_protobuf(self) -> bool:
@@ -153,9 +153,10 @@ class ApiRequest:
             if message["type"] != "http.request":
                 # Without its body, a DELETE would lose `dryRun` and its preconditions.
                 raise bad_request("the request ended before its body")
-            content += message.get("body", b"")
-            if len(content) > _BODY_BYTES_MAX:
+            chunk: bytes = message.get("body", b"")
+            if len(content) + len(chunk) > _BODY_BYTES_MAX:
                 detail = f"the body has more than {_BODY_BYTES_MAX} bytes"
                 raise StatusError("RequestEntityTooLarge", detail)
             if not message.get("more_body"):
-                return bytes(content)
+                return bytes(content) + chunk if content else chunk
+            content += chunk

@@ -78,7 +78,11 @@ def parse_query(query_string: bytes) -> QueryParameters:
     """Parse a raw query string."""
     if not query_string:
         return QueryParameters()
-    return QueryParameters(parse_qsl(query_string.decode("latin-1"), keep_blank_values=True))
+    text = query_string.decode("latin-1")
+    if "%" in text or "+" in text:
+        return QueryParameters(parse_qsl(text, keep_blank_values=True))
+    # Nothing is escaped, as in the `timeout=10s` of most clients.
+    return QueryParameters([field.partition("=")[::2] for field in text.split("&") if field])
 
 
 def resolve_resource_request(
@@ -97,21 +101,20 @@ def resolve_resource_request(
         group, version, rest = segments[1], segments[2], segments[3:]
     else:
         return None
-    namespace = ""
+    if (api_group := catalogue.groups().get(group)) is None:
+        return None
     if rest[0] == "watch" and len(rest) > 1:
         rest, query = rest[1:], QueryParameters(watch="true")  # the deprecated `/watch/` prefix
-    if (
-        rest[0] == "namespaces"
-        and rest[2:]
-        and _is_namespaced_resource(catalogue, group, version, rest[2])
-    ):
+    kinds = api_group.by_resource
+    kind = kinds.get((version, rest[2])) if rest[0] == "namespaces" and rest[2:] else None
+    if kind is not None and kind.is_namespaced:
         namespace, rest = rest[1], rest[2:]
-    kind = catalogue.find_by_resource(group, version, rest[0])
-    if rest[2:3] == ["proxy"]:
-        rest = rest[:3]  # The remaining segments are the proxied path.
-    if kind is None or len(rest) > 3 or (namespace and not kind.is_namespaced):  # noqa: PLR2004
+    else:
+        namespace, kind = "", kinds.get((version, rest[0]))
+    name, subresource = [*rest, "", ""][1:3]
+    # Only a proxy has further segments: the proxied path.
+    if kind is None or (rest[3:] and subresource != "proxy"):
         return None
-    name, subresource = [*rest[1:], "", ""][:2]
     verb = _resolve_supported_verb(kind, method, name, subresource, query)
     if verb == "deletecollection" and kind.is_namespaced and not namespace:
         raise _method_not_allowed_error()
@@ -162,14 +165,6 @@ def parse_unknown_resource_request(
         verbs=(),
     )
     return ResourceRequest(kind, info.verb, info.namespace, info.name, info.subresource)
-
-
-def _is_namespaced_resource(
-    catalogue: KindCatalogue, group: str, version: str, resource: str
-) -> bool:
-    """Return whether a resource, such as `pods`, is known and namespaced."""
-    kind = catalogue.find_by_resource(group, version, resource)
-    return kind is not None and kind.is_namespaced
 
 
 def _resolve_supported_verb(

@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.options import WARNINGS_MAX
@@ -20,14 +19,12 @@ if TYPE_CHECKING:
 
 _JSON: Final = b"application/json"
 _PROTOBUF: Final = protobuf.MEDIA_TYPE.encode()
-_PROTOBUF_BYTES_PER_UNIT: Final = 500
-"""For `kit.offload`: the Rust core converts much faster than Python decodes."""
 _WARNINGS_CHARACTERS_MAX: Final = 4096
 _WARNING_CHARACTERS_MAX: Final = 256
 
 
 class Response:
-    """An HTTP response whose whole body is in memory, as opposed to a streamed one."""
+    """An HTTP response whose whole body is in memory. Never shared: sending it may change it."""
 
     __slots__ = ("body", "headers", "status")
 
@@ -36,11 +33,17 @@ class Response:
     ) -> None:
         self.status = status
         self.body = body
-        self.headers = [
-            (b"content-type", content_type),
-            (b"content-length", b"%d" % len(body)),
-            *(headers or ()),
-        ]
+        self.headers = [(b"content-type", content_type), (b"content-length", b"%d" % len(body))]
+        if headers:
+            self.headers += headers
+
+    def convert_to_protobuf(self) -> None:
+        """Re-encode a JSON body as protobuf, unless its kind lacks protobuf."""
+        if self.headers[0][1] != _JSON:
+            return
+        if (body := protobuf.object_to_protobuf(self.body)) is not None:
+            self.body = body
+            self.headers[:2] = (b"content-type", _PROTOBUF), (b"content-length", b"%d" % len(body))
 
 
 class ChunkedResponse(NamedTuple):
@@ -61,16 +64,6 @@ class HijackedResponse(NamedTuple):
 def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - any JSON
     """Return a response with a JSON body."""
     return Response(status, msgspec.json.encode(value))
-
-
-async def convert_response_to_protobuf(response: Response) -> Response:
-    """Re-encode a JSON response as protobuf. Return it unchanged if its kind lacks protobuf."""
-    (_, content_type), _, *headers = response.headers
-    if content_type != _JSON:
-        return response
-    weight = len(response.body) // _PROTOBUF_BYTES_PER_UNIT
-    body = await offload(weight, protobuf.object_to_protobuf, response.body)
-    return response if body is None else Response(response.status, body, _PROTOBUF, headers)
 
 
 def error_response(error: StatusError) -> Response:
