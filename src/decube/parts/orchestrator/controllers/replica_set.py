@@ -136,9 +136,19 @@ def _plan_replica_set_sync(
         status["terminatingReplicas"] = sum(
             is_terminating(pod) and not is_terminal(pod) for pod in pods
         )
-    if status != replica_set.get("status"):
+    if status != replica_set.get("status") and not _awaits_first_pods(replica_set, pods, snapshot):
         steps.append(plan_status_update(replica_set, status))
     return ReconcilePlan(steps, shortest_requeue_delay_s(filter(None, delays_s)))
+
+
+def _awaits_first_pods(replica_set: ReplicaSet, pods: list[Pod], snapshot: CacheSnapshot) -> bool:
+    """Return whether a new ReplicaSet is about to create its first pods.
+
+    A status of zeros would only delay them. Their creation or rejection triggers the next plan.
+    """
+    is_new = not replica_set.get("status", {}).get("observedGeneration")
+    creates_pods = replica_set["spec"]["replicas"] > 0 and not is_terminating(replica_set)
+    return is_new and creates_pods and not pods and not snapshot.last_rejection
 
 
 def _plan_pod_creates_or_deletes(

@@ -57,6 +57,19 @@ def test_missing_pods_are_created() -> None:
     assert sum(step.copies for step in steps if isinstance(step, CreateStep)) == 2
 
 
+def test_no_status_delays_the_first_pods_unless_they_are_rejected() -> None:
+    def writes_status(item: Json, *pods: Json, last_rejection: str = "") -> bool:
+        steps = plan(item, *pods, last_rejection=last_rejection).steps
+        return any(isinstance(step, UpdateStep) for step in steps)
+
+    item = replica_set(2)
+    assert not writes_status(item)
+    assert writes_status(item, pod("a", item))
+    assert writes_status(item, last_rejection="exceeded quota")
+    assert writes_status(replica_set(0))
+    assert writes_status({**item, "status": {"replicas": 2, "observedGeneration": 1}})
+
+
 def test_pods_that_do_not_run_are_deleted_first() -> None:
     item = replica_set(1)
     on_node = {"nodeName": "n"}
