@@ -31,7 +31,7 @@ class WorkQueue(Generic[K]):
         self._heap: list[tuple[float, int, K]] = []
         self._sequence = 0
         self._processing: set[K] = set()
-        # Set and replaced whenever the head of the heap changes.
+        # Set whenever the head of the heap changes.
         self._changed = asyncio.Event()
         # Only one worker waits for the next key. Otherwise each key would wake all of them.
         self._taker_lock = asyncio.Lock()
@@ -79,7 +79,6 @@ class WorkQueue(Generic[K]):
         heapq.heappush(self._heap, entry)
         if self._heap[0] is entry:
             self._changed.set()
-            self._changed = asyncio.Event()
 
     def _is_heap_entry_current(self, entry: tuple[float, int, K]) -> bool:
         due_s, _, key = entry
@@ -95,16 +94,16 @@ class WorkQueue(Generic[K]):
 
     async def _wait_for_queue_change(self, wait_s: float | None) -> None:
         """Wait until another key becomes the first one due in the queue, at most for `wait_s`."""
-        changed = self._changed.wait()
+        self._changed.clear()
         if wait_s is None:
-            await changed
+            await self._changed.wait()
             return
-        waits: list[asyncio.Task[object]] = [
-            asyncio.create_task(changed, name="queue-changed"),
-            asyncio.create_task(self._clock.sleep(wait_s), name="queue-timer"),
-        ]
+        timer = asyncio.create_task(self._wake_taker_after(wait_s), name="queue-timer")
         try:
-            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
+            await self._changed.wait()
         finally:
-            for wait in waits:
-                wait.cancel()
+            timer.cancel()
+
+    async def _wake_taker_after(self, wait_s: float) -> None:
+        await self._clock.sleep(wait_s)
+        self._changed.set()

@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import copy
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
 
 import msgspec
@@ -289,12 +290,36 @@ async def send_api_writes(
     that kind if admission rejects the first.
     """
     result = ApiWriteResults()
-    slots = asyncio.Semaphore(_CONCURRENT_STEPS_MAX)
+    if not steps:
+        return result
+    run = partial(_send_concurrently, registry, field_manager, result)
+    creates = [
+        create
+        for step in steps
+        if isinstance(step, CreateStep)
+        for create in await _split_bulk_create_for_admission(registry, step)
+    ]
+    updates_and_deletes = [step for step in steps if not isinstance(step, CreateStep)]
+    independent = [step for step in creates if not step.depends_on]
+    # The create starts first: other controllers wait for the new object, but not for a status.
+    await run([*independent[:1], *updates_and_deletes])
+    await run(independent[1:])
+    if dependent := [step for step in creates if step.depends_on]:
+        created = {name for step, name in result.succeeded if isinstance(step, CreateStep)}
+        await run([step for step in dependent if step.depends_on <= created])
+    return result
 
-    async def run(step: Step) -> None:
-        async with slots:
+
+async def _send_concurrently(
+    registry: Registry, field_manager: str, result: ApiWriteResults, steps: Sequence[Step]
+) -> None:
+    """Send API writes with a limited number of workers, and add their outcomes to `result`."""
+    pending = iter(steps)
+
+    async def run_worker() -> None:
+        for step in pending:
             if isinstance(step, CreateStep) and _should_skip_remaining_creates(result, step.kind):
-                return
+                continue
             try:
                 revision, names = await _send_api_write(registry, step, field_manager)
             except StatusError as error:
@@ -306,20 +331,10 @@ async def send_api_writes(
                 resource = step.kind.group_resource
                 result.revisions[resource] = max(revision, result.revisions.get(resource, 0))
 
-    creates = [
-        create
-        for step in steps
-        if isinstance(step, CreateStep)
-        for create in await _split_bulk_create_for_admission(registry, step)
-    ]
-    updates_and_deletes = [step for step in steps if not isinstance(step, CreateStep)]
-    independent = [step for step in creates if not step.depends_on]
-    await asyncio.gather(*map(run, [*updates_and_deletes, *independent[:1]]))
-    await asyncio.gather(*map(run, independent[1:]))
-    if dependent := [step for step in creates if step.depends_on]:
-        created = {name for step, name in result.succeeded if isinstance(step, CreateStep)}
-        await asyncio.gather(*(run(step) for step in dependent if step.depends_on <= created))
-    return result
+    if len(steps) > 1:
+        await asyncio.gather(*(run_worker() for _ in steps[:_CONCURRENT_STEPS_MAX]))
+    else:
+        await run_worker()
 
 
 async def _split_bulk_create_for_admission(
