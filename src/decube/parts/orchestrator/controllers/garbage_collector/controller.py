@@ -155,19 +155,29 @@ def _keys_to_reconcile_after_change(
     """Return the owners and dependents that a watch event affects, like `processGraphChanges`."""
     if old is not None and new is not None and old.view == new.view:
         return
-    if new is not None:
-        owners = classify_owners(new.view, graph)
-        if new.view.is_terminating or owners.waiting or owners.dangling:
-            yield new.row.key
+    if new is not None and _needs_garbage_collection(new.view, graph):
+        yield new.row.key
     if old is not None:
-        yield from _terminating_owner_keys(old.view, graph)
+        if old.view.owners:
+            yield from _terminating_owner_keys(old.view, graph)
         if old.view.is_unreadable:
             yield from (
                 dependent.row.key for dependent in graph.dependents_by_owner_key(old.row.key)
             )
     changed = old or new
     if changed is not None and (new is None or new.view.is_terminating):
-        yield from (dependent.row.key for dependent in graph.dependents(changed.view.uid))
+        for dependent in graph.dependents(changed.view.uid):
+            yield dependent.row.key
+
+
+def _needs_garbage_collection(node: GraphNode, graph: OwnerGraph) -> bool:
+    """Return whether an object waits for the garbage collector, or one of its owners is going."""
+    if node.is_terminating:
+        return ORPHAN in node.finalizers or FOREGROUND in node.finalizers
+    if not node.owners:
+        return False
+    owners = classify_owners(node, graph)
+    return bool(owners.waiting or owners.dangling)
 
 
 def _terminating_owner_keys(dependent: GraphNode, graph: OwnerGraph) -> Iterator[bytes]:

@@ -76,6 +76,8 @@ if TYPE_CHECKING:
 
 _JOB_CONTROLLER_NAME: Final = "kubernetes.io/job-controller"
 _SUSPENDED: Final = "Suspended"
+_TRACKING_FINALIZER_NAME: Final = TRACKING_FINALIZER.rpartition("/")[2].encode()
+"""Without the domain, because JSON may escape the slash."""
 
 
 class JobController(Controller[Job]):
@@ -217,12 +219,12 @@ def _new_job_condition(
     }
 
 
-def _map_job_pod_or_orphan_to_own_key(
-    pod: CachedObject[Pod], _: CacheSnapshot
-) -> Iterator[ObjectKey]:
-    """Map a pod to its own queue key if a Job controls it or it has no controller."""
-    if pod.controller_reference is None or pod.controller_reference.kind == JOBS.kind:
-        yield pod.key
+def _map_tracked_pod_to_own_key(pod: CachedObject[Pod], _: CacheSnapshot) -> list[ObjectKey]:
+    """Map a pod with the tracking finalizer to its key, if a Job or nothing controls it."""
+    if not pod.json_contains(_TRACKING_FINALIZER_NAME):
+        return []
+    owner = pod.controller_reference
+    return [pod.key] if owner is None or owner.kind == JOBS.kind else []
 
 
 def _map_finished_job_to_pods(
@@ -242,7 +244,7 @@ class JobPodFinalizerController(Controller[Pod]):
     name = "job-pod-finalizer-controller"
     kind = PODS
     watches = (
-        Watch(PODS, _map_job_pod_or_orphan_to_own_key),
+        Watch(PODS, _map_tracked_pod_to_own_key),
         Watch(JOBS, _map_finished_job_to_pods),
     )
     runs_on_full_store = True

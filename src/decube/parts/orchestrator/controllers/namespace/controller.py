@@ -37,6 +37,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
 
+_POD_KEY_PREFIX: Final = PODS.key_prefix.encode()
 _DELETIONS_PER_PLAN_MAX: Final = 1000
 _DELETION_POLL_S: Final = 0.2
 _AGGREGATED_POLL_S: Final = 2.0
@@ -67,7 +68,7 @@ class NamespaceController(ObjectController[Namespace]):
         # The graph then has all that was created before admission began to reject new objects.
         await graph.wait_for_revision(Revision(int(namespace["metadata"]["resourceVersion"])))
         content = list(graph.objects_in_namespace(name))
-        pods = [entry for entry in content if graph.kind_of_storage_key(entry.row.key) is PODS]
+        pods = [entry for entry in content if entry.row.key.startswith(_POD_KEY_PREFIX)]
         live = (entry for entry in pods or content if not entry.view.is_terminating)
         steps: list[Step] = [
             plan_cascading_delete(entry, graph) for entry in islice(live, _DELETIONS_PER_PLAN_MAX)

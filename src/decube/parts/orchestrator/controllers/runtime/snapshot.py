@@ -14,6 +14,7 @@ from typing_extensions import TypeVar
 
 from decube.kit.errors import Corrupt
 from decube.model.timestamps import rfc3339
+from decube.objects.cache_storage import Entry
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind
 from decube.parts.orchestrator.model.metadata import (
     AnyObject,
@@ -24,6 +25,9 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
 )
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
+from decube.parts.orchestrator.registry.storage.selection import (
+    IndexedFields,
+)
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 
 if TYPE_CHECKING:
@@ -31,10 +35,8 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.model.selector import Selector
-    from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.registry.storage.selection import (
-        IndexedFields,
         PartialOwnerReference,
     )
 
@@ -64,14 +66,11 @@ class Indexer(Protocol):
         ...
 
 
-class CachedObject(Generic[_ObjectT_co]):
+class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, gc=False):
     """An undecoded object in a watch cache, like `PartialObjectMetadata`."""
 
-    __slots__ = ("entry", "kind")
-
-    def __init__(self, kind: ResourceKind[_ObjectT_co], entry: Entry[IndexedFields]) -> None:
-        self.kind = kind
-        self.entry = entry
+    kind: ResourceKind[_ObjectT_co]
+    entry: Entry[IndexedFields]
 
     @property
     def key(self) -> ObjectKey:
@@ -81,12 +80,12 @@ class CachedObject(Generic[_ObjectT_co]):
     @property
     def namespace(self) -> str:
         """The namespace of the object, "" for a cluster-scoped kind."""
-        return self.key[0]
+        return self.entry.view.metadata.namespace
 
     @property
     def name(self) -> str:
         """The object's `metadata.name`."""
-        return self.key[1]
+        return self.kind.parse_key(self.entry.row.key)[1]
 
     @property
     def revision(self) -> int:
@@ -96,7 +95,7 @@ class CachedObject(Generic[_ObjectT_co]):
     @property
     def labels(self) -> dict[str, str]:
         """The object's `metadata.labels`."""
-        return self.entry.view.labels
+        return self.entry.view.metadata.labels
 
     @property
     def controller_reference(self) -> PartialOwnerReference | None:
@@ -107,6 +106,10 @@ class CachedObject(Generic[_ObjectT_co]):
     def node_name(self) -> str:
         """`spec.nodeName` of a pod, "" if it is not scheduled."""
         return self.entry.view.spec.node_name
+
+    def json_contains(self, text: bytes) -> bool:
+        """Search the object's JSON, to rule out most objects without decoding them."""
+        return text in self.entry.row.value
 
     def decode_selected_fields(self, decoder: Callable[[bytes], _PartialT]) -> _PartialT:
         """Decode only some fields, with a function from `new_partial_object_decoder`."""

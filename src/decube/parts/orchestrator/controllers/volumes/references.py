@@ -103,7 +103,9 @@ def claim_names_of_pod(pod: CachedObject[Pod]) -> list[str]:
 
 def has_ephemeral_volume(pod: CachedObject[Pod]) -> bool:
     """Return whether a pod has a generic ephemeral volume."""
-    return any(volume.ephemeral is not None for volume in _volumes_of_pod(pod))
+    return pod.json_contains(b'"ephemeral"') and any(
+        volume.ephemeral is not None for volume in _volumes_of_pod(pod)
+    )
 
 
 def scheduled_pods_using_claim(

@@ -11,6 +11,7 @@ from tests.support.orchestrator.controllers import Json, snapshot_of
 from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
     ClusterRoleAggregationController,
 )
+from decube.parts.orchestrator.controllers.job.controller import JobPodFinalizerController
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
 from decube.parts.orchestrator.controllers.runtime.watches import spec_labels_or_owners_changed
 from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
@@ -34,6 +35,7 @@ from decube.parts.orchestrator.model.kinds import (
     built_in_kind,
 )
 from decube.parts.orchestrator.model.metadata import new_controller_reference
+from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.controller import ObjectController
@@ -101,6 +103,12 @@ def test_only_an_ephemeral_volume_enqueues_its_pod(source: Json, expected: set[s
     """The JSON was searched for the field's name, so a volume with that name matched too."""
     pod = build(PODS, "a", spec={"volumes": [{"name": "volumeClaimTemplate", **source}]})
     assert enqueued(EphemeralVolumeController(), pod) == expected
+
+
+def test_only_a_pod_with_the_tracking_finalizer_is_enqueued_for_its_removal() -> None:
+    tracked = build(PODS, "a", {"finalizers": [TRACKING_FINALIZER]})
+    assert enqueued(JobPodFinalizerController(), tracked) == {"a"}
+    assert enqueued(JobPodFinalizerController(), build(PODS, "a")) == set()
 
 
 def test_claims_and_volumes_enqueue_each_other() -> None:
