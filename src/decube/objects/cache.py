@@ -24,14 +24,23 @@ import structlog
 
 from decube.kit.backoff import Backoff
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Closed, Compacted, Corrupt, DecubeError, Unavailable, require
+from decube.kit.errors import Closed, Compacted, Corrupt, DecubeError, Internal, Unavailable
 from decube.kit.text import escape_bytes
-from decube.objects.cache_storage import CacheEvent, CacheHistory, Entries, Entry, V
+from decube.objects.cache_history import CacheHistory
+from decube.objects.cache_storage import CacheEvent, Entries, Entry, V
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
 from decube.store.types import LATEST, KeyRange, RangeRequest, Revision, WatchRequest
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterable, Iterator, KeysView, Mapping
+    from collections.abc import (
+        AsyncIterator,
+        Callable,
+        Iterable,
+        Iterator,
+        KeysView,
+        Mapping,
+        Sequence,
+    )
 
     from decube.kit.clock import Clock
     from decube.store.protocol import Store, Watch
@@ -41,6 +50,7 @@ _PAGE_BYTES: Final = 512 * 1024
 """A larger page would keep other tasks of the event loop waiting."""
 _PROGRESS_RETRY_S: Final = 0.1
 """The time after which progress is requested again, because the server's copy was too old."""
+_NOT_LOADED: Final = -1
 _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.cache")
 
@@ -54,6 +64,8 @@ class Cache(Generic[V]):
 
     keeps_last_readable: ClassVar[bool] = False
     """Whether an entry stays when its row becomes unreadable. Otherwise watchers see a deletion."""
+    reports_only_view_changes: ClassVar[bool] = False
+    """Whether watchers get no event for an update that leaves the view as it is."""
 
     def __init__(
         self,
@@ -68,6 +80,10 @@ class Cache(Generic[V]):
         self.keys = keys
         self.changes = 0
         """A counter that increases with every change of the entries, to invalidate derived data."""
+        self.on_change: Callable[[], None] | None = None
+        """Called whenever `changes` increases."""
+        self.loaded_revision: int = _NOT_LOADED
+        """Like `revision`, but below every revision while the cache loads or reloads."""
         self.loads = 0
         """How often the entries were read from the store. The history has only later changes."""
         self.row_count = 0
@@ -95,7 +111,7 @@ class Cache(Generic[V]):
 
     def get(self, key: bytes) -> Entry[V] | None:
         """Return the cached entry for a store key, or None."""
-        return self._entries.get(key)
+        return self._entries.by_key.get(key)
 
     def entries(self) -> Iterator[Entry[V]]:
         """Return all cached entries, in no order. Do not await while iterating."""
@@ -109,17 +125,19 @@ class Cache(Generic[V]):
 
     def select(self, index: str, value: str) -> Iterator[Entry[V]]:
         """Return the cached entries with a value in an index. Do not await while iterating."""
-        require(index in self._indexes, f"there is no index {index}")
+        if index not in self._indexes:
+            raise _unknown_index_error(index)
         return self._entries.select(index, value)
 
     def values(self, index: str) -> KeysView[str]:
         """Return the distinct values of an index. Do not await while using them."""
-        require(index in self._indexes, f"there is no index {index}")
+        if index not in self._indexes:
+            raise _unknown_index_error(index)
         return self._entries.values(index)
 
     def has(self, revision: Revision) -> bool:
         """Return whether the cache has synced and has all changes up to a revision."""
-        return self._history.revision >= revision and self._loaded.is_set()
+        return self.loaded_revision >= revision
 
     async def wait_until_loaded(self) -> None:
         """Return when the cache has been read from the store."""
@@ -131,7 +149,7 @@ class Cache(Generic[V]):
         If none of them concerns this cache, the store is asked for its progress. An etcd before
         3.4.25 and 3.5.8 reports it only every 10 minutes: set a timeout, and then read the store.
         """
-        while self.revision < revision:
+        while self._history.revision < revision:
             if self._watch is not None:
                 self._watch.request_progress()
             with suppress(TimeoutError):
@@ -146,9 +164,28 @@ class Cache(Generic[V]):
         """
         return self._history.watch(seen)
 
-    def changes_between(self, seen: Revision, until: Revision) -> list[CacheEvent[V]]:
-        """Return the cached changes after revision `seen` up to `until`. Raises `Compacted`."""
-        return self._history.between(seen, until)
+    async def run_handler(
+        self, seen: Revision, handle: Callable[[Sequence[CacheEvent[V]]], None]
+    ) -> None:
+        """Call `handle` with each batch of changes after a revision, like `AddEventHandler`.
+
+        The cache calls it as soon as it has applied them, which is cheaper than waking a watch.
+        Raises `Compacted` as `watch` does, and whatever `handle` raises.
+        """
+        await self._history.run_handler(seen, handle)
+
+    def changes_between(
+        self,
+        seen: Revision,
+        until: Revision,
+        predicate: Callable[[CacheEvent[V]], bool] | None = None,
+    ) -> Iterator[CacheEvent[V]]:
+        """Return the cached changes after revision `seen` up to `until`. Raises `Compacted`.
+
+        `predicate` selects changes by keys and views. It must not read values, which are
+        decompressed only for the selected changes.
+        """
+        return self._history.between(seen, until, predicate)
 
     async def run(self) -> None:
         """List, then watch the store to fill the cache, until cancelled or the store is closed."""
@@ -163,6 +200,7 @@ class Cache(Generic[V]):
                 return
             except Compacted:
                 self._loaded.clear()
+                self.loaded_revision = _NOT_LOADED
             except Unavailable as error:
                 _log.debug("the cache waits for the store", error=error.message)
             except DecubeError as error:
@@ -197,8 +235,9 @@ class Cache(Generic[V]):
         self._entries, self.unreadable = entries, unreadable
         self._sorted_keys, self.last_repair_revision = None, Revision(0)
         self.row_count = row_count
-        self.changes += 1
         self.loads += 1
+        self.loaded_revision = revision
+        self._count_change()
         self._history.restart(revision)
 
     async def _watch_store(self, backoff: Backoff) -> None:
@@ -216,23 +255,35 @@ class Cache(Generic[V]):
     def _apply_events(self, batch: WatchBatch) -> None:
         changes = []
         for event in batch.events:
-            self.row_count += -1 if event.deleted else event.kv.version == 1
-            old = self._entries.remove(event.kv.key)
-            if self.unreadable.pop(event.kv.key, None) is not None:
-                self.last_repair_revision = event.kv.mod_revision
-            new = None if event.deleted else self._decode_entry(event.kv, self.unreadable, old)
-            if new is None and not event.deleted and self.keeps_last_readable:
-                new = old
+            row = event.kv
+            self.row_count += -1 if event.deleted else row.version == 1
+            if self.unreadable.pop(row.key, None) is not None:
+                self.last_repair_revision = row.mod_revision
+            old = self._entries.by_key.get(row.key)
+            new = None if event.deleted else self._decode_entry(row, self.unreadable, old)
             if new is not None:
                 self._entries.add(new)
-            if old is not new:
-                changes.append(CacheEvent(event.kv.mod_revision, old, new))
-                if self._sorted_keys is not None and old is None:
-                    insort(self._sorted_keys, event.kv.key)
-                elif self._sorted_keys is not None and new is None:
-                    del self._sorted_keys[bisect_left(self._sorted_keys, event.kv.key)]
-        self.changes += bool(changes)
+                if old is None and self._sorted_keys is not None:
+                    insort(self._sorted_keys, row.key)
+                if self.reports_only_view_changes and old is not None and old.view is new.view:
+                    continue
+            elif old is not None and (event.deleted or not self.keeps_last_readable):
+                self._entries.remove(row.key)
+                if self._sorted_keys is not None:
+                    del self._sorted_keys[bisect_left(self._sorted_keys, row.key)]
+            else:
+                continue
+            size_bytes = (len(old.row.value) if old else 0) + (len(new.row.value) if new else 0)
+            changes.append(CacheEvent(row.mod_revision, old, new, size_bytes))
+        self.loaded_revision = batch.revision
+        if changes:
+            self._count_change()
         self._history.append(changes, batch.revision)
+
+    def _count_change(self) -> None:
+        self.changes += 1
+        if self.on_change is not None:
+            self.on_change()
 
     def _decode_entry(
         self, row: KeyValue, unreadable: dict[bytes, str], old: Entry[V] | None = None
@@ -263,3 +314,7 @@ class Cache(Generic[V]):
     def row_to_cache(self, row: KeyValue) -> KeyValue:
         """Return the part of a key-value pair to cache. Subclasses override it to save memory."""
         return row
+
+
+def _unknown_index_error(index: str) -> Internal:
+    return Internal(f"there is no index {index}")

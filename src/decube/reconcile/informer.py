@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from decube.kit.errors import Compacted
@@ -20,6 +21,7 @@ LIST_BATCH_SIZE: Final = 25
 V = TypeVar("V")
 EntryChange: TypeAlias = tuple[Entry[V] | None, Entry[V] | None]
 """The old and the new entry. Old is None for a created or listed object, new for a deleted one."""
+_OLD_AND_NEW: Final = attrgetter("before", "after")
 
 
 async def list_and_watch(
@@ -27,7 +29,7 @@ async def list_and_watch(
 ) -> None:
     """Pass a cache's contents and then its changes to `handle`, in batches, until cancelled.
 
-    If the watch falls behind the cache's history, all entries are listed again.
+    All entries are listed again if the cache reloads, or if its history overflows meanwhile.
     """
     while True:
         await cache.wait_until_loaded()
@@ -35,5 +37,4 @@ async def list_and_watch(
         async for entries in cooperative_batches(cache.entries(), LIST_BATCH_SIZE):
             handle((None, entry) for entry in entries)
         with suppress(Compacted):
-            async for events in cache.watch(revision):
-                handle((event.before, event.after) for event in events)
+            await cache.run_handler(revision, lambda events: handle(map(_OLD_AND_NEW, events)))

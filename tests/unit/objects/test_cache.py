@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import random  # noqa: TID251 - repeatable
+import tracemalloc
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
@@ -12,8 +13,10 @@ from tests.support.store.backends import embedded, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Compacted, Corrupt, Exhausted, Internal
+from decube.kit.tasks import cancel_and_wait
 from decube.objects.cache import Cache
-from decube.objects.cache_storage import CacheEvent, CacheHistory, Entry
+from decube.objects.cache_history import CacheHistory
+from decube.objects.cache_storage import CacheEvent, Entry
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 from decube.store.forwarding import ForwardingStore
 from decube.store.remote import RemoteOptions, RemoteStore
@@ -30,7 +33,7 @@ from decube.store.types import (
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator
+    from collections.abc import AsyncIterator, Sequence
 
     from decube.store.protocol import Store
 
@@ -190,7 +193,8 @@ async def test_a_history_of_large_objects_is_short() -> None:
     history.restart(Revision(1))
     for number in range(2, 12):
         row = KeyValue(b"a", b"x" * 400, Revision(2), Revision(number), 1)
-        history.append([CacheEvent(Revision(number), None, Entry(row, ""))], Revision(number))
+        event = CacheEvent(Revision(number), None, Entry(row, ""), len(row.value))
+        history.append([event], Revision(number))
     with pytest.raises(Compacted):
         await anext(history.watch(Revision(8)))
     assert len(await anext(history.watch(Revision(9)))) == 2
@@ -253,3 +257,64 @@ async def test_versions_with_equal_views_share_one() -> None:
         assert again.after.row.version == 2
         assert again.after.view is again.before.view
         assert [entry.row.version for entry in cache.select("first", "w")] == [2]
+
+
+def text_of_version(name: str, version: int) -> str:
+    return f"{name} {version} " * 1_000
+
+
+async def write_versions(store: Store, cache: Cache[int], versions: range) -> None:
+    for version in versions:
+        revision = await put(store, **{name: text_of_version(name, version) for name in "abc"})
+        await asyncio.wait_for(cache.wait_until(revision), WAIT_S_MAX)
+
+
+async def test_a_history_has_all_replaced_values_in_a_fraction_of_their_size() -> None:
+    async with embedded() as store:
+        cache = Cache(store, KEYS, view=lambda row: row.version % 2)
+        task = asyncio.create_task(cache.run())
+        await asyncio.wait_for(cache.wait_until_loaded(), WAIT_S_MAX)
+        seen = cache.revision
+        await write_versions(store, cache, range(50))
+        tracemalloc.start()
+        try:
+            await write_versions(store, cache, range(50, 250))
+            kept_bytes, _ = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+        await cancel_and_wait(task)
+    assert kept_bytes < 200 * 3 * len(text_of_version("a", 100)) / 3
+    texts = [text_of_version(name, version).encode() for version in range(250) for name in "abc"]
+    events = await anext(cache.watch(seen))
+    assert [event.after.row.value for event in events if event.after] == texts
+    assert [event.before.row.value for event in events if event.before] == texts[:-3]
+    assert sum(event.size_bytes for event in events) == sum(map(len, texts + texts[:-3]))
+
+
+async def test_a_handler_gets_missed_and_later_changes_until_it_fails() -> None:
+    """Its error is raised in its own task, and the cache goes on."""
+    views: list[str] = []
+
+    def handle(events: Sequence[CacheEvent[str]]) -> None:
+        views.extend(event.after.view for event in events if event.after)
+        if "bad" in views:
+            raise ValueError("a defect of the handler")
+
+    async with embedded() as store, cached(store) as cache:
+        seen = cache.revision
+        await asyncio.wait_for(cache.wait_until(await put(store, a="missed")), WAIT_S_MAX)
+        handler = asyncio.create_task(cache.run_handler(seen, handle))
+        for text in ("later", "bad", "unseen"):
+            await asyncio.wait_for(cache.wait_until(await put(store, a=text)), WAIT_S_MAX)
+        with pytest.raises(ValueError, match="a defect of the handler"):
+            await asyncio.wait_for(handler, WAIT_S_MAX)
+        assert views == ["missed", "later", "bad"]
+
+
+async def test_a_handler_ends_when_the_cache_reloads() -> None:
+    history: CacheHistory[str] = CacheHistory()
+    handler = asyncio.create_task(history.run_handler(Revision(0), lambda _: None))
+    await asyncio.sleep(0)
+    history.restart(Revision(10))
+    with pytest.raises(Compacted):
+        await asyncio.wait_for(handler, WAIT_S_MAX)

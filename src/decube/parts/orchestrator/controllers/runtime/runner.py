@@ -34,7 +34,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     send_api_writes,
     warning_event,
 )
-from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
+from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
 from decube.parts.orchestrator.model.metadata import ObjectKey
 from decube.reconcile.informer import LIST_BATCH_SIZE, EntryChange, list_and_watch
 from decube.reconcile.loop import ReconcileLoop
@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from decube.kit.clock import Clock
+    from decube.objects.cache import Cache
     from decube.parts.orchestrator.controllers.runtime.watches import Watch
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -113,12 +114,15 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         name = self._controller.name
         for kind in self._kinds:
             await context.watch_cache_of_kind(kind).wait_until_loaded()
+        own_cache = context.watch_cache_of_kind(self._controller.kind)
         watches_by_kind: dict[ResourceKind, list[Watch]] = {}
         for watch in self._controller.all_watches():
             watches_by_kind.setdefault(watch.kind, []).append(watch)
         async with asyncio.TaskGroup() as tasks:
             for kind, watches in watches_by_kind.items():
-                handler = partial(self._enqueue_affected_objects, context, queue, watches)
+                handler = partial(
+                    self._enqueue_affected_objects, context, queue, own_cache, watches
+                )
                 informer = list_and_watch(context.watch_cache_of_kind(kind), handler)
                 tasks.create_task(informer, name=f"{name}-{kind.resource}")
             tasks.create_task(
@@ -129,22 +133,32 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         self,
         context: ControllerContext,
         queue: WorkQueue[ObjectKey],
+        own_cache: Cache[IndexedFields],
         watches: list[Watch],
         changes: Iterable[EntryChange[IndexedFields]],
     ) -> None:
         """Add the objects that a batch of watch events of one kind affects to the work queue."""
-        kind, own_kind = watches[0].kind, self._controller.kind
-        if kind is not own_kind and not context.watch_cache_of_kind(own_kind).row_count:
+        kind = watches[0].kind
+        if not own_cache.row_count and kind is not self._controller.kind:
             return  # most controllers have no objects
         snapshot = context.new_cache_snapshot()
         for old_entry, new_entry in changes:
             old = None if old_entry is None else CachedObject(kind, old_entry)
             new = None if new_entry is None else CachedObject(kind, new_entry)
+            keys: list[ObjectKey] = []
             try:
-                for key in _keys_to_reconcile(watches, old, new, snapshot):
-                    queue.add(key, after_s=self._states.get(key, _INITIAL_STATE).debounce_s)
+                for watch in watches:
+                    if watch.predicate is not None and not watch.predicate(old, new):
+                        continue
+                    if new is not None:
+                        keys += watch.keys(new, snapshot)
+                    # The cache interns views: the same view has the same labels, owners and node.
+                    if old is not None and (new is None or old.entry.view is not new.entry.view):
+                        keys += watch.keys(old, snapshot)
             except Exception:  # noqa: BLE001 - reconciling the malformed object reports the error
                 self._needs_resync.set()
+            for key in keys:
+                queue.add(key, after_s=self._states.get(key, _INITIAL_STATE).debounce_s)
 
     async def _resync_after_handler_errors(
         self, context: ControllerContext, queue: WorkQueue[ObjectKey]
@@ -234,23 +248,6 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         cause = error.message if isinstance(error, DecubeError) else repr(error)
         message = f"the controller {self._controller.name} cannot reconcile this object: {cause}"
         return warning_event("ReconcileFailed", message)
-
-
-def _keys_to_reconcile(
-    watches: list[Watch],
-    old: CachedObject | None,
-    new: CachedObject | None,
-    snapshot: CacheSnapshot,
-) -> Iterator[ObjectKey]:
-    """Yield the keys of the objects to reconcile because of one watch event."""
-    for watch in watches:
-        if watch.predicate is not None and not watch.predicate(old, new):
-            continue
-        if new is not None:
-            yield from watch.keys(new, snapshot)
-        # The cache interns views, so the same view means the same labels, owners and node.
-        if old is not None and (new is None or old.entry.view is not new.entry.view):
-            yield from watch.keys(old, snapshot)
 
 
 def controller_task_factories(

@@ -31,14 +31,16 @@ class ApiGroup:
 class KindCatalogue:
     """Finds the served built-in and custom kinds by resource, kind or storage key prefix.
 
-    The callback `custom_kinds_by_group` supplies the kinds of established CRDs. Only the API groups
-    for which it returns a new list are reindexed, so a CRD change leaves the other groups alone.
+    After `invalidate`, the callback `custom_kinds_by_group` supplies the kinds of established CRDs.
+    Only the API groups for which it returns a new list are reindexed, so a CRD change leaves the
+    other groups alone.
     """
 
     def __init__(self, virtual_kinds: Sequence[ResourceKind] = ()) -> None:
         """`virtual_kinds` are served without being stored, such as `PodMetrics`."""
         self.custom_kinds_by_group: Callable[[], KindsByGroup] = lambda: _NO_CUSTOM_KINDS
         self._indexed = _NO_CUSTOM_KINDS
+        self._is_stale = False
         self._built_in: dict[str, list[ResourceKind]] = {}
         self._built_in_by_prefix: dict[str, ResourceKind] = {}
         self._custom_by_prefix: dict[str, ResourceKind] = {}
@@ -50,10 +52,15 @@ class KindCatalogue:
     def __iter__(self) -> Iterator[ResourceKind]:
         return (kind for group in self.groups().values() for kind in group.by_resource.values())
 
+    def invalidate(self) -> None:
+        """Note that a CRD has changed, so that the next lookup asks for the custom kinds."""
+        self._is_stale = True
+
     def groups(self) -> Mapping[str, ApiGroup]:
         """Return the served API groups: the built-in ones, then the others sorted by name."""
-        if (custom := self.custom_kinds_by_group()) is not self._indexed:
-            self._index_changed_groups(custom)
+        if self._is_stale:
+            self._index_changed_groups(self.custom_kinds_by_group())
+            self._is_stale = False
         return self._groups
 
     def custom_kinds(self) -> list[ResourceKind]:

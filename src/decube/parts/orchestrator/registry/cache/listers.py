@@ -158,13 +158,13 @@ class ObjectLister:
             ]
             self._caches[kinds] = caches
         for cache, group_resource in caches:
-            if cache.row_count or not cache.has(Revision(self._last_writes.get(group_resource, 0))):
+            if cache.row_count or cache.loaded_revision < self._last_writes.get(group_resource, 0):
                 return False
         return True
 
     def _cache_has_own_writes(self, kind: ResourceKind, cache: Cache[IndexedFields]) -> bool:
         """Return whether a watch cache has caught up with this server's own writes."""
-        return cache.has(Revision(self._last_writes.get(kind.group_resource, 0)))
+        return cache.loaded_revision >= self._last_writes.get(kind.group_resource, 0)
 
     async def _wait_for_own_writes(self, kind: ResourceKind, cache: Cache[IndexedFields]) -> None:
         await cache.wait_until_loaded()

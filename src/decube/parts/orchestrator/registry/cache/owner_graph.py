@@ -9,11 +9,13 @@ from __future__ import annotations
 import asyncio
 import sys
 from itertools import chain
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.objects.cache import Cache
+from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.registry.cache.aggregated_objects import (
     AggregatedApiObjectCache,
     is_aggregated_api_object_key,
@@ -124,6 +126,8 @@ def _graph_node_of_unreadable_object(key: bytes) -> GraphNode:
 class _MetadataCache(Cache[GraphNode]):
     """A cache that keeps only the metadata of objects, to save memory."""
 
+    reports_only_view_changes = True
+
     def row_to_cache(self, row: KeyValue) -> KeyValue:
         """Return the key-value pair to cache: without the object's JSON, to save memory."""
         return msgspec.structs.replace(row, value=b"")
@@ -134,7 +138,7 @@ class OwnerGraph:
 
     def __init__(self, store: Store, catalogue: KindCatalogue | None = None) -> None:
         indexes: dict[str, Callable[[GraphNode], Iterable[str]]] = {
-            "owner": lambda node: (owner.uid for owner in node.owners),
+            "owner": lambda node: map(attrgetter("uid"), node.owners),
             "namespace": lambda node: (node.namespace,) if node.namespace else (),
             _UNREADABLE_INDEX: lambda node: ("",) if node.is_unreadable else (),
         }
@@ -175,14 +179,18 @@ class OwnerGraph:
         return kind
 
     def _find_kind_of_key(self, key: bytes) -> ResourceKind | None:
+        if key.startswith(_POD_KEY_PREFIX):
+            return PODS
         if is_aggregated_api_object_key(key):
             return self.aggregated.find_kind_by_object_key(key)
         return self._catalogue.find_by_storage_prefix(_kind_prefix_of_storage_key(key))
 
     def get(self, key: bytes) -> Entry[GraphNode] | None:
         """Return the metadata of the object with a storage key, None if it does not exist."""
-        entries = (entry for cache in self.caches if (entry := cache.get(key)))
-        return next(entries, None) or self.aggregated.get(key)
+        for cache in self.caches:
+            if entry := cache.get(key):
+                return entry
+        return self.aggregated.get(key)
 
     def dependents(self, uid: str) -> Iterator[Entry[GraphNode]]:
         """Yield the objects whose `ownerReferences` contain a uid."""

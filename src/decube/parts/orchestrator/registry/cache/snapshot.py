@@ -84,8 +84,10 @@ class CacheSnapshot:
         changed_at = self._first_changed_at.get(key)
         if changed_at is None:
             return self._cache.get(key)
-        changes = self._cache.changes_between(Revision(changed_at - 1), changed_at)
-        return next(change.before for change in changes if _changed_key(change) == key)
+        changes = self._cache.changes_between(
+            Revision(changed_at - 1), changed_at, lambda change: _changed_key(change) == key
+        )
+        return next(changes).before
 
     def _key_values_in_range(self, keys: KeyRange) -> Iterator[KeyValue]:
         current, deleted = (

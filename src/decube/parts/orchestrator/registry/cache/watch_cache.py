@@ -13,7 +13,9 @@ import msgspec
 
 from decube.kit.errors import Compacted
 from decube.objects.cache import Cache
+from decube.objects.cache_storage import Entry
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.cache.notifier import WatcherNotifier, WatcherWakeupQueue
 from decube.parts.orchestrator.registry.storage.rows import stored_object_to_response_json
@@ -30,10 +32,9 @@ from decube.parts.orchestrator.registry.storage.unreadable import require_valid_
 from decube.store.types import KeyRange, KeyValue, Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Sequence
 
-    from decube.objects.cache_storage import CacheEvent, Entry
-    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.objects.cache_storage import CacheEvent
     from decube.store.protocol import Store
 
 INDEXES: Final = {
@@ -44,31 +45,26 @@ INDEXES: Final = {
 }
 _BUFFERED_MAX: Final = 1_000
 _BUFFERED_BYTES_MAX: Final = 4 * 1024 * 1024
-Scope = tuple[str, str]
-"""The index name and value by which watches are grouped, such as `("node", "worker-1")`."""
+Scope = tuple[str, str | bytes]
+"""What watches are grouped by: an index name and value, like `("node", "worker-1")`, or a key."""
 _ALL: Final[Scope] = ("", "")
 
 
-class WatchEvent:
+class WatchEvent(msgspec.Struct, gc=False):
     """A change of one object. `before` is None for a creation, `after` for a deletion."""
 
-    __slots__ = ("_encoded", "_kind", "after", "before", "revision", "size_bytes")
-
-    def __init__(self, kind: ResourceKind, event: CacheEvent[IndexedFields]) -> None:
-        self.revision = event.revision
-        self.before = event.before
-        self.after = event.after
-        self.size_bytes = event.size_bytes
-        self._kind = kind
-        self._encoded: dict[tuple[str, bool], bytes] = {}
+    kind: ResourceKind
+    revision: Revision
+    before: Entry[IndexedFields] | None
+    after: Entry[IndexedFields] | None
+    size_bytes: int
+    _encoded: dict[tuple[str, bool], bytes] = {}
 
     def event_type_for_selectors(self, selection: SelectionPredicate) -> str:
         """Return ADDED, MODIFIED or DELETED as a watch with these selectors sees it, or ""."""
-        matched_before, matches_now = (
-            entry is not None and selection.matches(entry.row, entry.view)
-            for entry in (self.before, self.after)
-        )
-        if matched_before:
+        before, after = self.before, self.after
+        matches_now = after is not None and selection.matches(after.row, after.view)
+        if before is not None and selection.matches(before.row, before.view):
             return "MODIFIED" if matches_now else "DELETED"
         return "ADDED" if matches_now else ""
 
@@ -85,7 +81,7 @@ class WatchEvent:
         if line is None:
             entry = self.before if event_type == "DELETED" else self.after
             value = b"" if entry is None else entry.row.value
-            item = stored_object_to_response_json(self._kind, value, self.revision)
+            item = stored_object_to_response_json(self.kind, value, self.revision)
             line = b'{"type":"%b","object":%b}\n' % (event_type.encode(), item)
             if is_protobuf:
                 line = protobuf.watch_events_to_protobuf(line)
@@ -115,9 +111,10 @@ class CacheWatcher:
         is_replaying = self._replay_after is not None
         if is_replaying or self.is_expired or event.revision <= self._start_revision:
             return
+        if not self._buffer:
+            self._notifier.notify()
         self._buffer.append(event)
         self.buffered_bytes += event.size_bytes
-        self._notifier.notify()
         if len(self._buffer) > _BUFFERED_MAX or self.buffered_bytes > _BUFFERED_BYTES_MAX:
             self.replay_events_after_revision(self._buffer[0].revision - 1)
 
@@ -187,12 +184,9 @@ class WatchCache:
         self.revision = Revision(0)
         self.wake_queue = WatcherWakeupQueue()
         self._subscriptions: dict[Scope, set[CacheWatcher]] = {}
-        self._synced = asyncio.Event()
-
-    @property
-    def has_synced(self) -> bool:
+        self.has_synced = False
         """Whether the initial list is loaded, like an informer's `HasSynced`."""
-        return self._synced.is_set()
+        self._synced = asyncio.Event()
 
     async def wait_until_synced(self) -> None:
         """Wait until the initial list is loaded."""
@@ -202,35 +196,38 @@ class WatchCache:
         """List and watch the store until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.cache.run(), name=f"{self.kind.resource}-cache")
-            tasks.create_task(self._dispatch_events(), name=f"{self.kind.resource}-dispatcher")
+            tasks.create_task(self._run_dispatcher(), name=f"{self.kind.resource}-dispatcher")
 
-    async def _dispatch_events(self) -> None:
+    async def _run_dispatcher(self) -> None:
         while True:
             await self.cache.wait_until_loaded()
             self.revision = self.cache.revision
+            self.has_synced = True
             self._synced.set()
             try:
-                async for events in self.cache.watch(self.revision):
-                    for event in events:
-                        self._dispatch_event_to_watchers(WatchEvent(self.kind, event))
-                    self.revision = self.cache.revision
+                await self.cache.run_handler(self.revision, self._dispatch_events)
             except Compacted:
+                self.has_synced = False
                 self._synced.clear()
                 for group in self._subscriptions.values():
                     for subscription in group:
                         subscription.terminate_with_410_gone()
 
-    def _dispatch_event_to_watchers(self, event: WatchEvent) -> None:
-        for scope in self._watcher_index_keys_of_event(event):
-            for subscription in self._subscriptions.get(scope, ()):
-                subscription.add(event)
+    def _dispatch_events(self, changes: Sequence[CacheEvent[IndexedFields]]) -> None:
+        self.revision = self.cache.revision
+        if not self._subscriptions:
+            return
+        for change in changes:
+            if scopes := self._subscriptions.keys() & _scopes_of_change(change):
+                event = self._new_watch_event(change)
+                for scope in scopes:
+                    for subscription in self._subscriptions[scope]:
+                        subscription.add(event)
 
-    def _watcher_index_keys_of_object(self, entry: Entry[IndexedFields]) -> Iterator[Scope]:
-        namespace, name = self.kind.parse_key(entry.row.key)
-        yield "namespace", namespace
-        yield "name", f"{namespace}/{name}"
-        if entry.view.spec.node_name:
-            yield "node", entry.view.spec.node_name
+    def _new_watch_event(self, change: CacheEvent[IndexedFields]) -> WatchEvent:
+        return WatchEvent(
+            self.kind, change.revision, change.before, change.after, change.size_bytes
+        )
 
     async def subscribe(
         self, namespace: str, selection: SelectionPredicate, revision: int
@@ -240,7 +237,7 @@ class WatchCache:
         scope = _index_key_for_watcher(namespace, selection)
         subscription = CacheWatcher(self, scope, revision)
         try:
-            if self.cache.changes_between(Revision(revision), self.revision):
+            if any(self.cache.changes_between(Revision(revision), self.revision)):
                 subscription.replay_events_after_revision(revision)
         except Compacted as error:
             message = f"too old resource version: {revision} ({self.revision})"
@@ -257,22 +254,15 @@ class WatchCache:
         """
         events: list[WatchEvent] = []
         size = 0
-        for cached in self.cache.changes_between(Revision(revision), self.revision):
+        for change in self.cache.changes_between(
+            Revision(revision), self.revision, lambda change: scope in _scopes_of_change(change)
+        ):
             is_full = len(events) >= _BUFFERED_MAX or size >= _BUFFERED_BYTES_MAX
-            if is_full and cached.revision > events[-1].revision:
+            if is_full and change.revision > events[-1].revision:
                 return events, events[-1].revision
-            event = WatchEvent(self.kind, cached)
-            if scope == _ALL or scope in self._watcher_index_keys_of_event(event):
-                events.append(event)
-                size += event.size_bytes
+            events.append(self._new_watch_event(change))
+            size += change.size_bytes
         return events, None
-
-    def _watcher_index_keys_of_event(self, event: WatchEvent) -> set[Scope]:
-        scopes = {_ALL}
-        for entry in (event.before, event.after):
-            if entry is not None:
-                scopes.update(self._watcher_index_keys_of_object(entry))
-        return scopes
 
     def unsubscribe(
         self, namespace: str, selection: SelectionPredicate, subscription: CacheWatcher
@@ -285,12 +275,21 @@ class WatchCache:
             self._subscriptions.pop(scope, None)
 
 
+def _scopes_of_change(change: CacheEvent[IndexedFields]) -> list[Scope]:
+    """Return the scopes that contain an object before or after a change."""
+    scopes = [_ALL]
+    for entry in (change.before, change.after):
+        if entry is not None:
+            scopes += (("key", entry.row.key), *entry.indexed)
+    return scopes
+
+
 def _index_key_for_watcher(namespace: str, selection: SelectionPredicate) -> Scope:
-    """Return the object name, node or namespace under which a watch is indexed for dispatch."""
+    """Return the object's key, the node or the namespace by which a watch is grouped."""
     if name := selection.exact_match_value_of_field("metadata.name"):
         scope = namespace or selection.exact_match_value_of_field("metadata.namespace")
         if scope or not selection.kind.is_namespaced:
-            return "name", f"{scope}/{name}"
+            return "key", selection.kind.key(scope, name)
     if node := selection.exact_match_value_of_field("spec.nodeName"):
         return "node", node
     return ("namespace", namespace) if namespace else _ALL

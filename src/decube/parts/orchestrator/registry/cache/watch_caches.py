@@ -29,18 +29,26 @@ class WatchCacheManager:
         self.owner_graph = OwnerGraph(store, self.catalogue)
         """Run by the controller manager, so it is only current on the leader."""
         self._caches: dict[tuple[str, str, str, bool], WatchCache] = {}
+        # The same caches by their current `kind`, which is the faster key.
+        self._by_kind: dict[ResourceKind, WatchCache] = {}
         self._unstarted: asyncio.Queue[WatchCache] = asyncio.Queue()
         self.definitions = CustomKindProvider(self.for_kind(CUSTOM_RESOURCE_DEFINITIONS).cache)
         self.catalogue.custom_kinds_by_group = self.definitions.served_kinds_by_group
+        self.definitions.cache.on_change = self.catalogue.invalidate
 
     def for_kind(self, kind: ResourceKind) -> WatchCache:
         """Return the watch cache of a kind, starting it if necessary."""
+        return self._by_kind.get(kind) or self._register_kind(kind)
+
+    def _register_kind(self, kind: ResourceKind) -> WatchCache:
         key = (kind.group_resource, kind.version, kind.kind, kind.is_namespaced)
         watch_cache = self._caches.get(key)
         if watch_cache is None:
             watch_cache = self._caches[key] = WatchCache(self.store, kind)
             self._unstarted.put_nowait(watch_cache)
-        watch_cache.kind = kind  # the definition of a custom kind can change
+        self._by_kind.pop(watch_cache.kind, None)  # the definition of a custom kind can change
+        self._by_kind[kind] = watch_cache
+        watch_cache.kind = kind
         return watch_cache
 
     def started(self) -> list[WatchCache]:

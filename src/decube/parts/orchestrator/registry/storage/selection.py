@@ -7,6 +7,7 @@ JSON to be decoded.
 from __future__ import annotations
 
 import re
+from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -19,13 +20,15 @@ from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.storage import containerless_pods, versions
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator, Sequence
 
     from decube.parts.orchestrator.model.metadata import JsonValue
     from decube.store.types import KeyValue
 
 _POD_KEY_PREFIX: Final = containerless_pods.POD_KEY_PREFIX.encode()
 _COMMON_FIELDS: Final = ("metadata.name", "metadata.namespace")
+_KEY_FIELDS: Final = {"metadata.namespace": 0, "metadata.name": 1, "name": 1}
+"""The fields that are part of an `ObjectKey`, with their positions."""
 _SELECTABLE_FIELDS: Final = {
     "pods": (
         "spec.nodeName",
@@ -149,28 +152,24 @@ def decode_indexed_fields(row: KeyValue) -> IndexedFields:
         ) from error
 
 
-def index_by_namespace(view: IndexedFields) -> Iterator[str]:
-    """Yield an object's namespace as its index key; nothing if it is cluster-scoped."""
-    if view.metadata.namespace:
-        yield view.metadata.namespace
+def index_by_namespace(view: IndexedFields) -> Sequence[str]:
+    """Return an object's namespace as its index key; nothing if it is cluster-scoped."""
+    return (view.metadata.namespace,) if view.metadata.namespace else ()
 
 
-def index_by_node(view: IndexedFields) -> Iterator[str]:
-    """Yield the `spec.nodeName` of a scheduled pod."""
-    if view.spec.node_name:
-        yield view.spec.node_name
+def index_by_node(view: IndexedFields) -> Sequence[str]:
+    """Return the `spec.nodeName` of a scheduled pod."""
+    return (view.spec.node_name,) if view.spec.node_name else ()
 
 
-def index_by_owner(view: IndexedFields) -> Iterator[str]:
-    """Yield the uid in each of an object's `ownerReferences`, as its index keys."""
-    for owner in view.metadata.owner_references:
-        yield owner.uid
+def index_by_owner(view: IndexedFields) -> Iterable[str]:
+    """Return the uid in each of an object's `ownerReferences`, as its index keys."""
+    return map(attrgetter("uid"), view.metadata.owner_references)
 
 
-def index_orphans_by_namespace(view: IndexedFields) -> Iterator[str]:
-    """Yield the namespace of an object without a controller, to find candidates for adoption."""
-    if view.controller_reference is None:
-        yield view.metadata.namespace
+def index_orphans_by_namespace(view: IndexedFields) -> Sequence[str]:
+    """Return the namespace of an object without a controller, to find candidates for adoption."""
+    return (view.metadata.namespace,) if view.controller_reference is None else ()
 
 
 class SelectionPredicate(msgspec.Struct, frozen=True):
@@ -194,20 +193,20 @@ class SelectionPredicate(msgspec.Struct, frozen=True):
 
     def matches(self, row: KeyValue, view: IndexedFields) -> bool:
         """Return whether an object matches the label selector and the field selector."""
-        if not self.labels.matches(view.labels):
+        if self.labels.requirements and not self.labels.matches(view.metadata.labels):
             return False
-        if not self.fields:
-            return True
-        namespace, name = self.kind.parse_key(row.key)
-        values = {"metadata.name": name, "metadata.namespace": namespace, "name": name}
-        if self.kind.key_prefix == containerless_pods.POD_KEY_PREFIX:
-            values["spec.nodeName"] = view.spec.node_name
         item = None
         for field, value, equal in self.fields:
-            actual = values.get(field)
-            if actual is None:
+            if (
+                field == "spec.nodeName"
+                and self.kind.key_prefix == containerless_pods.POD_KEY_PREFIX
+            ):
+                actual = view.spec.node_name
+            elif field in _KEY_FIELDS:
+                actual = self.kind.parse_key(row.key)[_KEY_FIELDS[field]]
+            else:
                 item = self._decode_stored_object(row) if item is None else item
-                actual = values[field] = self._selectable_field_value(item, field)
+                actual = self._selectable_field_value(item, field)
             if (actual == value) is not equal:
                 return False
         return True

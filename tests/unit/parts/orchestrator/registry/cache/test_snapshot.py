@@ -9,7 +9,7 @@ import pytest
 from tests.support.store.backends import embedded
 
 from decube.kit.tasks import cancel_and_wait
-from decube.objects.cache_storage import EVENTS_MAX
+from decube.objects.cache_history import EVENTS_MAX
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
 from decube.parts.orchestrator.registry.cache.snapshot import CacheSnapshot
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache

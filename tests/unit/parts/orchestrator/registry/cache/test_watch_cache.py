@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.selection import parse_selection_predicate
-from decube.store.types import Put, Txn
+from decube.store.types import Put, Revision, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -89,6 +89,18 @@ async def test_a_watch_begins_after_the_revision_that_its_client_has(
     subscription = await watch_cache.subscribe("a", EVERYTHING, revision)
     assert await names(subscription, 2) == ["map-02", "map-03"]
     assert await subscription.next_events(0.0) == []
+
+
+async def test_a_watch_of_one_object_replays_its_replaced_versions(
+    store: Store, watch_cache: WatchCache
+) -> None:
+    seen = watch_cache.revision
+    revisions = [await write(store, "a", range(3)) for _ in range(5)]
+    await watch_cache.cache.wait_until(Revision(revisions[-1]))
+    by_name = parse_selection_predicate(CONFIG_MAPS, "", "metadata.name=map-01")
+    events = await (await watch_cache.subscribe("a", by_name, seen)).next_events(30.0)
+    assert [event.revision for event in events] == revisions
+    assert all(TEXT.encode() in event.encode("MODIFIED") for event in events)
 
 
 async def test_a_client_that_is_ahead_of_the_cache_gets_only_later_changes(

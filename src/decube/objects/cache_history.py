@@ -1,0 +1,151 @@
+"""The recent events of a cache, and their delivery to watches and event handlers."""
+
+from __future__ import annotations
+
+import asyncio
+from bisect import bisect_right
+from operator import attrgetter
+from typing import TYPE_CHECKING, Final, Generic
+
+from decube.kit.errors import Compacted
+from decube.objects.cache_storage import CacheEvent, V
+from decube.store.types import Revision
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator, Callable, Iterator, Sequence
+
+EVENTS_MAX: Final = 10_000
+BYTES_MAX: Final = 64 * 1024 * 1024
+_UNCOMPRESSED_BYTES_MAX: Final = 256 * 1024
+"""Replaced values are compressed when there are this many bytes of them."""
+_REVISION: Final = attrgetter("revision")
+
+
+class CacheHistory(Generic[V]):
+    """A bounded buffer of a cache's recent events, which all its watches share.
+
+    A watch keeps only its revision, so a slow one delays no other. If that revision has left the
+    buffer, the watch ends with `Compacted`, as in the store.
+    """
+
+    def __init__(self, events_max: int = EVENTS_MAX, bytes_max: int = BYTES_MAX) -> None:
+        # A list, because watches read its end: a deque must be walked from an end.
+        self._events: list[CacheEvent[V]] = []
+        self._bytes = 0
+        self._events_max = events_max
+        self._bytes_max = bytes_max
+        self._start = Revision(0)
+        self.revision = Revision(0)
+        self._compressed_until = Revision(0)
+        self._uncompressed_bytes = 0
+        self._advanced = asyncio.Event()
+        # Watches do not wake up for a revision that changed nothing here.
+        self._changed = asyncio.Event()
+        # Each handler with the future that its `run_handler` awaits.
+        self._handlers: dict[asyncio.Future[None], Callable[[Sequence[CacheEvent[V]]], None]] = {}
+
+    def restart(self, revision: Revision) -> None:
+        """Clear the history after a relist; handlers, and watches from before `revision`, end."""
+        self._events.clear()
+        self._bytes = self._uncompressed_bytes = 0
+        self._start = self.revision = revision
+        self._compressed_until = Revision(0)
+        _wake_waiters(self._advanced)
+        _wake_waiters(self._changed)
+        for ended in self._handlers:
+            if not ended.done():
+                ended.set_exception(Compacted("the cache was reloaded", compact_revision=revision))
+
+    def append(self, events: Sequence[CacheEvent[V]], revision: Revision) -> None:
+        """Add the cache's events up to a revision, wake the watches, and call the handlers."""
+        # Only earlier events are compressed: most watches have read them.
+        if self._uncompressed_bytes > _UNCOMPRESSED_BYTES_MAX:
+            self._compress_replaced_entries()
+        self.revision = revision
+        _wake_waiters(self._advanced)
+        if not events:
+            return
+        self._events += events
+        for event in events:
+            self._bytes += event.size_bytes
+            if event.before is not None:
+                self._uncompressed_bytes += len(event.before.row.value)
+        self._evict_oldest_events()
+        _wake_waiters(self._changed)
+        for ended, handle in self._handlers.items():
+            if not ended.done():
+                try:
+                    handle(events)
+                except Exception as error:  # noqa: BLE001 - raised in the handler's own task
+                    ended.set_exception(error)
+
+    async def wait_until(self, revision: Revision) -> None:
+        """Return when the history reaches a revision."""
+        while self.revision < revision:
+            await self._advanced.wait()
+
+    async def watch(self, seen: Revision) -> AsyncIterator[tuple[CacheEvent[V], ...]]:
+        """Return a stream of the events after revision `seen`, including future ones."""
+        while True:
+            events = tuple(self.between(seen, self.revision))
+            seen = max(seen, self.revision)
+            if events:
+                yield events
+            else:
+                await self._changed.wait()
+
+    async def run_handler(
+        self, seen: Revision, handle: Callable[[Sequence[CacheEvent[V]]], None]
+    ) -> None:
+        """Pass the events after revision `seen` to `handle`, and future ones as they are added."""
+        if missed := tuple(self.between(seen, self.revision)):
+            handle(missed)
+        ended: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._handlers[ended] = handle
+        try:
+            await ended
+        finally:
+            del self._handlers[ended]
+
+    def between(
+        self,
+        seen: Revision,
+        until: Revision,
+        predicate: Callable[[CacheEvent[V]], bool] | None = None,
+    ) -> Iterator[CacheEvent[V]]:
+        """Return the events after revision `seen` up to `until`. Raises `Compacted` at once."""
+        if seen < self._start:
+            raise Compacted(
+                f"the changes after revision {seen} are not in the cache any more",
+                compact_revision=self._start,
+            )
+        first = bisect_right(self._events, seen, key=_REVISION)
+        last = bisect_right(self._events, until, first, key=_REVISION)
+        events = filter(predicate, self._events[first:last])
+        if seen >= self._compressed_until:
+            return events
+        from decube.objects import cache_compression  # noqa: PLC0415 - as below
+
+        return map(cache_compression.decompress_event, events)
+
+    def _compress_replaced_entries(self) -> None:
+        from decube.objects import cache_compression  # noqa: PLC0415 - idle servers need no zstd
+
+        first = bisect_right(self._events, self._compressed_until, key=_REVISION)
+        cache_compression.compress_replaced_entries(self._events, first)
+        self._compressed_until, self._uncompressed_bytes = self.revision, 0
+
+    def _evict_oldest_events(self) -> None:
+        """Drop the events of the oldest revisions until the history is within its limits."""
+        removed = 0
+        while len(self._events) - removed > self._events_max or self._bytes > self._bytes_max:
+            self._start = self._events[removed].revision
+            while removed < len(self._events) and self._events[removed].revision == self._start:
+                self._bytes -= self._events[removed].size_bytes
+                removed += 1
+        del self._events[:removed]
+
+
+def _wake_waiters(event: asyncio.Event) -> None:
+    event.set()
+    event.clear()
