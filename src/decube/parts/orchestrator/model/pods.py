@@ -81,7 +81,11 @@ def init_and_regular_containers(spec: PodSpec) -> list[Container]:
 
 def all_containers(spec: PodSpec) -> list[Container | EphemeralContainer]:
     """Return the init, regular and ephemeral containers of a pod, in this order."""
-    return [*init_and_regular_containers(spec), *spec.get("ephemeralContainers", ())]
+    return [
+        *spec.get("initContainers", ()),
+        *(spec.get("containers") or ()),
+        *spec.get("ephemeralContainers", ()),
+    ]
 
 
 def host_ports_of(spec: PodSpec) -> list[ContainerPort]:

@@ -194,8 +194,8 @@ def _qos_class_of_resources(resources: ResourceRequirements) -> str:
     requests, limits = resources.get("requests", {}), resources.get("limits", {})
     classes = set()
     for name in (CPU, MEMORY):
-        request, limit = (parse_quantity(side.get(name, "0")).nano for side in (requests, limits))
-        if request != limit:
+        limit = parse_quantity(limits.get(name, "0")).nano
+        if parse_quantity(requests.get(name, "0")).nano != limit:
             return "Burstable"
         classes.add("Guaranteed" if limit else "BestEffort")
     return classes.pop() if len(classes) == 1 else "Burstable"

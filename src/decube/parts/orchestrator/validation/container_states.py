@@ -11,7 +11,9 @@ from decube.parts.orchestrator.model.restart_policies import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Pod
+    from collections.abc import Sequence
+
+    from decube.parts.orchestrator.model.api import ContainerStatus, Pod
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -23,23 +25,39 @@ def validate_container_state_transitions(pod: Pod, old: Pod, errors: FieldErrorL
 
     Like `ValidateContainerStateTransition`. Ephemeral containers never restart.
     """
-    restartable = {item["name"]: item for item in init_and_regular_containers(old["spec"])}
-    policy, may_restart_all = (
-        old["spec"].get("restartPolicy", ""),
-        has_restart_all_containers_rule(old),
+    status, old_status = (
+        cast("Object", pod.get("status", {})),
+        cast("Object", old.get("status", {})),
     )
     for field in _STATUS_LISTS:
-        statuses, old_statuses = (
-            cast("Object", item.get("status", {})).get(field) or () for item in (pod, old)
-        )
-        live = {item["name"] for item in statuses if "terminated" not in item.get("state", {})}
-        for index, status in enumerate(old_statuses):
-            terminated = status.get("state", {}).get("terminated")
-            if terminated is None or status["name"] not in live:
-                continue
-            container, exit_code = restartable.get(status["name"]), terminated.get("exitCode", 0)
-            if container is None or not (
-                may_restart_all or should_restart_container(container, policy, exit_code)
-            ):
-                detail = "may not be transitioned to non-terminated state"
-                errors.forbidden(f"status.{field}[{index}].state", detail)
+        if old_statuses := old_status.get(field):
+            statuses = status.get(field) or ()
+            _validate_restarts(statuses, old_statuses, old, f"status.{field}", errors)
+
+
+def _validate_restarts(
+    statuses: Sequence[ContainerStatus],
+    old_statuses: Sequence[ContainerStatus],
+    old: Pod,
+    path: str,
+    errors: FieldErrorList,
+) -> None:
+    live = {item["name"] for item in statuses if "terminated" not in item.get("state", {})}
+    restarts = [
+        (index, status["name"], terminated.get("exitCode", 0))
+        for index, status in enumerate(old_statuses)
+        if (terminated := status.get("state", {}).get("terminated")) is not None
+        and status["name"] in live
+    ]
+    if not restarts:
+        return
+    restartable = {item["name"]: item for item in init_and_regular_containers(old["spec"])}
+    policy = old["spec"].get("restartPolicy", "")
+    may_restart_all = has_restart_all_containers_rule(old)
+    for index, name, exit_code in restarts:
+        container = restartable.get(name)
+        if container is None or not (
+            may_restart_all or should_restart_container(container, policy, exit_code)
+        ):
+            detail = "may not be transitioned to non-terminated state"
+            errors.forbidden(f"{path}[{index}].state", detail)

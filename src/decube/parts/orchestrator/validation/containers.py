@@ -65,9 +65,11 @@ def set_container_defaults(container: Container | EphemeralContainer) -> None:
     container.setdefault("terminationMessagePolicy", "File")
     for port in container.get("ports", ()):
         port.setdefault("protocol", "TCP")
-    set_env_defaults(container)
+    if "env" in container:
+        set_env_defaults(container)
     set_probe_and_hook_defaults(container)
-    set_resource_requirements_defaults(container.get("resources", {}))
+    if resources := container.get("resources"):
+        set_resource_requirements_defaults(resources)
 
 
 def validate_containers(pod: PodFieldsForValidation, path: str, errors: FieldErrorList) -> None:
@@ -100,7 +102,8 @@ def validate_containers(pod: PodFieldsForValidation, path: str, errors: FieldErr
             if name in container:
                 detail = "may not be set for init containers without restartPolicy=Always"
                 errors.forbidden(f"{container_path}.{name}", detail)
-    _validate_ephemeral_containers(pod, names, f"{path}.ephemeralContainers", errors)
+    if "ephemeralContainers" in spec:
+        _validate_ephemeral_containers(pod, names, f"{path}.ephemeralContainers", errors)
 
 
 def _validate_unique_container_name(
@@ -128,15 +131,18 @@ def _validate_container(
     validate_enum(policy, _TERMINATION_MESSAGE_POLICIES, f"{path}.terminationMessagePolicy", errors)
     if "ports" in container:
         _validate_ports(container["ports"], f"{path}.ports", errors)
-    validate_env(container, path, errors)
+    if "env" in container or "envFrom" in container:
+        validate_env(container, path, errors)
     validate_volume_mounts(container, pod.volumes, path, errors)
     if "volumeDevices" in container and not pod.spec.get("hostUsers", True):
         errors.forbidden(f"{path}.volumeDevices", "when `hostUsers` is false")
     validate_enum(container["imagePullPolicy"], PULL_POLICIES, f"{path}.imagePullPolicy", errors)
     if resources := container.get("resources"):
         validate_resource_requirements(resources, f"{path}.resources", errors)
-        _validate_resource_claims(resources, pod.claims, f"{path}.resources.claims", errors)
-    _validate_resize_policy(container, pod.spec, f"{path}.resizePolicy", errors)
+        if "claims" in resources:
+            _validate_resource_claims(resources, pod.claims, f"{path}.resources.claims", errors)
+    if "resizePolicy" in container:
+        _validate_resize_policy(container, pod.spec, f"{path}.resizePolicy", errors)
     if context := container.get("securityContext"):
         has_host_users = pod.spec.get("hostUsers", True)
         context_path = f"{path}.securityContext"

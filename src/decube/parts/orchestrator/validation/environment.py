@@ -60,6 +60,7 @@ _DIVISORS: Final = {
     "cpu": ("1m", "1"),
     "memory": tuple(size.replace("ki", "Ki") for size in _MEMORY_DIVISORS),
 }
+_ENV_VAR_NAME: Final = re.compile(r"[ -<>-~]+")
 _RESOURCE_DISPLAY_NAMES: Final = {"ephemeral-storage": "local ephemeral storage"}
 
 
@@ -75,7 +76,7 @@ def set_env_defaults(container: Container | EphemeralContainer) -> None:
 
 def _env_var_name_error(name: str) -> str:
     """Return the error message for the name of an environment variable, "" if it is valid."""
-    if re.fullmatch(r"[ -<>-~]+", name):
+    if _ENV_VAR_NAME.fullmatch(name):
         return ""
     return (
         "a valid environment variable name must consist only of printable ASCII characters other "

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 LABEL_MAX: Final = 63
 SUBDOMAIN_MAX: Final = 253
+_CACHED_STRINGS_MAX: Final = 1024
 
 
 class RegexFormatValidator:
@@ -30,6 +31,29 @@ class RegexFormatValidator:
         if len(value.encode()) > self._length_max:
             return f"must be no more than {self._length_max} bytes"
         return "" if self._pattern.fullmatch(value) else self._message
+
+
+class _ValidStringCache(dict[str, str]):
+    """Maps strings to their error messages, and stores only the valid ones, which are short."""
+
+    def __init__(self, format_check: Callable[[str], str]) -> None:
+        self._format_check = format_check
+
+    def __missing__(self, value: str) -> str:
+        if problem := self._format_check(value):
+            return problem
+        if len(self) >= _CACHED_STRINGS_MAX:
+            self.clear()
+        self[value] = ""
+        return ""
+
+
+def _cache_valid_strings(format_check: Callable[[str], str]) -> Callable[[str], str]:
+    """Cache a format whose strings recur in many objects, such as the keys of labels.
+
+    `lru_cache` would also keep invalid strings, which can be megabytes long.
+    """
+    return _ValidStringCache(format_check).__getitem__
 
 
 _LABEL: Final = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
@@ -65,7 +89,7 @@ dns_1035_label: Final = RegexFormatValidator(
     "my-name",
     "abc-123",
 )
-label_value: Final = RegexFormatValidator(
+_label_value: Final = RegexFormatValidator(
     f"({_QUALIFIED_NAME})?",
     "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or "
     "'.', and must start and end with an alphanumeric character",
@@ -74,6 +98,7 @@ label_value: Final = RegexFormatValidator(
     "my_value",
     "12345",
 )
+label_value: Final = _cache_valid_strings(_label_value)
 _name_part: Final = RegexFormatValidator(
     _QUALIFIED_NAME,
     "name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end "
@@ -104,6 +129,7 @@ _config_map_key: Final = RegexFormatValidator(
 )
 
 
+@_cache_valid_strings
 def qualified_name_error(value: str) -> str:
     """Return why a string is not a valid `[PREFIX/]NAME`, or "". Like `IsQualifiedName`."""
     prefix, slash, name = value.rpartition("/")
@@ -118,6 +144,7 @@ def qualified_name_error(value: str) -> str:
     return _name_part(name)
 
 
+@_cache_valid_strings
 def config_map_key_error(value: str) -> str:
     """Return why a string is not a valid ConfigMap or Secret key, or "". Like `IsConfigMapKey`."""
     if problem := _config_map_key(value):

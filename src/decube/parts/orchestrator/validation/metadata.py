@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import secrets
+import os
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.errors import bad_request
@@ -44,7 +44,7 @@ _NUMERIC_OPERATORS: Final = ("Gt", "Lt")
 
 def generate_name(prefix: str) -> str:
     """Return a `generateName` prefix with a random suffix, like `names.SimpleNameGenerator`."""
-    number, suffix = secrets.randbits(64), ""  # one system call for all letters
+    number, suffix = int.from_bytes(os.urandom(8)), ""  # one system call for all letters
     for _ in range(_SUFFIX_LENGTH):
         number, index = divmod(number, len(SUFFIX_LETTERS))
         suffix += SUFFIX_LETTERS[index]
@@ -111,16 +111,27 @@ def validate_object_meta(
         errors.invalid("metadata.name", name, problem)
     if not kind.is_namespaced and metadata.get("namespace"):
         errors.forbidden("metadata.namespace", "not allowed on this type")
-    validate_labels(metadata.get("labels"), "metadata.labels", errors)
+    if labels := metadata.get("labels"):
+        validate_labels(labels, "metadata.labels", errors)
+    if annotations := metadata.get("annotations"):
+        _validate_annotations(annotations, errors)
+    if owners := metadata.get("ownerReferences"):
+        _validate_owner_references(owners, errors)
+    if finalizers := metadata.get("finalizers"):
+        _validate_finalizers(finalizers, errors)
+
+
+def _validate_annotations(annotations: dict[str, str], errors: FieldErrorList) -> None:
     size = 0
-    for key, value in metadata.get("annotations", {}).items():
+    for key, value in annotations.items():
         size += len(key.encode()) + len(value.encode())
         if problem := formats.qualified_name_error(key.lower()):
             errors.invalid("metadata.annotations", key, problem)
     if size > _ANNOTATIONS_BYTES_MAX:
         errors.too_long("metadata.annotations", _ANNOTATIONS_BYTES_MAX)
-    _validate_owner_references(metadata.get("ownerReferences", ()), errors)
-    finalizers = metadata.get("finalizers", ())
+
+
+def _validate_finalizers(finalizers: list[str], errors: FieldErrorList) -> None:
     for finalizer in finalizers:
         if problem := formats.qualified_name_error(finalizer):
             errors.invalid("metadata.finalizers", finalizer, problem)
@@ -150,9 +161,7 @@ def validate_labels(labels: dict[str, str] | None, path: str, errors: FieldError
             errors.invalid(path, value, problem)
 
 
-def _validate_owner_references(
-    owners: list[dict[str, Any]] | tuple[()], errors: FieldErrorList
-) -> None:
+def _validate_owner_references(owners: list[dict[str, Any]], errors: FieldErrorList) -> None:
     controller = ""
     for index, owner in enumerate(owners):
         path = f"metadata.ownerReferences[{index}]"

@@ -73,8 +73,10 @@ def set_pod_spec_defaults(spec: PodSpec) -> None:
         set_volume_defaults(volume)
     for container in all_containers(spec):
         set_container_defaults(container)
-    set_resource_list_defaults(spec.get("overhead"))
-    set_resource_requirements_defaults(spec.get("resources", {}))
+    if overhead := spec.get("overhead"):
+        set_resource_list_defaults(overhead)
+    if resources := spec.get("resources"):
+        set_resource_requirements_defaults(resources)
 
 
 def validate_pod_template(template: PodTemplateSpec, path: str, errors: FieldErrorList) -> None:
@@ -97,18 +99,20 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     volumes = validate_volumes(spec.get("volumes", []), f"{path}.volumes", errors)
     claims = {claim["name"] for claim in spec.get("resourceClaims", ())}
     validate_containers(PodFieldsForValidation(volumes, spec, claims), path, errors)
-    validate_resource_requirements(
-        spec.get("resources", {}), f"{path}.resources", errors, validate_pod_resource_name
-    )
-    validate_resource_requirements({"limits": spec.get("overhead", {})}, f"{path}.overhead", errors)
+    if resources := spec.get("resources"):
+        validate_resource_requirements(
+            resources, f"{path}.resources", errors, validate_pod_resource_name
+        )
+    if overhead := spec.get("overhead"):
+        validate_resource_requirements({"limits": overhead}, f"{path}.overhead", errors)
     if spec["restartPolicy"] not in _RESTART_POLICIES:
         errors.unsupported(f"{path}.restartPolicy", spec["restartPolicy"], _RESTART_POLICIES)
     _validate_network_fields(spec, path, errors)
     validate_pod_security_context(spec, path, errors)
     _validate_scheduling_fields(spec, path, errors)
     for name in ("serviceAccountName", "nodeName", "priorityClassName", "runtimeClassName"):
-        if spec.get(name):
-            validate_format(spec[name], formats.subdomain, f"{path}.{name}", errors)
+        if spec.get(name) and (problem := formats.subdomain(spec[name])):
+            errors.invalid(f"{path}.{name}", spec[name], problem)
     deadline_s = spec.get("activeDeadlineSeconds")
     if deadline_s is not None and not 1 <= deadline_s <= _DEADLINE_MAX_S:
         detail = f"must be between 1 and {_DEADLINE_MAX_S}, inclusive"
@@ -117,17 +121,22 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     if policy not in _PREEMPTION_POLICIES:
         errors.unsupported(f"{path}.preemptionPolicy", policy, _PREEMPTION_POLICIES)
     if "os" in spec:
-        if not spec["os"]["name"]:
-            errors.required(f"{path}.os.name")
-        elif spec["os"]["name"] in _OPERATING_SYSTEMS:
-            validate_os_specific_fields(spec, path, errors)
-        else:
-            errors.unsupported(f"{path}.os", spec["os"]["name"], _OPERATING_SYSTEMS)
+        _validate_os(spec, path, errors)
+
+
+def _validate_os(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
+    if not (name := spec["os"]["name"]):
+        errors.required(f"{path}.os.name")
+    elif name in _OPERATING_SYSTEMS:
+        validate_os_specific_fields(spec, path, errors)
+    else:
+        errors.unsupported(f"{path}.os", name, _OPERATING_SYSTEMS)
 
 
 def _validate_scheduling_fields(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     """Validate the node selector, affinity, gates, topology spread constraints and tolerations."""
-    validate_labels(spec.get("nodeSelector"), f"{path}.nodeSelector", errors)
+    if selector := spec.get("nodeSelector"):
+        validate_labels(selector, f"{path}.nodeSelector", errors)
     if affinity := spec.get("affinity"):
         validate_affinity(affinity, f"{path}.affinity", errors)
     for index, readiness_gate in enumerate(spec.get("readinessGates", ())):
@@ -156,7 +165,8 @@ def _validate_network_fields(spec: PodSpec, path: str, errors: FieldErrorList) -
         _validate_host_network_ports(spec, f"{path}.containers", errors)
     if spec["dnsPolicy"] not in _DNS_POLICIES:
         errors.unsupported(f"{path}.dnsPolicy", spec["dnsPolicy"], _DNS_POLICIES)
-    _validate_dns_config(spec, f"{path}.dnsConfig", errors)
+    if "dnsConfig" in spec or spec["dnsPolicy"] == "None":
+        _validate_dns_config(spec, f"{path}.dnsConfig", errors)
     for name in ("hostname", "subdomain"):
         if spec.get(name):
             validate_format(spec[name], formats.dns_label_error, f"{path}.{name}", errors)

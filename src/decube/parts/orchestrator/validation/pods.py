@@ -90,19 +90,22 @@ def set_pod_defaults(pod: Pod) -> None:
                 port.setdefault("hostPort", port["containerPort"])
     spec.setdefault("enableServiceLinks", True)
     set_pod_spec_defaults(spec)
-    _set_default_pod_ips(pod.get("status", {}))
+    if status := pod.get("status"):
+        _set_default_pod_ips(status)
 
 
 def prepare_pod_for_create(pod: Pod) -> None:
     """Set a new pod's initial status and default tolerations, and resolve `matchLabelKeys`."""
+    spec = pod["spec"]
     pod["status"] = {"phase": "Pending"}
-    add_default_tolerations(pod["spec"])
-    _merge_label_keys_into_selectors(pod)
-    if pod["spec"].get("schedulingGates"):
+    add_default_tolerations(spec)
+    if "affinity" in spec or "topologySpreadConstraints" in spec:
+        _merge_label_keys_into_selectors(pod)
+    if spec.get("schedulingGates"):
         pod["status"]["conditions"] = [
             _scheduling_gated_condition(pod["metadata"]["creationTimestamp"])
         ]
-    pod["status"]["qosClass"] = qos_class(pod["spec"])
+    pod["status"]["qosClass"] = qos_class(spec)
 
 
 def validate_pod(pod: Pod, errors: FieldErrorList) -> None:
@@ -137,6 +140,11 @@ def validate_pod_create(pod: Pod, errors: FieldErrorList) -> None:
 def add_default_tolerations(spec: PodSpec) -> None:
     """Add 300-second not-ready and unreachable tolerations, like `DefaultTolerationSeconds`."""
     tolerations = spec.get("tolerations", [])
+    tolerated_keys = {
+        toleration.get("key", "")
+        for toleration in tolerations
+        if toleration.get("effect", "") in ("", "NoExecute")
+    }
     missing: list[Toleration] = [
         {
             "key": taint,
@@ -145,11 +153,7 @@ def add_default_tolerations(spec: PodSpec) -> None:
             "tolerationSeconds": _DEFAULT_TOLERATION_S,
         }
         for taint in (TAINT_NOT_READY, TAINT_UNREACHABLE)
-        if not any(
-            toleration.get("key", "") in ("", taint)
-            and toleration.get("effect", "") in ("", "NoExecute")
-            for toleration in tolerations
-        )
+        if tolerated_keys.isdisjoint(("", taint))
     ]
     if missing:
         spec["tolerations"] = [*tolerations, *missing]

@@ -52,8 +52,9 @@ def set_probe_and_hook_defaults(container: Container | EphemeralContainer) -> No
             _set_http_get_defaults(probe)
             if "grpc" in probe:
                 probe["grpc"]["service"] = probe["grpc"].get("service") or ""
-    for hook in _HOOKS:
-        _set_http_get_defaults(container.get("lifecycle", {}).get(hook, {}))
+    if hooks := container.get("lifecycle"):
+        for hook in _HOOKS:
+            _set_http_get_defaults(hooks.get(hook, {}))
 
 
 def _set_http_get_defaults(handler: Probe | LifecycleHandler) -> None:

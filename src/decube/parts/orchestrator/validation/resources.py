@@ -53,8 +53,10 @@ def set_resource_requirements_defaults(
     resources: ResourceRequirements | VolumeResourceRequirements,
 ) -> None:
     """Round all requests and limits up to thousandths."""
-    set_resource_list_defaults(resources.get("limits"))
-    set_resource_list_defaults(resources.get("requests"))
+    if limits := resources.get("limits"):
+        set_resource_list_defaults(limits)
+    if requests := resources.get("requests"):
+        set_resource_list_defaults(requests)
 
 
 def is_native_resource(name: str) -> bool:
@@ -99,9 +101,11 @@ def validate_pod_resource_name(name: str, path: str, errors: FieldErrorList) -> 
 
 def validate_container_resource_name(name: str, path: str, errors: FieldErrorList) -> None:
     """Validate a resource name in a container's requests or limits."""
+    if name in _CONTAINER_RESOURCES:
+        return
     validate_resource_name(name, path, errors)
     if "/" not in name:
-        if name not in _CONTAINER_RESOURCES and not name.startswith(HUGE_PAGES_PREFIX):
+        if not name.startswith(HUGE_PAGES_PREFIX):
             errors.invalid(path, name, "must be a standard resource for containers")
     elif not is_native_resource(name) and not _is_extended_resource(name):
         errors.invalid(path, name, "doesn't follow extended resource name standard")
@@ -112,9 +116,8 @@ def validate_quantity(name: str, value: str, path: str, errors: FieldErrorList) 
     quantity = parse_quantity(value)
     if quantity.nano < 0:
         errors.invalid(path, value, NOT_NEGATIVE)
-    if quantity.milli_value % 1000 and (
-        name in _OBJECT_COUNT_RESOURCES or _is_extended_resource(name)
-    ):
+    is_countable = _is_extended_resource(name) if "/" in name else name in _OBJECT_COUNT_RESOURCES
+    if is_countable and quantity.milli_value % 1000:
         errors.invalid(path, value, "must be an integer")
 
 
@@ -126,28 +129,28 @@ def validate_resource_requirements(
 ) -> None:
     """Validate the requests and limits of a container or pod."""
     limits, requests = resources.get("limits", {}), resources.get("requests", {})
+    has_huge_pages = False
     for section, quantities in (("limits", limits), ("requests", requests)):
         for name, quantity in quantities.items():
             field_path = f"{path}.{section}[{name}]"
             validate_name(name, field_path, errors)
             validate_quantity(name, quantity, field_path, errors)
             if name.startswith(HUGE_PAGES_PREFIX):
+                has_huge_pages = True
                 _validate_huge_pages(name, quantity, field_path, errors)
     for name, quantity in requests.items():
-        _validate_request_against_limit(name, quantity, limits.get(name), path, errors)
-    names = limits.keys() | requests.keys()
-    if any(name.startswith(HUGE_PAGES_PREFIX) for name in names) and not names & _CPU_AND_MEMORY:
+        if name in limits:
+            _validate_request_against_limit(name, quantity, limits[name], path, errors)
+        elif name not in _CONTAINER_RESOURCES and not _is_overcommit_allowed(name):
+            errors.required(f"{path}.limits", "Limit must be set for non overcommitable resources")
+    if has_huge_pages and _CPU_AND_MEMORY.isdisjoint((*limits, *requests)):
         errors.forbidden(path, "HugePages require cpu or memory")
 
 
 def _validate_request_against_limit(
-    name: str, request: str, limit: str | None, path: str, errors: FieldErrorList
+    name: str, request: str, limit: str, path: str, errors: FieldErrorList
 ) -> None:
     """Validate that a request is at most its limit, or equal to it for resources such as GPUs."""
-    if limit is None:
-        if not _is_overcommit_allowed(name):
-            errors.required(f"{path}.limits", "Limit must be set for non overcommitable resources")
-        return
     request_nano, limit_nano = parse_quantity(request).nano, parse_quantity(limit).nano
     if request_nano != limit_nano and not _is_overcommit_allowed(name):
         errors.invalid(f"{path}.requests", request, f"must be equal to {name} limit of {limit}")

@@ -219,7 +219,8 @@ def validate_tolerations(tolerations: list[Toleration], path: str, errors: Field
         field_path, operator = f"{path}[{index}]", toleration.get("operator", "")
         key, value = toleration.get("key"), toleration.get("value", "")
         if key:
-            validate_format(key, formats.qualified_name_error, f"{field_path}.key", errors)
+            if problem := formats.qualified_name_error(key):
+                errors.invalid(f"{field_path}.key", key, problem)
         elif operator != "Exists":
             detail = (
                 "operator must be Exists when `key` is empty, which means "

@@ -34,15 +34,8 @@ _IPC_SYSCTLS: Final = re.compile(r"(kernel[./](shm|msg|sem)|fs[./]mqueue[./]).*"
 
 def validate_pod_security_context(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     """Validate a pod's `securityContext`, and its use of host namespaces."""
-    context, context_path = spec.get("securityContext", {}), f"{path}.securityContext"
-    validate_unix_id_fields(context, ("fsGroup", "runAsUser", "runAsGroup"), context_path, errors)
-    for index, group in enumerate(context.get("supplementalGroups", ())):
-        validate_unix_id(group, f"{context_path}.supplementalGroups[{index}]", errors)
-    _validate_sysctls(context, spec, f"{context_path}.sysctls", errors)
-    for name, allowed in _POD_POLICIES.items():
-        if name in context and context.get(name) not in allowed:
-            errors.unsupported(f"{context_path}.{name}", context.get(name), allowed)
-    _validate_security_profiles(context, context_path, errors)
+    if context := spec.get("securityContext"):
+        _validate_pod_security_context_fields(context, spec, f"{path}.securityContext", errors)
     if spec.get("shareProcessNamespace") and spec.get("hostPID"):
         detail = "ShareProcessNamespace and HostPID cannot both be enabled"
         errors.invalid(f"{path}.shareProcessNamespace", value=True, detail=detail)
@@ -54,6 +47,19 @@ def validate_pod_security_context(spec: PodSpec, path: str, errors: FieldErrorLi
         ):
             if spec.get(name):
                 errors.forbidden(f"{path}.{reported_name}", "when `hostUsers` is false")
+
+
+def _validate_pod_security_context_fields(
+    context: PodSecurityContext, spec: PodSpec, path: str, errors: FieldErrorList
+) -> None:
+    validate_unix_id_fields(context, ("fsGroup", "runAsUser", "runAsGroup"), path, errors)
+    for index, group in enumerate(context.get("supplementalGroups", ())):
+        validate_unix_id(group, f"{path}.supplementalGroups[{index}]", errors)
+    _validate_sysctls(context, spec, f"{path}.sysctls", errors)
+    for name, allowed in _POD_POLICIES.items():
+        if name in context and context.get(name) not in allowed:
+            errors.unsupported(f"{path}.{name}", context.get(name), allowed)
+    _validate_security_profiles(context, path, errors)
 
 
 def validate_os_specific_fields(spec: PodSpec, path: str, errors: FieldErrorList) -> None:

@@ -6,7 +6,6 @@ import ipaddress
 import re
 import socket
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from decube.kit.net.ip_families import ip_family_of
@@ -45,10 +44,10 @@ def validate_required_string_format(
     value: str | None, format_check: Callable[[str], str], path: str, errors: FieldErrorList
 ) -> None:
     """Add a field error if a string is empty or does not have the given format."""
-    if value:
-        validate_format(value, format_check, path, errors)
-    else:
+    if not value:
         errors.required(path)
+    elif problem := format_check(value):
+        errors.invalid(path, value, problem)
 
 
 def validate_enum(
@@ -131,10 +130,15 @@ def validate_ip(address: str, path: str, errors: FieldErrorList) -> None:
 
 def ip_address_error(address: str) -> str:
     """Return the error message for an IP address, "" if it is valid."""
-    with suppress(OSError, ValueError):
+    try:
         # Fast path for pod status updates: `ipaddress` is a hundred times slower.
         socket.inet_pton(socket.AF_INET, address)
-        return ""
+    except (OSError, ValueError):
+        return _non_ipv4_address_error(address)
+    return ""
+
+
+def _non_ipv4_address_error(address: str) -> str:
     try:
         parsed = ipaddress.ip_address(_empty_if_ipv6_has_zone(address))
     except ValueError:

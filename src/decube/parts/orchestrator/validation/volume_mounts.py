@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.validation.values import validate_relative_path
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 _PROPAGATIONS: Final = frozenset({"Bidirectional", "HostToContainer", "None"})
 _RECURSIVE_READ_ONLY_MODES: Final = frozenset({"Disabled", "Enabled", "IfPossible"})
+_NAME: Final = itemgetter("name")
+_DEVICE_PATH: Final = itemgetter("devicePath")
 
 
 def validate_volume_mounts(
@@ -30,8 +33,7 @@ def validate_volume_mounts(
     """Validate a container's mounts and block devices against the pod's valid `volumes`."""
     mounts, devices = container.get("volumeMounts", ()), container.get("volumeDevices", ())
     mount_paths: set[str] = set()
-    device_names = {device["name"] for device in devices}
-    device_paths = {device["devicePath"] for device in devices}
+    device_names, device_paths = set(map(_NAME, devices)), set(map(_DEVICE_PATH, devices))
     for index, mount in enumerate(mounts):
         entry_path, mount_path = f"{path}.volumeMounts[{index}]", mount["mountPath"]
         _validate_mounted_volume_exists(mount["name"], volumes, f"{entry_path}.name", errors)
@@ -46,8 +48,10 @@ def validate_volume_mounts(
         if mount_path in device_paths:
             detail = "must not already exist as a path in volumeDevices"
             errors.invalid(f"{entry_path}.mountPath", mount_path, detail)
-        _validate_sub_path(mount, entry_path, f"{path}.volumeMounts", errors)
-        _validate_propagation_and_read_only(mount, container, f"{path}.volumeMounts", errors)
+        if "subPath" in mount or "subPathExpr" in mount:
+            _validate_sub_path(mount, entry_path, f"{path}.volumeMounts", errors)
+        if "mountPropagation" in mount or "recursiveReadOnly" in mount:
+            _validate_propagation_and_read_only(mount, container, f"{path}.volumeMounts", errors)
     if devices:
         _validate_volume_devices(container, volumes, f"{path}.volumeDevices", errors)
 

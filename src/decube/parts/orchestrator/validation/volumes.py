@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.model.service_accounts import is_token_volume
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.certificate_projections import (
     validate_certificate_projection,
@@ -67,13 +68,16 @@ _SOURCES: Final = tuple(_ORDER.split())
 
 def set_volume_defaults(volume: Volume) -> None:
     """Set the defaults of a volume. A volume without a source is an `emptyDir`."""
+    if is_token_volume(volume):
+        return
     if len(volume) == 1:
         volume["emptyDir"] = {}
     set_volume_source_defaults(volume)
     for name in _SOURCES_WITH_MODE:
         if name in volume:
             volume[name].setdefault("defaultMode", _DEFAULT_FILE_MODE)
-    _set_downward_api_defaults(volume.get("downwardAPI", {}))
+    if "downwardAPI" in volume:
+        _set_downward_api_defaults(volume["downwardAPI"])
     for source in volume.get("projected", {}).get("sources") or ():
         _set_downward_api_defaults(source.get("downwardAPI", {}))
         if "serviceAccountToken" in source:
@@ -96,7 +100,8 @@ def validate_volumes(volumes: list[Volume], path: str, errors: FieldErrorList) -
     valid: dict[str, Volume] = {}
     for index, volume in enumerate(volumes):
         field_path, name, error_count = f"{path}[{index}]", volume["name"], len(errors)
-        validate_volume_source(volume, _SOURCES, field_path, errors, _VALIDATORS)
+        if not is_token_volume(volume):
+            validate_volume_source(volume, _SOURCES, field_path, errors, _VALIDATORS)
         validate_required_string_format(name, formats.dns_label_error, f"{field_path}.name", errors)
         if name in valid:
             errors.duplicate(f"{field_path}.name", name)

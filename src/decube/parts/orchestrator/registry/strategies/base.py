@@ -160,8 +160,10 @@ class Strategy(Generic[ObjectT]):
 
     def warnings_on_update(self, obj: ObjectT, old: ObjectT, /) -> Iterable[str]:
         """Return the API warnings for an update, or none if `metadata.generation` is unchanged."""
-        generations = (cast("Object", item)["metadata"].get("generation") for item in (obj, old))
-        return () if self.has_generation and len(set(generations)) == 1 else self.warnings(obj)
+        metadata, old_metadata = cast("Object", obj)["metadata"], cast("Object", old)["metadata"]
+        if self.has_generation and metadata.get("generation") == old_metadata.get("generation"):
+            return ()
+        return self.warnings(obj)
 
     def deletion_grace_period_s(self, _obj: ObjectT, _requested_s: int | None, /) -> int:
         """Return the grace period of a deletion, like `CheckGracefulDelete`. 0 deletes at once."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.registry.strategies.admissionregistration.policies import (
@@ -100,6 +101,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
 
 
+_KINDS_MAX: Final = 1024
 _DEFAULT: Final = Strategy()
 _BY_GROUP: Final[Mapping[str, Mapping[str, Strategy]]] = {
     "": {
@@ -181,6 +183,7 @@ _BY_GROUP: Final[Mapping[str, Mapping[str, Strategy]]] = {
 }
 
 
+@lru_cache(_KINDS_MAX)
 def strategy_of(kind: ResourceKind) -> Strategy:
     """Return the strategy of a built-in or custom kind."""
     if kind.custom is not None:

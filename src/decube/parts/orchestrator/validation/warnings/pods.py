@@ -5,6 +5,8 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.parts.orchestrator.model.pods import init_and_regular_containers
+from decube.parts.orchestrator.model.service_accounts import is_token_volume
 from decube.parts.orchestrator.validation.scheduling import POD_AFFINITIES, PREFERRED, REQUIRED
 from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates
 from decube.parts.orchestrator.validation.warnings.fields import (
@@ -40,6 +42,7 @@ _DEPRECATED_ANNOTATIONS: Final = {
 _SECCOMP: Final = 'non-functional in v1.27+; use the "seccompProfile" field instead'
 _APP_ARMOR: Final = 'deprecated since v1.30; use the "appArmorProfile" field instead'
 _NULL_SELECTOR: Final = "labelSelector: a null labelSelector results in matching no pod"
+_SCHEDULING_FIELDS: Final = ("nodeSelector", "affinity", "topologySpreadConstraints")
 _COMPARED_MAX: Final = 64
 """How many paths of a volume, or equal ports, are compared with each other."""
 
@@ -48,19 +51,24 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
     """Yield the warnings for a valid pod, or for the pod template at `path`."""
     spec, prefix = pod["spec"], f"{path}." if path else ""
     spec_path = f"{prefix}spec"
-    yield from _node_selector_warnings(spec, spec_path)
-    yield from _topology_constraint_warnings(spec, spec_path)
-    annotations = pod["metadata"].get("annotations", {})
-    for key, message in _deprecated_pod_annotations(spec):
-        if key in annotations:
-            yield f"{prefix}metadata.annotations[{key}]: {message}"
+    containers = _containers_by_field_path(spec, spec_path)
+    if not spec.keys().isdisjoint(_SCHEDULING_FIELDS):
+        yield from _node_selector_warnings(spec, spec_path)
+        yield from _topology_constraint_warnings(spec, spec_path)
+    if annotations := pod["metadata"].get("annotations"):
+        yield from _annotation_warnings(annotations, spec, f"{prefix}metadata.annotations")
     for index, volume in enumerate(spec.get("volumes", ())):
-        yield from _volume_warnings(volume, f"{spec_path}.volumes[{index}]")
-    yield from _ip_and_image_pull_secret_warnings(spec, spec_path)
-    yield from fractional_byte_warnings(spec.get("overhead", {}), f"{spec_path}.overhead")
-    for container_path, container in _containers_with_field_paths(spec, spec_path):
+        if not is_token_volume(volume):
+            yield from _volume_warnings(volume, f"{spec_path}.volumes[{index}]")
+    if "hostAliases" in spec or "dnsConfig" in spec:
+        yield from _address_warnings(spec, spec_path)
+    if "imagePullSecrets" in spec:
+        yield from _image_pull_secret_warnings(spec, spec_path)
+    if overhead := spec.get("overhead"):
+        yield from fractional_byte_warnings(overhead, f"{spec_path}.overhead")
+    for container_path, container in containers.items():
         yield from _container_warnings(container, container_path)
-    yield from _port_warnings(spec, spec_path)
+    yield from _port_warnings(containers)
     if spec.get("terminationGracePeriodSeconds", 0) < 0:
         yield (
             f"{spec_path}.terminationGracePeriodSeconds: must be >= 0; negative values are "
@@ -68,11 +76,13 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
         )
 
 
-def _containers_with_field_paths(spec: PodSpec, path: str) -> Iterator[tuple[str, Container]]:
+def _containers_by_field_path(spec: PodSpec, path: str) -> dict[str, Container]:
+    containers: dict[str, Container] = {}
     for index, container in enumerate(spec.get("initContainers", ())):
-        yield f"{path}.initContainers[{index}]", container
+        containers[f"{path}.initContainers[{index}]"] = container
     for index, container in enumerate(spec["containers"] or ()):
-        yield f"{path}.containers[{index}]", container
+        containers[f"{path}.containers[{index}]"] = container
+    return containers
 
 
 def _node_selector_warnings(spec: PodSpec, path: str) -> Iterator[str]:
@@ -108,21 +118,26 @@ def _topology_constraint_warnings(spec: PodSpec, path: str) -> Iterator[str]:
                 yield f"{pods_path}.{PREFERRED}[{index}].podAffinityTerm.{_NULL_SELECTOR}"
 
 
-def _deprecated_pod_annotations(spec: PodSpec) -> Iterator[tuple[str, str]]:
-    """Yield the annotation keys that are deprecated for this pod spec, each with its warning."""
-    yield from _DEPRECATED_ANNOTATIONS.items()
+def _annotation_warnings(annotations: Mapping[str, str], spec: PodSpec, path: str) -> Iterator[str]:
+    """Warn about the annotations that are deprecated for this pod spec."""
+    deprecated = list(_DEPRECATED_ANNOTATIONS.items())
     pod_context = spec.get("securityContext", {})
     if "seccompProfile" not in pod_context:
-        yield "seccomp.security.alpha.kubernetes.io/pod", _SECCOMP
-    for _, container in _containers_with_field_paths(spec, ""):
+        deprecated.append(("seccomp.security.alpha.kubernetes.io/pod", _SECCOMP))
+    for container in init_and_regular_containers(spec):
         context, name = container.get("securityContext", {}), container["name"]
         if "seccompProfile" not in context:
-            yield f"container.seccomp.security.alpha.kubernetes.io/{name}", _SECCOMP
+            deprecated.append((f"container.seccomp.security.alpha.kubernetes.io/{name}", _SECCOMP))
         if "appArmorProfile" not in context and "appArmorProfile" not in pod_context:
-            yield f"container.apparmor.security.beta.kubernetes.io/{name}", _APP_ARMOR
+            deprecated.append(
+                (f"container.apparmor.security.beta.kubernetes.io/{name}", _APP_ARMOR)
+            )
+    for key, message in deprecated:
+        if key in annotations:
+            yield f"{path}[{key}]: {message}"
 
 
-def _ip_and_image_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str]:
+def _address_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     addresses = (alias["ip"] for alias in spec.get("hostAliases", ()))
     for index, address, is_repeated in enumerate_marking_duplicates(addresses):
         if is_repeated:
@@ -130,6 +145,9 @@ def _ip_and_image_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str
         yield from ip_warnings(address, f"{path}.hostAliases[{index}].ip")
     for index, address in enumerate(spec.get("dnsConfig", {}).get("nameservers", ())):
         yield from ip_warnings(address, f"{path}.dnsConfig.nameservers[{index}]")
+
+
+def _image_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     names = (secret.get("name", "") for secret in spec.get("imagePullSecrets", ()))
     for index, name, is_repeated in enumerate_marking_duplicates(names):
         if is_repeated:
@@ -140,8 +158,10 @@ def _ip_and_image_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str
 
 def _container_warnings(container: Container, path: str) -> Iterator[str]:
     resources = container.get("resources", {})
-    yield from fractional_byte_warnings(resources.get("limits", {}), f"{path}.resources.limits")
-    yield from fractional_byte_warnings(resources.get("requests", {}), f"{path}.resources.requests")
+    if limits := resources.get("limits"):
+        yield from fractional_byte_warnings(limits, f"{path}.resources.limits")
+    if requests := resources.get("requests"):
+        yield from fractional_byte_warnings(requests, f"{path}.resources.requests")
     names: set[str] = set()
     for index, variable in enumerate(container.get("env", ())):
         name, value = variable["name"], variable.get("value", "")
@@ -154,11 +174,11 @@ def _container_warnings(container: Container, path: str) -> Iterator[str]:
         names.add(name)
 
 
-def _port_warnings(spec: PodSpec, path: str) -> Iterator[str]:
+def _port_warnings(containers: Mapping[str, Container]) -> Iterator[str]:
     """Warn about ports with the same number or name, also in different containers."""
     by_number: dict[tuple[int, str], list[tuple[str, ContainerPort]]] = {}
     path_by_name: dict[str, str] = {}
-    for container_path, container in _containers_with_field_paths(spec, path):
+    for container_path, container in containers.items():
         for index, port in enumerate(container.get("ports", ())):
             port_path, name = f"{container_path}.ports[{index}]", port.get("name", "")
             if "hostIP" in port and "hostPort" not in port:

@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from operator import itemgetter
+from typing import TYPE_CHECKING, Any, Final, TypedDict
+
+import msgspec
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
 from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION
-from decube.parts.orchestrator.model.service_accounts import ROOT_CA_CONFIG_MAP
+from decube.parts.orchestrator.model.service_accounts import build_token_volume
 from decube.parts.orchestrator.validation.metadata import generate_name
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import (
-        ObjectFieldSelector,
-        Pod,
-        PodSpec,
-        ServiceAccount,
-        Volume,
-        VolumeMount,
-        VolumeProjection,
-    )
+    from decube.parts.orchestrator.model.api import Pod, PodSpec, ServiceAccount, VolumeMount
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
 _DEFAULT_ACCOUNT: Final = "default"
@@ -28,7 +23,17 @@ _DEFAULT_ACCOUNT_WAIT_S: Final = 2.0
 
 _TOKEN_VOLUME: Final = "kube-api-access-"  # noqa: S105 - the start of a name
 _TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105 - a directory
-_TOKEN_EXPIRATION_S: Final = 3607
+_MOUNT_PATH: Final = itemgetter("mountPath")
+
+
+class _FieldsForPods(TypedDict, total=False):
+    """The fields of a ServiceAccount that affect its pods. Decoding skips all others."""
+
+    automountServiceAccountToken: Any
+    imagePullSecrets: Any
+
+
+_ACCOUNT_DECODER: Final = msgspec.json.Decoder(_FieldsForPods)
 
 
 async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
@@ -41,9 +46,15 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
         return
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = _DEFAULT_ACCOUNT
-    account: ServiceAccount = (
-        {} if listers is None else await _require_service_account(pod, listers)
-    )
+    account: _FieldsForPods | ServiceAccount
+    if listers is None:
+        account = {}
+    elif row := await listers.get_stored_object(
+        SERVICE_ACCOUNTS, metadata["namespace"], spec["serviceAccountName"]
+    ):
+        account = _ACCOUNT_DECODER.decode(row.value)
+    else:
+        account = await _wait_for_service_account(pod, listers)
     wants_token = account.get("automountServiceAccountToken", True)
     if spec.get("automountServiceAccountToken", wants_token):
         _mount_service_account_token(spec)
@@ -51,7 +62,8 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
         spec["imagePullSecrets"] = spec.get("imagePullSecrets") or [*secrets]
 
 
-async def _require_service_account(pod: Pod, listers: ObjectLister) -> ServiceAccount:
+async def _wait_for_service_account(pod: Pod, listers: ObjectLister) -> ServiceAccount:
+    """Return a pod's ServiceAccount that was missing so far. Raises `StatusError`."""
     metadata, name = pod["metadata"], pod["spec"]["serviceAccountName"]
     namespace = metadata["namespace"]
     wait_s = _DEFAULT_ACCOUNT_WAIT_S if name == _DEFAULT_ACCOUNT else 0.0
@@ -70,25 +82,15 @@ async def _require_service_account(pod: Pod, listers: ObjectLister) -> ServiceAc
 def _mount_service_account_token(spec: PodSpec) -> None:
     """Mount a projected token volume into each container that has no mount at its path."""
     volumes = spec.get("volumes", [])
-    names = (volume["name"] for volume in volumes)
-    existing = next((name for name in names if name.startswith(_TOKEN_VOLUME)), "")
+    names = (volume["name"] for volume in volumes if volume["name"].startswith(_TOKEN_VOLUME))
+    existing = next(names, "")
     name = existing or generate_name(_TOKEN_VOLUME)
     is_used = False
     for container in (*spec.get("initContainers", ()), *(spec["containers"] or ())):
         mounts = container.get("volumeMounts", [])
-        if all(mount["mountPath"] != _TOKEN_PATH for mount in mounts):
+        if _TOKEN_PATH not in map(_MOUNT_PATH, mounts):
             mount: VolumeMount = {"name": name, "readOnly": True, "mountPath": _TOKEN_PATH}
             container["volumeMounts"] = [*mounts, mount]
             is_used = True
     if is_used and not existing:
-        spec["volumes"] = [*volumes, _build_token_volume(name)]
-
-
-def _build_token_volume(name: str) -> Volume:
-    namespace: ObjectFieldSelector = {"apiVersion": "v1", "fieldPath": "metadata.namespace"}
-    sources: list[VolumeProjection] = [
-        {"serviceAccountToken": {"expirationSeconds": _TOKEN_EXPIRATION_S, "path": "token"}},
-        {"configMap": {"name": ROOT_CA_CONFIG_MAP, "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
-        {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": namespace}]}},
-    ]
-    return {"name": name, "projected": {"sources": sources, "defaultMode": 0o644}}
+        spec["volumes"] = [*volumes, build_token_volume(name)]

@@ -41,16 +41,15 @@ class ConfigMapStrategy(StatuslessStrategy[ConfigMap]):
 
     def validate(self, config_map: ConfigMap, errors: FieldErrorList) -> None:
         """Validate a ConfigMap's keys, and that its values total at most 1 MiB."""
-        data, binary_data = config_map.get("data", {}), config_map.get("binaryData", {})
+        data = config_map.get("data", {})
         _validate_data_keys(data, "data", errors)
-        _validate_data_keys(binary_data, "binaryData", errors)
-        for key in data.keys() & binary_data.keys():
-            errors.invalid(f"data[{key}]", key, "duplicate of key present in binaryData")
-        if (
-            sum(len(value.encode()) for value in data.values())
-            + _total_base64_decoded_size(binary_data)
-            > _BYTES_MAX
-        ):
+        size = sum(map(len, map(str.encode, data.values())))
+        if binary_data := config_map.get("binaryData"):
+            _validate_data_keys(binary_data, "binaryData", errors)
+            for key in data.keys() & binary_data.keys():
+                errors.invalid(f"data[{key}]", key, "duplicate of key present in binaryData")
+            size += _total_base64_decoded_size(binary_data)
+        if size > _BYTES_MAX:
             errors.too_long("", _BYTES_MAX)
 
     def validate_against_old_object(

@@ -34,13 +34,14 @@ from decube.parts.orchestrator.validation.pods import (
     validate_pod_update,
 )
 from decube.parts.orchestrator.validation.resize import validate_pod_resize
-from decube.parts.orchestrator.validation.values import validate_ip, validate_one_per_ip_family
+from decube.parts.orchestrator.validation.values import ip_address_error, validate_one_per_ip_family
 from decube.parts.orchestrator.validation.warnings.fields import non_dns_label_name_warnings
 from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
+    from decube.parts.orchestrator.model.api import HostIP, PodIP
     from decube.parts.orchestrator.model.metadata import Object
 
 _EPHEMERAL_CONTAINERS: Final = "ephemeralcontainers"
@@ -129,27 +130,23 @@ class PodStrategy(CoreGroupStrategy[Pod]):
 
     def validate_status_update(self, pod: Pod, old: Pod, errors: FieldErrorList) -> None:
         """Validate the pod and host IPs, and that `qosClass` is unchanged."""
-        if has_no_containers(old) and pod["status"].get("podIPs"):
-            # Services and network policies would use them.
-            errors.forbidden("status.podIPs", "a pod without containers has no addresses")
-        for path, entries in (
-            ("status.podIPs", pod["status"].get("podIPs", ())),
-            ("status.hostIPs", pod["status"].get("hostIPs", ())),
-        ):
-            addresses = [entry.get("ip", "") for entry in entries]
-            for index, address in enumerate(addresses):
-                validate_ip(address, f"{path}[{index}]", errors)
-            validate_one_per_ip_family(addresses, "IP", path, errors)
+        status = pod["status"]
+        if pod_ips := status.get("podIPs"):
+            if has_no_containers(old):
+                # Services and network policies would use them.
+                errors.forbidden("status.podIPs", "a pod without containers has no addresses")
+            _validate_status_ips(pod_ips, "status.podIPs", errors)
+        if host_ips := status.get("hostIPs"):
+            _validate_status_ips(host_ips, "status.hostIPs", errors)
         validate_pod_annotations_update(pod, old, errors)
-        for index, condition in enumerate(pod["status"].get("conditions", ())):
+        for index, condition in enumerate(status.get("conditions", ())):
             if problem := formats.qualified_name_error(condition["type"]):
                 errors.invalid(f"status.conditions[{index}].Type", condition["type"], problem)
-        if (generation := pod["status"].get("observedGeneration", 0)) < 0:
+        if (generation := status.get("observedGeneration", 0)) < 0:
             errors.invalid(
                 "status.observedGeneration", generation, "must be a non-negative integer"
             )
-        qos = pod.get("status", {}).get("qosClass")
-        if qos != old.get("status", {}).get("qosClass"):
+        if (qos := status.get("qosClass")) != old.get("status", {}).get("qosClass"):
             errors.invalid("status.qosClass", qos, IMMUTABLE)
 
     def validate_status_transition(self, pod: Pod, old: Pod, errors: FieldErrorList) -> None:
@@ -172,6 +169,16 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         """Return the API warnings for a new pod's name and spec."""
         yield from non_dns_label_name_warnings(pod, "the Pod's hostname")
         yield from pod_warnings(pod)
+
+
+def _validate_status_ips(
+    entries: Sequence[PodIP | HostIP], path: str, errors: FieldErrorList
+) -> None:
+    addresses = [entry.get("ip", "") for entry in entries]
+    for index, address in enumerate(addresses):
+        if problem := ip_address_error(address):
+            errors.invalid(f"{path}[{index}]", address, problem)
+    validate_one_per_ip_family(addresses, "IP", path, errors)
 
 
 def _drop_non_ephemeral_container_updates(pod: Pod, old: Pod) -> None:

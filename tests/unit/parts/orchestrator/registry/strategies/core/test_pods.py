@@ -12,12 +12,14 @@ from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
     normalize_json_as_go_struct,
 )
+from decube.parts.orchestrator.model.service_accounts import build_token_volume, is_token_volume
 from decube.parts.orchestrator.registry.strategies.core.pods import PodStrategy
 from decube.parts.orchestrator.validation.images import default_pull_policy
 from decube.parts.orchestrator.validation.pod_specs import (
     set_pod_spec_defaults,
     validate_pod_template,
 )
+from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
 PODS = PodStrategy()
 
@@ -131,3 +133,30 @@ def test_a_pod_stored_without_pod_level_requests_can_be_updated() -> None:
     stored = pod(resources={"limits": {"cpu": "2"}})
     stored["spec"]["resources"].pop("requests", None)
     assert update_errors(stored, activeDeadlineSeconds=5) == []
+
+
+def create_errors(item: dict[str, Any]) -> list[str]:
+    errors = FieldErrorList()
+    PODS.validate_create(item, errors)
+    return [error.field for error in errors]
+
+
+def test_the_token_volume_would_pass_the_checks_that_it_skips() -> None:
+    volume = build_token_volume("token")
+    volume["projected"]["sources"].reverse()
+    assert not is_token_volume(volume)
+    item = pod(volumes=[deepcopy(volume)])
+    assert item["spec"]["volumes"] == [volume]
+    assert create_errors(item) == []
+    assert list(pod_warnings(item)) == []
+
+
+def test_a_volume_that_resembles_the_token_volume_is_validated() -> None:
+    short_lived = build_token_volume("short-lived")
+    short_lived["projected"]["sources"][0]["serviceAccountToken"]["expirationSeconds"] = 1
+    two_sources = {**build_token_volume("two-sources"), "emptyDir": {}}
+    assert create_errors(pod(volumes=[short_lived, two_sources, build_token_volume("A")])) == [
+        "spec.volumes[0].projected.sources[0].serviceAccountToken.expirationSeconds",
+        "spec.volumes[1].projected",
+        "spec.volumes[2].name",
+    ]
