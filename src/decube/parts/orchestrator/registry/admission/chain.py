@@ -20,6 +20,7 @@ from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.kinds import (
     MUTATING_ADMISSION_POLICY_BINDINGS,
     MUTATING_WEBHOOK_CONFIGURATIONS,
+    PERSISTENT_VOLUME_CLAIMS,
     POD_CERTIFICATE_REQUESTS,
     VALIDATING_ADMISSION_POLICY_BINDINGS,
     VALIDATING_WEBHOOK_CONFIGURATIONS,
@@ -49,6 +50,7 @@ from decube.parts.orchestrator.registry.admission.plugins.pod_resize import (
 )
 from decube.parts.orchestrator.registry.admission.plugins.pod_security import (
     POD_SECURITY_KINDS,
+    POD_SECURITY_SUBRESOURCES,
     validate_pod_security,
 )
 from decube.parts.orchestrator.registry.admission.plugins.priority import (
@@ -167,19 +169,30 @@ class _PolicyAndWebhookChain:
         self._mutating_policies = MutatingPolicyDispatcher(listers, guard, _decode_mutated_object)
         self._validating_policies = ValidatingPolicyDispatcher(listers, guard)
 
-    async def applies_to_write(self, kind: ResourceKind, user: User | None) -> bool:
-        """Return whether any webhook or policy exists, and this write is not exempt from them.
+    def may_apply_to_write(self, kind: ResourceKind, user: User | None) -> bool:
+        """Return False if a write is exempt, or if current caches have no webhook and no policy.
 
-        `user` is None for a write by a built-in controller.
+        This is the synchronous fast path of `applies_to_write`.
         """
         if kind.group == _ADMISSION_GROUP:
             return False
         if user is None and kind.group_resource in _ESSENTIAL_KINDS:
             return False
+        return not self._listers.are_caches_synced_and_empty(_DYNAMIC_ADMISSION_KINDS)
+
+    async def applies_to_write(self, kind: ResourceKind, user: User | None) -> bool:
+        """Return whether any webhook or policy exists, and this write is not exempt from them.
+
+        `user` is None for a write by a built-in controller.
+        """
+        if not self.may_apply_to_write(kind, user):
+            return False
         return await self._listers.has_objects_of_kinds(_DYNAMIC_ADMISSION_KINDS)
 
     async def mutate(self, attributes: AdmissionAttributes) -> None:
         """Run the mutating policies and webhooks, and reinvoke them if the object changed."""
+        if not await self.applies_to_write(attributes.kind, attributes.options.user):
+            return
         exposed = _convert_attributes_to_scale(attributes)
         plugins: dict[AdmissionPluginName, MutatingAdmissionPlugin] = {
             "MutatingAdmissionPolicy": self._mutating_policies,
@@ -203,6 +216,8 @@ class _PolicyAndWebhookChain:
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run the validating policies and webhooks."""
+        if not await self.applies_to_write(attributes.kind, attributes.options.user):
+            return
         exposed = _convert_attributes_to_scale(attributes)
         if "ValidatingAdmissionPolicy" not in self._disabled:
             await self._validating_policies.validate(exposed)
@@ -227,13 +242,20 @@ class AdmissionChain:
 
         Reinvokes plugins at most once. Raises `StatusError` if a plugin denies the request.
         """
-        kind, user = attributes.kind, attributes.options.user
+        kind, options = attributes.kind, attributes.options
         if attributes.operation == "CREATE":
-            await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
-        elif "LimitRanger" not in self._disabled and (pod := _pod_from_resize_request(attributes)):
+            if kind.group_resource in _CREATE_PLUGINS:
+                await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
+        elif (
+            options.subresource == RESIZE_SUBRESOURCE
+            and "LimitRanger" not in self._disabled
+            and (pod := _resized_pod(attributes))
+        ):
             await set_default_container_resources(pod, self._listers)
-        if self._dynamic is not None and await self._dynamic.applies_to_write(kind, user):
+        if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.mutate(attributes)
+        else:
+            attributes.skips_dynamic_admission = True
         return attributes.new or {}
 
     async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
@@ -242,35 +264,37 @@ class AdmissionChain:
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run validating admission on a valid object. Raises `StatusError` to deny the request."""
+        kind, options = attributes.kind, attributes.options
         admit_node_restriction(attributes)
-        if attributes.kind is POD_CERTIFICATE_REQUESTS and self._listers is not None:
+        if kind is POD_CERTIFICATE_REQUESTS and self._listers is not None:
             await validate_pod_certificate_request(attributes, self._listers)
-        if attributes.options.authorize_grant is not None and attributes.new is not None:
-            await attributes.options.authorize_grant(attributes.new, attributes.old)
-        if pod := _pod_from_resize_request(attributes):
+        if options.authorize_grant is not None and attributes.new is not None:
+            await options.authorize_grant(attributes.new, attributes.old)
+        if options.subresource == RESIZE_SUBRESOURCE and (pod := _resized_pod(attributes)):
             if "LimitRanger" not in self._disabled:
                 await enforce_limit_ranges_on_pod(pod, self._listers)
             if "PodResizeValidator" not in self._disabled:
                 await validate_resize_fits_node(pod, self._listers)
-        if "PersistentVolumeClaimResize" not in self._disabled:
+        if kind is PERSISTENT_VOLUME_CLAIMS and "PersistentVolumeClaimResize" not in self._disabled:
             await validate_claim_resize(attributes, self._listers)
         if (
-            attributes.kind.group_resource in POD_SECURITY_KINDS
+            kind.group_resource in POD_SECURITY_KINDS
+            and options.subresource in POD_SECURITY_SUBRESOURCES
+            and attributes.new is not None
             and self._listers is not None
             and "PodSecurity" not in self._disabled
         ):
-            await validate_pod_security(attributes, self._listers)
-        kind, user = attributes.kind, attributes.options.user
-        if self._dynamic is not None and await self._dynamic.applies_to_write(kind, user):
+            await validate_pod_security(attributes, attributes.new, self._listers)
+        if self._dynamic is not None and not attributes.skips_dynamic_admission:
             await self._dynamic.validate(attributes)
 
 
-def _pod_from_resize_request(attributes: AdmissionAttributes) -> Pod | None:
-    """Return the new pod if the request is a `pods/resize` that changes the spec, else None."""
+def _resized_pod(attributes: AdmissionAttributes) -> Pod | None:
+    """Return the new pod of a `pods/resize` request if it changes the spec, else None."""
     new, old = attributes.new, attributes.old
-    if attributes.options.subresource != RESIZE_SUBRESOURCE or new is None or old is None:
+    if new is None or old is None or new["spec"] == old["spec"]:
         return None
-    return cast("Pod", new) if new["spec"] != old["spec"] else None
+    return cast("Pod", new)
 
 
 def _decode_mutated_object(attributes: AdmissionAttributes, patched: Object) -> Object:

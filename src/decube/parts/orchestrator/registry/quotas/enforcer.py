@@ -132,11 +132,11 @@ class QuotaEnforcer:
 
 def _update_can_increase_usage(kind: ResourceKind, item: Object, old: Object) -> bool:
     """Return whether an update can increase an object's quota usage."""
-    if kind in (PERSISTENT_VOLUME_CLAIMS, SERVICES):
-        return bool(item["spec"] != old["spec"])
-    return kind is PODS and _pod_fields_affecting_quota(
-        item["spec"]
-    ) != _pod_fields_affecting_quota(old["spec"])
+    if kind not in (PERSISTENT_VOLUME_CLAIMS, PODS, SERVICES) or item["spec"] == old["spec"]:
+        return False
+    if kind is PODS:
+        return _pod_fields_affecting_quota(item["spec"]) != _pod_fields_affecting_quota(old["spec"])
+    return True
 
 
 def _pod_fields_affecting_quota(spec: PodSpec) -> tuple[ResourceList, ResourceList, bool]:

@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.quantities import Quantity
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 
+_LIMIT_RANGE_KINDS: Final = (LIMIT_RANGES,)
 _VIOLATIONS_MAX: Final = 256
 _ANNOTATION: Final = "kubernetes.io/limit-ranger"
 
@@ -84,7 +85,9 @@ async def enforce_limit_ranges_on_pvc(
 
 
 async def _list_limit_ranges(item: AnyObject, listers: ObjectLister | None) -> list[LimitRange]:
-    return [] if listers is None else await listers.list_objects(LIMIT_RANGES, namespace_of(item))
+    if listers is None or listers.are_caches_synced_and_empty(_LIMIT_RANGE_KINDS):
+        return []
+    return await listers.list_objects(LIMIT_RANGES, namespace_of(item))
 
 
 async def _estimate_limit_check_cpu_cost(pod: Pod, limit_range: LimitRange) -> int:

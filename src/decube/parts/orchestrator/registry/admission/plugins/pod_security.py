@@ -52,6 +52,7 @@ _POD_TEMPLATE_PATHS: Final[Mapping[str, tuple[str, ...]]] = {
 }
 """The path to the pod or pod template in each kind."""
 POD_SECURITY_KINDS: Final = frozenset({NAMESPACES.group_resource, *_POD_TEMPLATE_PATHS})
+POD_SECURITY_SUBRESOURCES: Final = ("", "ephemeralcontainers")
 _EXISTING_PODS_MAX: Final = 3000
 _log = structlog.get_logger("decube.kubernetes")
 
@@ -82,18 +83,18 @@ class _PodSecurityLevelVersion(NamedTuple):
         return details and f"PodSecurity {self}: {details}"
 
 
-async def validate_pod_security(attributes: AdmissionAttributes, listers: ObjectLister) -> None:
+async def validate_pod_security(
+    attributes: AdmissionAttributes, item: Object, listers: ObjectLister
+) -> None:
     """Apply Pod Security admission to a pod, workload or Namespace. Raises `StatusError`."""
-    item, is_pod = attributes.new, attributes.kind is PODS
-    if item is None or attributes.options.subresource not in ("", "ephemeralcontainers"):
-        return
     if attributes.kind is NAMESPACES:
         await _validate_namespace_security_labels(attributes, item, listers)
         return
     row = await listers.get_stored_object_after_own_writes(NAMESPACES, "", attributes.namespace)
     if row is None or _PREFIX.encode() not in row.value:
         return
-    if is_pod and attributes.old is not None and _pod_images(item) == _pod_images(attributes.old):
+    old = attributes.old
+    if attributes.kind is PODS and old is not None and _pod_images(item) == _pod_images(old):
         return
     labels = labels_of(decode_stored_object(NAMESPACES, row.value, 0))
     await offload(

@@ -14,9 +14,10 @@ if TYPE_CHECKING:
 
 async def admit_runtime_class(pod: Pod, listers: ObjectLister | None) -> None:
     """Apply the pod's RuntimeClass. Raises `StatusError` if it is missing or conflicts."""
-    if listers is None:
+    spec = pod["spec"]
+    if listers is None or ("runtimeClassName" not in spec and "overhead" not in spec):
         return
-    spec, pod_name = pod["spec"], pod["metadata"].get("name", "")
+    pod_name = pod["metadata"].get("name", "")
     name, runtime_class = spec.get("runtimeClassName"), None
     if name is not None:
         runtime_class = await listers.get_from_cache_or_store(RUNTIME_CLASSES, "", name)

@@ -46,12 +46,7 @@ async def validate_claim_resize(
     """Reject the expansion of a claim that is unbound or whose StorageClass forbids it."""
     new = cast("PersistentVolumeClaim | None", attributes.new)
     old = cast("PersistentVolumeClaim | None", attributes.old)
-    if (
-        attributes.kind is not PERSISTENT_VOLUME_CLAIMS
-        or attributes.options.subresource
-        or new is None
-        or old is None
-    ):
+    if attributes.options.subresource or new is None or old is None:
         return
     if listers is None or _requested_storage_nanobytes(new) <= _requested_storage_nanobytes(old):
         return
