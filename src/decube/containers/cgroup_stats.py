@@ -32,6 +32,13 @@ class DiskIo(NamedTuple):
     write_bytes: int
 
 
+class CgroupUsage(NamedTuple):
+    """The two figures of `CgroupStats` that every cgroup has."""
+
+    cpu_ns: int
+    working_set_bytes: int
+
+
 @dataclass(frozen=True, kw_only=True, slots=True)
 class CgroupStats:
     """The cumulative usage of a cgroup. The working set is its memory without inactive files."""
@@ -87,6 +94,20 @@ class CgroupReader:
     def read_process_ids(self) -> list[int]:
         """Return the processes that are directly in the cgroup."""
         return [int(pid) for pid in self._read("cgroup.procs", "memory").split()]
+
+    def read_usage(self) -> CgroupUsage | None:
+        """Return the CPU time and working set as `read_stats` does, from a third of its files."""
+        memory = self._read_table("memory.stat")
+        if self._is_v2:
+            cpu_us = self._read_table("cpu.stat").get("usage_usec")
+            cpu_ns = None if cpu_us is None else cpu_us * 1000
+            used, inactive = self._read_number("memory.current"), memory.get("inactive_file", 0)
+        else:
+            cpu_ns, used = map(self._read_number, ("cpuacct.usage", "memory.usage_in_bytes"))
+            inactive = memory.get("total_inactive_file", 0)
+        if cpu_ns is None or used is None:
+            return None
+        return CgroupUsage(cpu_ns, max(0, used - inactive))
 
     def read_stats(self) -> CgroupStats | None:
         """Return the stats, or None if the cgroup is gone or accounts no CPU time or memory."""

@@ -29,6 +29,7 @@ def test_a_container_of_the_systemd_driver_is_found_and_read(tmp_path: Path) -> 
     pod = CgroupReader("pod.slice", tmp_path, is_v2=True)
     assert (pod.read_stats(), pod.find_child("gone")) == (None, None)
     assert (container := pod.find_child("abc"))
+    assert (pod.read_usage(), container.read_usage()) == (None, (900_000, 4000))
     assert (stats := container.read_stats())
     assert (stats.cpu_ns, stats.cpu_throttled_ns, stats.cpu_shares) == (900_000, 7000, 1024)
     assert (stats.cpu_quota_us, stats.cpu_period_us) == (50_000, 100_000)

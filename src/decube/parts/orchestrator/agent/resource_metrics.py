@@ -1,26 +1,34 @@
-"""Reports the CPU and memory usage of the node and its pods, for `kubectl top` and the HPA."""
+"""Reports the CPU and memory usage of the node and its pods, for `kubectl top` and the HPA.
+
+The figures come from the cgroups, as the kubelet's do. The runtime would ask the shim of each pod,
+which then stays half a megabyte larger.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+import asyncio
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import structlog
 
+from decube.containers.cgroup_stats import CgroupReader, CgroupUsage
+from decube.containers.cgroups import PodCgroup
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.orchestrator.agent.host_stats import read_host_cpu_times, read_host_memory_usage
 from decube.parts.orchestrator.agent.runtime.cri_config import (
     CONTAINER_NAME_LABEL,
     POD_NAME_LABEL,
     POD_NAMESPACE_LABEL,
+    POD_UID_LABEL,
 )
 from decube.parts.orchestrator.usage.kinds import NODE_REPORTS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Mapping
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.containers.client import ContainerRuntime
-    from decube.containers.types import ContainerStats
+    from decube.containers.types import ContainerInstance
     from decube.kit.clock import Clock
 
 _INTERVAL_S: Final = 10.0
@@ -28,11 +36,19 @@ _NANO: Final = 10**9
 _log = structlog.get_logger("decube.agent")
 
 
+class ContainerSample(NamedTuple):
+    """The usage of a container at one time."""
+
+    labels: Mapping[str, str]
+    time_ns: int
+    usage: CgroupUsage
+
+
 async def report_resource_usage_periodically(
     api: KubernetesClient, runtime: ContainerRuntime, name: str, clock: Clock
 ) -> None:
     """Post CPU and memory usage to the API server every 10 seconds, if it accepts such reports."""
-    previous: dict[str, ContainerStats] = {}
+    previous: dict[str, ContainerSample] = {}
     busy_ns, since_s = read_host_cpu_times().busy_ns, clock.monotonic_s()
     while True:
         await clock.sleep(_INTERVAL_S)
@@ -49,34 +65,70 @@ async def report_resource_usage_periodically(
         }
         busy_ns, since_s = now_ns, now_s
         try:
-            all_stats = await runtime.list_stats()
-            pods = _measure_pod_usage(all_stats, previous)
+            samples = await sample_containers(runtime, clock)
+            pods = _measure_pod_usage(samples, previous)
             await api.call("POST", NODE_REPORTS.path(), {"nodes": [{**node, "pods": pods}]})
         except NotFound:
             return
         except DecubeError as error:
             _log.debug("cannot report resource usage", error=error.message)
         else:
-            previous = {stats.id: stats for stats in all_stats}
+            previous = samples
+
+
+async def sample_containers(runtime: ContainerRuntime, clock: Clock) -> dict[str, ContainerSample]:
+    """Return the usage of the running containers of pods, by id. Raises `DecubeError`.
+
+    The runtime reports on those without a cgroup here, as in a virtual machine or a simulation.
+    """
+    running = {
+        instance.id: instance
+        for instance in await runtime.list_containers()
+        if instance.state == "running" and POD_NAME_LABEL in instance.labels
+    }
+
+    def sample_cgroups() -> dict[str, ContainerSample]:
+        samples = {}
+        for instance in running.values():
+            if usage := _read_cgroup_usage(instance):
+                time_ns = int(clock.now().timestamp() * _NANO)
+                samples[instance.id] = ContainerSample(instance.labels, time_ns, usage)
+        return samples
+
+    samples = await asyncio.to_thread(sample_cgroups)
+    if missing := running.keys() - samples.keys():
+        for stats in await runtime.list_stats():
+            if stats.id in missing:
+                usage = CgroupUsage(stats.cpu_ns, stats.memory_bytes)
+                samples[stats.id] = ContainerSample(stats.labels, stats.time_ns, usage)
+    return samples
+
+
+def _read_cgroup_usage(instance: ContainerInstance) -> CgroupUsage | None:
+    """Return a container's usage, None if its cgroup is missing, or unused as with gVisor."""
+    for path in PodCgroup(instance.labels.get(POD_UID_LABEL, "")).paths():
+        cgroup = CgroupReader(path).find_child(instance.id)
+        if cgroup and (usage := cgroup.read_usage()) and usage.cpu_ns:
+            return usage
+    return None
 
 
 def _measure_pod_usage(
-    all_stats: Iterable[ContainerStats], previous: dict[str, ContainerStats]
+    samples: Mapping[str, ContainerSample], previous: Mapping[str, ContainerSample]
 ) -> list[dict[str, Any]]:
     """Return the CPU and memory usage of pods, for containers measured at least twice."""
     by_pod: dict[tuple[str, str], list[dict[str, Any]]] = {}
-    for stats in all_stats:
-        last = previous.get(stats.id)
-        if last is None or stats.time_ns <= last.time_ns or POD_NAME_LABEL not in stats.labels:
+    for container_id, (labels, time_ns, usage) in samples.items():
+        last = previous.get(container_id)
+        if last is None or time_ns <= last.time_ns:
             continue
-        usage = {
-            "name": stats.labels[CONTAINER_NAME_LABEL],
-            "cpuNanoCores": (stats.cpu_ns - last.cpu_ns) * _NANO // (stats.time_ns - last.time_ns),
-            "memoryBytes": stats.memory_bytes,
+        container = {
+            "name": labels[CONTAINER_NAME_LABEL],
+            "cpuNanoCores": (usage.cpu_ns - last.usage.cpu_ns) * _NANO // (time_ns - last.time_ns),
+            "memoryBytes": usage.working_set_bytes,
         }
-        by_pod.setdefault(
-            (stats.labels[POD_NAMESPACE_LABEL], stats.labels[POD_NAME_LABEL]), []
-        ).append(usage)
+        pod = (labels[POD_NAMESPACE_LABEL], labels[POD_NAME_LABEL])
+        by_pod.setdefault(pod, []).append(container)
     return [
         {"namespace": namespace, "name": name, "containers": containers}
         for (namespace, name), containers in by_pod.items()
