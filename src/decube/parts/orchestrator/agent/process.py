@@ -16,7 +16,6 @@ from decube.containers.managed_containerd import ManagedContainerd
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Unauthenticated, Unavailable
 from decube.kit.exit_codes import StartFailure
-from decube.kit.imports import import_dnspython
 from decube.kit.process.directory_lock import lock_directory
 from decube.kit.process.memory import (
     freeze_startup_objects,
@@ -108,7 +107,6 @@ def run(client_config: ClientConfig, options: AgentOptions, ready: Callable[[str
     gc.set_threshold(*GC_THRESHOLDS)
     use_single_malloc_arena()
     raise_open_file_limit()  # Each watch of a pod is a relayed connection.
-    import_dnspython()
     with lock_directory(options.data, "an agent"):
         save_node_name(options.data, options.name)
         run_until_signal(_run_agent_components(client_config, options, ready))

@@ -12,14 +12,7 @@ from collections import OrderedDict
 from math import inf
 from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
-import dns.asyncquery
-import dns.exception
-import dns.flags
-import dns.message
-import dns.name
-import dns.rcode
-import dns.rdatatype
-
+from decube.kit.imports import import_dnspython
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.dns.messages import (
     FORMERR,
@@ -147,6 +140,9 @@ class Forwarder:
 
 async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | None:
     """Return the response of one upstream server, or None if it is unreachable."""
+    import_dnspython()
+    import dns.message  # noqa: PLC0415 - 2 MB, which the names of the cluster do not need
+
     name, _ = dns.name.from_wire(query.name, 0)
     message = dns.message.make_query(
         name,
@@ -176,6 +172,8 @@ async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | 
 
 async def _send_dns_query(message: Message, server: NameServer) -> Message:
     """Send a query over UDP, and again over TCP if the response is truncated."""
+    import dns.asyncquery  # noqa: PLC0415 - see above
+
     response, _ = await dns.asyncquery.udp_with_fallback(
         message, server.host, port=server.port, ignore_unexpected=True, ignore_errors=True
     )

@@ -17,7 +17,6 @@ from typing import Final, NamedTuple
 
 from decube.client.destination import FailoverList, ServerAddress
 from decube.kit.clock import SystemClock
-from decube.kit.imports import import_dnspython
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.node_services.api_relay import relay_api_connections
 from decube.parts.orchestrator.agent.node_services.handover import (
@@ -25,6 +24,7 @@ from decube.parts.orchestrator.agent.node_services.handover import (
     is_peer_trusted,
     socket_from_inherited_fd,
 )
+from decube.parts.orchestrator.dns.forwarder import Forwarder
 from decube.parts.orchestrator.dns.journal import ZONE_FILE, ZoneJournal
 from decube.parts.orchestrator.dns.listeners import TcpListener, UdpListener
 from decube.parts.orchestrator.dns.resolv_conf import HOST_RESOLV_CONF, ResolvConf
@@ -78,9 +78,6 @@ class _StandbyDnsAndApiProxy:
         await cancel_and_wait(*tasks, dismissal)
 
     def _create_resolver(self) -> Resolver:
-        import_dnspython()
-        from decube.parts.orchestrator.dns.forwarder import Forwarder  # noqa: PLC0415 - after that
-
         zone = ClusterDnsZone(self._config.cluster_domain, self._config.dns_address)
         ZoneJournal(self._directory / ZONE_FILE, zone).load()
         upstreams, own = ResolvConf(HOST_RESOLV_CONF, _CLOCK), (self._config.dns_address, DNS_PORT)
