@@ -25,6 +25,8 @@ from decube._native_http import HttpExchange as HttpExchange
 from decube._native_http import HttpServer as HttpServer
 from decube._native_http import HttpTls as HttpTls
 from decube._native_kubernetes import KubernetesCodec as KubernetesCodec
+from decube._native_kubernetes import Normalizer as Normalizer
+from decube._native_kubernetes import diff_fields as diff_fields
 from decube._native_listener import EtcdListenerOptions
 from decube._native_offline import OfflineRestore as OfflineRestore
 from decube._native_offline import import_etcd_file as import_etcd_file
@@ -48,6 +50,7 @@ __all__ = [
     "HttpTls",
     "KubernetesCodec",
     "LogQueue",
+    "Normalizer",
     "OfflineRestore",
     "PartsDigest",
     "RangeAnswer",
@@ -59,6 +62,7 @@ __all__ = [
     "decode_range_response",
     "decode_txn_response",
     "decode_watch_response",
+    "diff_fields",
     "encode_range_request",
     "encode_txn_request",
     "import_etcd_file",

@@ -1,8 +1,17 @@
-"""The part of the stub `_native.pyi` that describes the Kubernetes codec. It is not a module."""
+"""The part of the stub `_native.pyi` that works on Kubernetes objects. It is not a module."""
 
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
-from typing import final
+from collections.abc import Callable
+from typing import Any, NoReturn, TypeAlias, final
+
+_Object: TypeAlias = dict[str, Any]
+_Reject: TypeAlias = Callable[[Any], NoReturn]
+# Each field's normalizer, and whether an empty value is kept; then the fields that are always
+# present, each with the normalizer of its zero value, or None for null.
+_StructFields: TypeAlias = tuple[
+    dict[str, tuple[Normalizer, bool]], list[tuple[str, Normalizer | None]]
+]
 
 @final
 class KubernetesCodec:
@@ -17,3 +26,31 @@ class KubernetesCodec:
 
     def watch_events_to_protobuf(self, content: bytes) -> bytes:
         """Convert the JSON lines of a watch to protobuf frames."""
+
+@final
+class Normalizer:
+    """Normalizes the decoded JSON of one Go type. `reject` gets a value of the wrong JSON type."""
+
+    @staticmethod
+    def for_scalar(
+        function: Callable[[Any], Any], canonical: type | None, zero: object
+    ) -> Normalizer:
+        """Call `function` for each value whose type is not `canonical`."""
+
+    @staticmethod
+    def for_union(function: Callable[[Any, Any], Any]) -> Normalizer:
+        """Call `function` with each value and the unknown fields."""
+
+    @staticmethod
+    def for_list(item: Normalizer, reject: _Reject) -> Normalizer: ...
+    @staticmethod
+    def for_map(value: Normalizer, reject: _Reject) -> Normalizer: ...
+    @staticmethod
+    def for_struct(name: str, load: Callable[[], _StructFields], reject: _Reject) -> Normalizer:
+        """Call `load` on first use, and `add_parent(field, name)` on the errors of fields."""
+
+    def normalize(self, value: object, unknown: list[list[str]]) -> Any:  # noqa: ANN401 - any JSON
+        """Return a normalized copy. `unknown` is an `UnknownFieldCollector`."""
+
+def diff_fields(old: _Object, new: _Object, schema: object) -> tuple[_Object, _Object, _Object]:
+    """Return the removed, modified and added fields as `FieldsV1` sets, by a `MergeSchema`."""

@@ -21,7 +21,8 @@ def imported(path: Path) -> set[str]:
 BRIDGES = (
     "store/",
     "parts/etcd_clusters/peers/gossip.py",
-    "parts/orchestrator/model/schema/protobuf.py",
+    "parts/orchestrator/model/schema/",
+    "parts/orchestrator/registry/patches/managed/typed_values.py",
     "serving/certificate.py",
     "serving/rest/transport/",
 )

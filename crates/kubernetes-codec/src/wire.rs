@@ -122,13 +122,16 @@ impl Writer {
         content: impl FnOnce(&mut Self) -> Result<()>,
     ) -> Result<()> {
         self.tag(number, BYTES);
+        // The length is known only afterwards. Most need one byte, so nothing has to move.
+        self.0.push(0);
         let start = self.0.len();
         content(self)?;
-        // The length is known only now, and belongs before the content.
         let end = self.0.len();
         self.varint((end - start) as u64);
-        let length_bytes = self.0.len() - end;
-        self.0.split_at_mut(start).1.rotate_right(length_bytes);
+        self.0.swap(start - 1, end);
+        self.0.remove(end);
+        let further_bytes = self.0.len() - end;
+        self.0.split_at_mut(start).1.rotate_right(further_bytes);
         Ok(())
     }
 

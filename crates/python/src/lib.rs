@@ -19,7 +19,7 @@ mod grpc;
 mod http;
 mod inbox;
 mod installer;
-mod kubernetes_codec;
+mod kubernetes;
 mod listener;
 mod logs;
 mod notifier;
@@ -71,7 +71,7 @@ mod _native {
     #[pymodule_export]
     use crate::installer::PyDumpInstaller;
     #[pymodule_export]
-    use crate::kubernetes_codec::PyKubernetesCodec;
+    use crate::kubernetes::{PyKubernetesCodec, PyNormalizer, diff_fields};
     #[pymodule_export]
     use crate::listener::PyEtcdListener;
     #[pymodule_export]

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)", re.ASCII)
 _TIMES_MAX: Final = 256
+_QUANTITIES_MAX: Final = 256
 _CACHED_LENGTH_MAX: Final = 128
 """The maximum length of a timestamp or quantity, since both are cached."""
 _HUGE_EXPONENT: Final = re.compile(r"[eE][+-]?[1-9][0-9]{3}")
@@ -24,7 +25,7 @@ _BITS: Final = {"int32": 31, "int64": 63}
 
 
 class JsonUnmarshalError(Exception):
-    """A JSON value has the wrong type or form for its field. Callers add parents to `path`."""
+    """A JSON value has the wrong type or form for its field."""
 
     def __init__(self, actual: str, expected: str) -> None:
         super().__init__(actual, expected)
@@ -32,6 +33,11 @@ class JsonUnmarshalError(Exception):
         self.expected = expected
         self.struct = ""
         self.path: list[str] = []
+
+    def add_parent(self, field: str, struct: str) -> None:
+        """Record the field of a struct that contains the value. The innermost one comes first."""
+        self.path.insert(0, field)
+        self.struct = self.struct or struct
 
     def __str__(self) -> str:
         """Return the message of Go's `json.UnmarshalTypeError`."""
@@ -75,7 +81,11 @@ def _integer_normalizer(type_name: str) -> Callable[[Any], Any]:
 def _normalize_quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) not in (str, int, float):
         raise_wrong_type(value, "Quantity")
-    text = str(value)
+    return _normalize_quantity_text(str(value))
+
+
+@lru_cache(_QUANTITIES_MAX)
+def _normalize_quantity_text(text: str) -> str:
     if len(text) > _CACHED_LENGTH_MAX or _HUGE_EXPONENT.search(text):
         raise JsonUnmarshalError(
             f"the quantity {shorten_for_message(text)} has too many digits", ""

@@ -9,7 +9,7 @@ from typing_extensions import TypeVar
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
-    normalizer_for_type,
+    normalize_json_as_go_struct,
 )
 from decube.parts.orchestrator.model.schema.types import (
     go_struct_name_of_kind,
@@ -215,8 +215,5 @@ def copy_missing_fields(
 
 def _empty_status(api_version: str, kind: str) -> Object:
     """Return a kind's empty status as Go serializes it: only the fields without `omitempty`."""
-    return dict(
-        normalizer_for_type(
-            json_fields_of_struct(go_struct_name_of_kind(api_version, kind))["status"].type
-        )({}, UnknownFieldCollector())
-    )
+    status = json_fields_of_struct(go_struct_name_of_kind(api_version, kind))["status"]
+    return normalize_json_as_go_struct({}, status.type, UnknownFieldCollector())

@@ -6,7 +6,6 @@ An object without `managedFields` stays untracked until its first apply.
 
 from __future__ import annotations
 
-from hashlib import blake2b
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -40,7 +39,6 @@ _UNKNOWN: Final = "unknown"
 ManagedEntry = dict[str, Any]
 ManagerId = tuple[str, str, str, str]
 Managers = dict[ManagerId, ManagedEntry]
-_SECTIONS_MAX: Final = 128
 
 
 class FieldManager(msgspec.Struct, frozen=True, kw_only=True):
@@ -156,44 +154,11 @@ def set_managed_fields_on_create(
     """Set `managedFields` of a new object."""
     metadata = item["metadata"]
     metadata.pop("managedFields", None)
-    if fields := _field_set_of_new_object(
-        without_unmanaged_fields(item), object_type, writer.ignored
-    ):
+    diff = diff_fields(object_type.empty_part, without_unmanaged_fields(item), object_type.shape)
+    if fields := recursive_difference(diff.added_or_modified, writer.ignored):
         metadata["managedFields"] = [
             writer.managed_fields_entry(UPDATE, with_sorted_path_elements(fields))
         ]
-
-
-def _field_set_of_new_object(
-    item: Object, object_type: KindMergeSchema, ignored: FieldSet
-) -> FieldSet:
-    """Return the fields that the creator of a new object owns in `managedFields`."""
-    is_generated = "generateName" in item["metadata"]
-    fields: FieldSet = {}
-    for name, value in item.items():
-        fields |= _top_level_field_set(name, value, object_type, is_generated=is_generated)
-    return recursive_difference(fields, ignored)
-
-
-def _top_level_field_set(
-    name: str, value: JsonValue, object_type: KindMergeSchema, *, is_generated: bool
-) -> FieldSet:
-    """Return the `FieldsV1` set for one top-level field, such as `spec`, of a new object.
-
-    Caches the result for objects with `generateName`, such as the identical pods of a ReplicaSet.
-    """
-    digest = b""
-    if is_generated:
-        digest = blake2b(msgspec.json.encode((name, value)), digest_size=16).digest()
-        if (cached := object_type.sections.get(digest)) is not None:
-            return cached
-    empty = {name: object_type.empty_part[name]} if name in object_type.empty_part else {}
-    fields = diff_fields(empty, {name: value}, object_type.shape).added_or_modified
-    if digest:
-        if len(object_type.sections) >= _SECTIONS_MAX:
-            object_type.sections.clear()
-        object_type.sections[digest] = fields
-    return fields
 
 
 def set_managed_fields_on_update(

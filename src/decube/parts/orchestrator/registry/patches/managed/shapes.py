@@ -36,7 +36,7 @@ class MergeSchema:
 
     def __init__(
         self,
-        fields: Callable[[], Mapping[str, MergeSchema]] = dict,
+        fields: Callable[[], dict[str, MergeSchema]] = dict,
         items: MergeSchema | None = None,
         keys: Mapping[str, Any] | None = None,
         *,
@@ -48,28 +48,29 @@ class MergeSchema:
         self.is_atomic = is_atomic
 
     @cached_property
-    def field_schemas(self) -> Mapping[str, MergeSchema]:
+    def field_schemas(self) -> dict[str, MergeSchema]:
         """The merge schema of each field, built lazily because types can be recursive."""
         return self._make_fields()
 
     @cached_property
-    def path_elements_by_field_name(self) -> Mapping[str, str]:
-        """The `FieldsV1` key of each field, `f:NAME`, by field name."""
-        return {name: f"f:{name}" for name in self.field_schemas}
+    def item_schema(self) -> MergeSchema:
+        """The merge schema of list items, map values and undeclared fields."""
+        return self.items or SCHEMALESS
 
     def path_element_of_item(self, item: JsonValue) -> str:
         """Return the `FieldsV1` key (`k:...` or `v:...`) that identifies an item of this list."""
         if not self.keys or not isinstance(item, dict):
             return list_item_path_element("v", item)
-        names = tuple(self.keys)
-        values = [item.get(name, default) for name, default in self.keys.items()]
+        values = tuple(map(item.get, self.keys, self.keys.values()))
         for value in values:
             # A client can send a map or a list as a key, and the cache must not keep long strings.
-            if isinstance(value, dict | list) or (
-                type(value) is str and len(value) > _CACHED_KEY_LENGTH_MAX
+            if (
+                len(value) > _CACHED_KEY_LENGTH_MAX
+                if type(value) is str
+                else isinstance(value, (dict, list))
             ):
-                return _keyed_item_path_element.__wrapped__(names, *values)
-        return _keyed_item_path_element(names, *values)
+                return _keyed_item_path_element.__wrapped__(tuple(self.keys), *values)
+        return _keyed_item_path_element(tuple(self.keys), *values)
 
 
 @lru_cache(_STEPS_MAX, typed=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
+from decube import _native
 from decube.kit.documents.limits import shorten_for_message
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     MEMBER,
@@ -16,12 +17,10 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     recursive_difference,
     union,
 )
-from decube.parts.orchestrator.registry.patches.managed.shapes import SCHEMALESS, MergeSchema
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from decube.parts.orchestrator.model.metadata import JsonValue, Object
+    from decube.parts.orchestrator.registry.patches.managed.shapes import MergeSchema
 
 _UNMANAGED: Final = frozenset({"apiVersion", "kind"})
 _UNMANAGED_METADATA: Final = frozenset(
@@ -61,26 +60,22 @@ class FieldDiff(NamedTuple):
 
 
 class KindMergeSchema:
-    """The root `MergeSchema` of a kind, with the empty object that new objects are compared to.
-
-    `sections` caches the `FieldsV1` set of a new object's top-level fields, such as `spec`, by a
-    hash of the field's value.
-    """
+    """The root `MergeSchema` of a kind, with the empty object that new objects are compared to."""
 
     def __init__(self, shape: MergeSchema, empty: Object) -> None:
         self.shape = shape
         self.empty = empty
         self.empty_part = without_unmanaged_fields(empty)
-        self.sections: dict[bytes, FieldSet] = {}
 
 
 def without_unmanaged_fields(item: Object) -> Object:
     """Return an object without the fields that no manager owns, such as `metadata.uid`."""
-    stripped = {name: value for name, value in item.items() if name not in _UNMANAGED}
-    metadata = stripped.get("metadata") or {}
-    stripped["metadata"] = {
-        name: value for name, value in metadata.items() if name not in _UNMANAGED_METADATA
-    }
+    metadata = {**(item.get("metadata") or {})}
+    for name in _UNMANAGED_METADATA.intersection(metadata):
+        del metadata[name]
+    stripped = {**item, "metadata": metadata}
+    for name in _UNMANAGED:
+        stripped.pop(name, None)
     return stripped
 
 
@@ -91,97 +86,7 @@ def without_unmanaged_paths(fields: FieldSet) -> FieldSet:
 
 def diff_fields(old_map: Object, new_map: Object, shape: MergeSchema) -> FieldDiff:
     """Return the fields that differ between two objects or maps."""
-    diff = FieldDiff({}, {}, {})
-    for name, value in new_map.items():
-        if name not in old_map:
-            diff.added[f"f:{name}"] = all_field_paths(value, _merge_schema_of_field(shape, name))
-        elif (old := old_map[name]) != value:
-            _diff_values(old, value, _merge_schema_of_field(shape, name), diff, f"f:{name}")
-    for name, value in old_map.items():
-        if name not in new_map:
-            diff.removed[f"f:{name}"] = all_field_paths(value, _merge_schema_of_field(shape, name))
-    return diff
-
-
-def _merge_schema_of_field(shape: MergeSchema, name: str) -> MergeSchema:
-    return shape.field_schemas.get(name) or shape.items or SCHEMALESS
-
-
-def _diff_values(
-    old: JsonValue, new: JsonValue, shape: MergeSchema, diff: FieldDiff, step: str
-) -> None:
-    """Add the fields that differ in two values to `diff`. `null` counts as an empty map or list."""
-    value_type = type(old if new is None else new)
-    is_same_type = old is None or type(old) is value_type
-    if shape.is_atomic or value_type not in (dict, list) or not is_same_type or not (old or new):
-        diff.modified[step] = MEMBER
-        return
-    if value_type is dict:
-        child_diff = diff_fields(old or {}, new or {}, shape)
-    elif shape.keys is None:
-        diff.modified[step] = MEMBER
-        return
-    else:
-        child_diff = _diff_associative_lists(old or [], new or [], shape)
-    for fields, child_fields in zip(diff, child_diff, strict=True):
-        if child_fields:
-            fields[step] = child_fields
-
-
-def _diff_associative_lists(old: list[Any], new: list[Any], shape: MergeSchema) -> FieldDiff:
-    """Compare associative lists item by item. Items with a duplicate key are treated as one."""
-    diff, items = FieldDiff({}, {}, {}), shape.items or SCHEMALESS
-    old_by_key, new_by_key = _group_items_by_key(old, shape), _group_items_by_key(new, shape)
-    for step in old_by_key | new_by_key:
-        old_items, new_items = old_by_key.get(step, []), new_by_key.get(step, [])
-        if old_items == new_items:
-            continue
-        if len(old_items) > 1 and len(new_items) > 1:
-            diff.modified[step] = MEMBER
-        elif len(old_items) == 1 and len(new_items) == 1:
-            _diff_values(old_items[0], new_items[0], items, diff, step)
-        else:
-            if old_items:
-                diff.removed[step] = (
-                    all_field_paths(old_items[0], items) if len(old_items) == 1 else MEMBER
-                )
-            if new_items:
-                diff.added[step] = (
-                    all_field_paths(new_items[0], items) if len(new_items) == 1 else MEMBER
-                )
-    return diff
-
-
-def _group_items_by_key(items: Iterable[Any], shape: MergeSchema) -> dict[str, list[Any]]:
-    by_step: dict[str, list[Any]] = {}
-    for item in items:
-        by_step.setdefault(shape.path_element_of_item(item), []).append(item)
-    return by_step
-
-
-def all_field_paths(value: JsonValue, shape: MergeSchema) -> FieldSet:
-    """Return the paths of a value and of everything nested in it, as a `FieldsV1` set."""
-    if not value or shape.is_atomic:
-        return MEMBER
-    node = {SELF: MEMBER}
-    if type(value) is dict:
-        fields, steps, items = (
-            shape.field_schemas,
-            shape.path_elements_by_field_name,
-            shape.items or SCHEMALESS,
-        )
-        for name, item in value.items():
-            # This runs for every new object, so scalars skip the recursion.
-            is_scalar = type(item) is not dict and type(item) is not list
-            child_node = MEMBER if is_scalar else all_field_paths(item, fields.get(name, items))
-            node[steps.get(name) or f"f:{name}"] = child_node
-        return node
-    if type(value) is not list or shape.keys is None:
-        return MEMBER
-    for item in value:
-        step = shape.path_element_of_item(item)
-        node[step] = MEMBER if step in node else all_field_paths(item, shape.items or SCHEMALESS)
-    return node
+    return FieldDiff(*_native.diff_fields(old_map, new_map, shape))
 
 
 class AppliedFieldCollector:
@@ -209,7 +114,7 @@ class AppliedFieldCollector:
             if field is None and shape.items is None:
                 self.errors.append(f"{child_path}: field not declared in schema")
                 break
-            child = field or shape.items or SCHEMALESS
+            child = field or shape.item_schema
             child_fields = self.collect_fields(item, child, child_path)
             if child_fields:
                 fields[f"f:{name}"] = child_fields if field else {SELF: MEMBER, **child_fields}
@@ -227,7 +132,7 @@ class AppliedFieldCollector:
             child_fields = (
                 {}
                 if step in fields
-                else self.collect_fields(item, shape.items or SCHEMALESS, f"{path}{key}")
+                else self.collect_fields(item, shape.item_schema, f"{path}{key}")
             )
             fields[step] = {SELF: MEMBER, **child_fields} if child_fields else MEMBER
         return fields
@@ -256,7 +161,7 @@ def ensure_named_fields_are_members(fields: FieldSet, shape: MergeSchema) -> Fie
             continue
         prefix, _, name = step.partition(":")
         field = shape.field_schemas.get(name) if prefix == "f" else None
-        child_fields = ensure_named_fields_are_members(node, field or shape.items or SCHEMALESS)
+        child_fields = ensure_named_fields_are_members(node, field or shape.item_schema)
         result[step] = (
             {SELF: MEMBER, **child_fields} if child_fields and field is not None else child_fields
         )
@@ -271,7 +176,7 @@ def merge_apply_configuration(live: JsonValue, config: JsonValue, shape: MergeSc
     if types == {dict}:
         live, merged = live or {}, dict(live or {})
         for name, item in (config or {}).items():
-            child = shape.field_schemas.get(name) or shape.items or SCHEMALESS
+            child = shape.field_schemas.get(name) or shape.item_schema
             merged[name] = (
                 merge_apply_configuration(live[name], item, child) if name in live else item
             )
@@ -286,7 +191,7 @@ def _merge_lists(live: list[Any], config: list[Any], shape: MergeSchema) -> list
 
     An item that is only in the live list keeps its place after the live item that precedes it.
     """
-    items, merged = shape.items or SCHEMALESS, []
+    items, merged = shape.item_schema, []
     steps = [shape.path_element_of_item(item) for item in live]
     # Repeated items are not merged with a new one.
     counts = Counter(steps)
@@ -329,9 +234,7 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
     if not value or shape.is_atomic:
         return None
     if isinstance(value, dict):
-        children = {
-            name: shape.field_schemas.get(name) or shape.items or SCHEMALESS for name in value
-        }
+        children = {name: shape.field_schemas.get(name) or shape.item_schema for name in value}
         nodes = {name: fields.get(f"f:{name}") for name in value}
         return {
             name: item
@@ -344,7 +247,7 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
         return None
     with_nodes = [(item, fields.get(shape.path_element_of_item(item))) for item in value]
     return [
-        item if node is None else remove_fields(item, node, shape.items or SCHEMALESS)
+        item if node is None else remove_fields(item, node, shape.item_schema)
         for item, node in with_nodes
         if node is None or not is_node_in_set(node)
     ] or None
