@@ -12,7 +12,6 @@ from decube.store.types import (
     DeleteResult,
     Event,
     KeyValue,
-    LeaseId,
     Put,
     PutResult,
     RangeRequest,
@@ -34,9 +33,9 @@ def encode_txn(
 ) -> tuple[list[_native._Compare], list[_native._Operation], list[_native._Operation]]:
     """Convert a transaction and its nested ones."""
     return (
-        [_encode_compare(compare) for compare in txn.compares],
-        [_encode_operation(operation) for operation in txn.success],
-        [_encode_operation(operation) for operation in txn.failure],
+        list(map(_encode_compare, txn.compares)),
+        list(map(_encode_operation, txn.success)),
+        list(map(_encode_operation, txn.failure)),
     )
 
 
@@ -114,10 +113,7 @@ def _decode_key_only(record: _native._KeyValue) -> KeyValue:
 
 def decode_key_value(record: _native._KeyValue) -> KeyValue:
     """Convert a key-value tuple to a `KeyValue`."""
-    key, value, create_revision, mod_revision, version, lease = record
-    return KeyValue(
-        key, value, Revision(create_revision), Revision(mod_revision), version, LeaseId(lease)
-    )
+    return KeyValue(*record)  # type: ignore[arg-type]  # `NewType` calls would double the time
 
 
 def decode_key_values(records: list[_native._KeyValue]) -> tuple[KeyValue, ...]:

@@ -60,6 +60,8 @@ class EmbeddedStore:
         self._loop = asyncio.get_running_loop()
         self._tickets = itertools.count(1)
         self._pending: dict[int, asyncio.Future[Any]] = {}
+        # The commands that wait for the end of this loop iteration. None before its first command.
+        self._batch: list[tuple[int, Callable[[int], None]]] | None = None
         self._watches: dict[int, EmbeddedWatch] = {}
         self._progress: asyncio.TimerHandle | None = None
         self._threads = ThreadPoolExecutor(RANGE_THREADS, thread_name_prefix="decube-range")
@@ -285,6 +287,7 @@ class EmbeddedStore:
         await asyncio.shield(self._closing)
 
     async def _close_engine(self) -> None:
+        self._send_batch()
         await asyncio.to_thread(self._engine.close)
         self._dispatch_results()
         self._loop.remove_reader(self._engine.fileno())
@@ -325,18 +328,38 @@ class EmbeddedStore:
         self._ranges_waiting -= 1
 
     async def _submit_command(self, send: Callable[[int], None]) -> Any:  # noqa: ANN401 - any result
-        """Queue a command and await its result. Cancelling does not withdraw the command."""
+        """Queue a command and await its result. Cancelling does not withdraw the command.
+
+        The first command of a loop iteration reaches the engine at once. The others follow
+        together, so they share one wake-up of the writer and one sync.
+        """
         ticket = next(self._tickets)
-        try:
-            send(ticket)
-        except _native.StoreError as error:
-            raise translate(error) from None
         result: asyncio.Future[Any] = self._loop.create_future()
         self._pending[ticket] = result
         try:
+            if self._batch is None:
+                self._send_command(ticket, send)
+                self._batch = []
+                self._loop.call_soon(self._send_batch)
+            else:
+                self._batch.append((ticket, send))
             return await result
         finally:
             del self._pending[ticket]
+
+    def _send_batch(self) -> None:
+        batch, self._batch = self._batch, None
+        for ticket, send in batch or ():
+            self._send_command(ticket, send)
+
+    def _send_command(self, ticket: int, send: Callable[[int], None]) -> None:
+        try:
+            send(ticket)
+        except Exception as error:  # noqa: BLE001 - raised in the caller's task
+            if (result := self._pending.get(ticket)) is not None and not result.done():
+                result.set_exception(
+                    translate(error) if isinstance(error, _native.StoreError) else error
+                )
 
     def _dispatch_results(self) -> None:
         """Deliver the results of a group commit, and wake the watches that have events."""

@@ -13,7 +13,7 @@ import msgspec
 
 from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
 from decube.parts.orchestrator.model.kinds import SECRETS
-from decube.store.types import Delete, Put, RangeRequest, RangeResult, Txn, TxnResult
+from decube.store.types import Put, RangeRequest, RangeResult, Txn, TxnResult
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
@@ -108,13 +108,12 @@ class EncryptingStore(DelegatingStore):
 
 def _may_touch_secrets(operation: Operation) -> bool:
     """Return whether an operation may read or write a Secret."""
-    match operation:
-        case Put(key=key):
-            return key.startswith(_SECRETS_PREFIX)
-        case RangeRequest(range=keys) | Delete(range=keys):
-            return bool(keys.end) or keys.key.startswith(_SECRETS_PREFIX)
-        case _:
-            return True
+    # A class pattern of `match` takes several times as long as `isinstance`.
+    if isinstance(operation, Put):
+        return operation.key.startswith(_SECRETS_PREFIX)
+    if isinstance(operation, Txn):
+        return True
+    return bool(operation.range.end) or operation.range.key.startswith(_SECRETS_PREFIX)
 
 
 def _key_range_overlaps_secrets(first: bytes, last: bytes) -> bool:

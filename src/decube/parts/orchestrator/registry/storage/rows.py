@@ -55,11 +55,9 @@ def encode_for_storage(kind: ResourceKind, item: AnyObject, old: Object | None =
         item = versions.autoscaler_v1_to_v2(item, old)
     metadata = {**item["metadata"]}
     metadata.pop("resourceVersion", None)
-    rest = {
-        name: value
-        for name, value in item.items()
-        if name not in ("kind", "apiVersion", "metadata")
-    }
+    rest = {**item}
+    for name in ("kind", "apiVersion", "metadata"):
+        rest.pop(name, None)
     tail = b"," + _ENCODER.encode(rest)[1:] if rest else b"}"
     return _json_prefix_of_stored_objects(kind) + _ENCODER.encode(metadata)[1:] + tail
 
