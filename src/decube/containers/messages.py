@@ -66,7 +66,9 @@ def sandbox_message(sandbox: SandboxConfig) -> pb.PodSandboxConfig:
         run_as_user=_to_cri_int64(security.user),
         run_as_group=_to_cri_int64(security.group) if security.user is not None else None,
         supplemental_groups=security.supplemental_groups,
-        supplemental_groups_policy=pb.Strict if security.has_strict_groups else pb.Merge,
+        supplemental_groups_policy=pb.Strict
+        if security.has_strict_supplemental_groups
+        else pb.Merge,
         privileged=security.is_privileged,
         seccomp=_to_cri_profile(security.seccomp),
         selinux_options=_to_cri_selinux(security),
@@ -187,7 +189,9 @@ def _to_cri_security_context(
         run_as_group=_to_cri_int64(security.group) if has_user else None,
         readonly_rootfs=security.has_read_only_root,
         supplemental_groups=security.supplemental_groups,
-        supplemental_groups_policy=pb.Strict if security.has_strict_groups else pb.Merge,
+        supplemental_groups_policy=pb.Strict
+        if security.has_strict_supplemental_groups
+        else pb.Merge,
         no_new_privs=not security.allows_privilege_escalation,
         masked_paths=_MASKED_PATHS if is_masked else (),
         readonly_paths=_READ_ONLY_PATHS if is_masked else (),

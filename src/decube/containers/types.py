@@ -40,7 +40,7 @@ class SecurityOptions:
     If `user` or `group` is None, the image decides. `user_name` replaces `user` when only the image
     knows the uid. `seccomp` is `default`, `unconfined` or the path of a profile. `app_armor` is
     `default`, `unconfined`, the name of a profile, or "" to let the runtime choose. With
-    `has_strict_groups`, the user does not get its groups from the image's `/etc/group`.
+    `has_strict_supplemental_groups`, the user gets no groups from the image's `/etc/group`.
     """
 
     is_privileged: bool = False
@@ -48,7 +48,7 @@ class SecurityOptions:
     user: int | None = None
     group: int | None = None
     supplemental_groups: tuple[int, ...] = ()
-    has_strict_groups: bool = False
+    has_strict_supplemental_groups: bool = False
     added_capabilities: tuple[str, ...] = ()
     dropped_capabilities: tuple[str, ...] = ()
     has_read_only_root: bool = False

@@ -103,7 +103,7 @@ def test_certificates_are_renewed_after_the_clock_is_corrected(tmp_path: Path, o
         credentials = ClientCertificateManager(access, server.kubeconfig, CLOCK)
         assert (
             "this machine's clock says"
-            in credentials.clarify_certificate_error(Unavailable("TLS")).message
+            in credentials.explain_certificate_error(Unavailable("TLS")).message
         )
         server.shift("+0")
         server.wait_until_valid()

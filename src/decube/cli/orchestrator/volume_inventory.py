@@ -10,7 +10,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     LocalVolumeMetadata,
     VolumeDirectoryState,
     is_data_deletion_requested,
-    is_local_volume,
+    is_local_path_volume,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
     node_name_of_volume,
@@ -72,7 +72,7 @@ async def read_inventory(api: KubernetesClient) -> list[LocalVolume]:
         LocalVolume(
             name_of(volume), node_name_of_volume(volume), ownership_record_of_volume(volume), volume
         )
-        for volume in filter(is_local_volume, volumes)
+        for volume in filter(is_local_path_volume, volumes)
     ]
     # A node's list of orphans lags after an adoption, and ignores hand-written volumes.
     used = {(node_name_of_volume(volume), _directory_name(volume)) for volume in volumes}

@@ -92,7 +92,7 @@ class ApiServerDiscovery:
             return self._addresses
         return self.own, *self._addresses
 
-    def can_forward_renewals(self) -> bool:
+    def can_forward_lease_renewals(self) -> bool:
         """Return whether other servers exist, and all support forwarded node Lease renewals."""
         return self.lease != NO_LEASE and self._clock.monotonic_s() < self._can_forward_until_s
 

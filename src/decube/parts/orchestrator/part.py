@@ -106,7 +106,7 @@ class KubernetesControlPlanePart(Part):
         self._listers = ObjectLister(
             self._leases, self._watch_caches, self._clock, PodTunnelDialer(links)
         )
-        registry = self._registry = self._new_resource_registry(self._leases)
+        registry = self._registry = self._new_registry(self._leases)
         self._token_key = options.token_key or derive_token_signing_key(identity.secret)
         self._usage = ResourceUsageCache(self._clock)
         self._addresses = NetworkPolicyPeerIpPublisher(self._watch_caches)
@@ -285,9 +285,9 @@ class KubernetesControlPlanePart(Part):
         return controllers
 
     def _new_registry_for_controllers(self, store: Store) -> Registry:
-        return self._new_resource_registry(EncryptingStore(store, self._encryption))
+        return self._new_registry(EncryptingStore(store, self._encryption))
 
-    def _new_resource_registry(self, store: Store) -> Registry:
+    def _new_registry(self, store: Store) -> Registry:
         return Registry(
             store,
             self._clock,

@@ -57,25 +57,25 @@ class LeaseRenewalForwarder:
         self._clock = clock
 
     @property
-    def _own_batch_store_key(self) -> bytes:
+    def _store_key_for_own_renewals(self) -> bytes:
         return _KEY_PREFIX + format_lease_id(self._servers.lease).encode()
 
     async def run_sender(self) -> None:
         """Send the new renewals periodically, until cancelled."""
         while True:
             await self._clock.sleep(_INTERVAL_S)
-            if self._servers.can_forward_renewals():
+            if self._servers.can_forward_lease_renewals():
                 try:
                     await self._write_renewal_batches(self._leases.renewals_to_forward())
                 except DecubeError as error:
                     _log.debug("renewals of node leases cannot be sent now", error=error.message)
 
     async def _write_renewal_batches(self, renewals: list[ForwardedRenewal]) -> None:
-        key, lease = self._own_batch_store_key, self._servers.lease
+        key, lease = self._store_key_for_own_renewals, self._servers.lease
         for start in range(0, len(renewals), _BATCH_RENEWALS_MAX):
             batch = _LeaseRenewalBatch(renewals[start : start + _BATCH_RENEWALS_MAX])
             await self._store.txn(Txn(success=(Put(key, msgspec.json.encode(batch), lease),)))
-            self._leases.mark_forwarded(batch.renewals)
+            self._leases.mark_renewals_forwarded(batch.renewals)
 
     async def run_receiver(self) -> None:
         """Merge the batches that other servers send from now on, until cancelled."""
@@ -87,7 +87,10 @@ class LeaseRenewalForwarder:
                     async for change in changes:
                         backoff.reset()
                         for event in change.events:
-                            if not event.deleted and event.kv.key != self._own_batch_store_key:
+                            if (
+                                not event.deleted
+                                and event.kv.key != self._store_key_for_own_renewals
+                            ):
                                 self._merge_received_batch(event.kv)
             except Closed:
                 return
@@ -101,4 +104,4 @@ class LeaseRenewalForwarder:
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             _log.warning("an unreadable batch of node lease renewals is skipped", error=str(error))
         else:
-            self._leases.merge_forwarded(batch.renewals)
+            self._leases.merge_forwarded_renewals(batch.renewals)

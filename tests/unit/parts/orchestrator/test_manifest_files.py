@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.manifests.applying import winning_manifest_origin
+from decube.parts.orchestrator.manifests.applying import resolve_manifest_conflict
 from decube.parts.orchestrator.manifests.files import ManifestOrigin, read_manifest_file
 
 if TYPE_CHECKING:
@@ -25,6 +25,6 @@ def test_a_syntax_error_does_not_quote_a_password(tmp_path: Path) -> None:
 def test_an_old_copy_on_another_server_does_not_undo_a_change() -> None:
     old = ManifestOrigin("a:app.yaml", "2026-01-01T00:00:00.000000Z", "first")
     new = ManifestOrigin("b:app.yaml", "2026-01-02T00:00:00.000000Z", "second")
-    assert winning_manifest_origin(old, stored=new) is None
-    assert winning_manifest_origin(new, stored=old) == new
-    assert winning_manifest_origin(new._replace(digest="first"), stored=old) == old
+    assert resolve_manifest_conflict(old, stored=new) is None
+    assert resolve_manifest_conflict(new, stored=old) == new
+    assert resolve_manifest_conflict(new._replace(digest="first"), stored=old) == old

@@ -62,7 +62,7 @@ class ClientCertificateManager:
                     next_renewal_s = now_s + _RENEWAL_INTERVAL_S_MIN
             except DecubeError as error:
                 if now_s >= next_renewal_s:
-                    cause = self.clarify_certificate_error(error)
+                    cause = self.explain_certificate_error(error)
                     _log.error("the certificate cannot be renewed", error=cause.message)
                     next_renewal_s = now_s + _RENEWAL_INTERVAL_S_MIN
             self._report_invalid_certificate(problems)
@@ -111,7 +111,7 @@ class ClientCertificateManager:
         if (version := file_signature(self._file)) != self._file_version:
             self._validity, self._file_version = self._load_client_certificate(), version
 
-    def clarify_certificate_error(self, error: DecubeError) -> DecubeError:
+    def explain_certificate_error(self, error: DecubeError) -> DecubeError:
         """Return `error`, or a clearer one if the certificate is expired or not valid yet."""
         validity, now = self._validity, self._clock.now()
         if validity is None or validity.is_valid(now):

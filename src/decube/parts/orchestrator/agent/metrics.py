@@ -54,7 +54,7 @@ class KubeletMetrics:
         self._counters[name][tuple(labels.items())] += 1
 
     @contextmanager
-    def time(self, name: str, **labels: str) -> Iterator[None]:
+    def measure_duration(self, name: str, **labels: str) -> Iterator[None]:
         """Record the duration of a `with` block in a histogram."""
         started_s = self._clock.monotonic_s()
         try:
@@ -67,7 +67,7 @@ class KubeletMetrics:
         """Count and time a call to the runtime, such as `create_container`."""
         with (
             self._track_operation_counters("runtime_operations", operation_type=operation),
-            self.time("runtime_operations_duration_seconds", operation_type=operation),
+            self.measure_duration("runtime_operations_duration_seconds", operation_type=operation),
         ):
             yield
 

@@ -27,7 +27,6 @@ from decube.kit.net.ip_families import (
     IPV4,
     IPV6,
     IpFamily,
-    first_of_family,
     ip_family_of,
 )
 from decube.kit.net.local_addresses import (
@@ -115,10 +114,6 @@ class NodeAddressTracker:
     def primary(self) -> str:
         """The first `InternalIP` of the Node, and the `hostIP` of its pods."""
         return self.addresses[0]
-
-    def address_of(self, family: str) -> str:
-        """Return the node's address of an IP family, "" if it has none."""
-        return first_of_family(self.addresses, family)
 
     async def wait_for_change(self, previous: tuple[str, ...]) -> tuple[str, ...]:
         """Wait until the addresses differ from `previous`, and return them."""

@@ -370,7 +370,7 @@ async def _register_node(
     try:
         await node_status.register()
     except (Unavailable, Unauthenticated) as error:
-        cause = certificates.clarify_certificate_error(error)
+        cause = certificates.explain_certificate_error(error)
         # A certificate that is not valid yet means a clock that has not been set yet.
         is_rejected = certificates.has_expired or (
             isinstance(error, Unauthenticated) and cause is error

@@ -185,7 +185,7 @@ class Router:
         if request.query.get("timeout"):
             _validate_timeout(request)
         if request.path.startswith(_OWN_PATHS) or request.path.rstrip("/") == "/version":
-            return await self._route_own_path(request)
+            return await self._route_health_version_or_decube_path(request)
         user = await self.access.authenticate_request(request)
         if request.path.startswith("/apis") and not self._aggregator.is_loaded:
             await self._watch_caches.wait_until_synced(API_SERVICES)
@@ -194,7 +194,7 @@ class Router:
             return await self._aggregated_api_handler.handle(server, user, request)
         target = request.target = resolve_resource_request(
             self._catalogue, request.method, request.path, request.query
-        ) or await self._resolve_with_latest_definitions(request)
+        ) or await self._resolve_after_crd_cache_sync(request)
         if target is None:
             await self._flow_control.admit(request, user)
             self.access.authorize_unknown_resource_request(user, request)
@@ -216,7 +216,7 @@ class Router:
         async with self._huge_writes:
             return await self._route_write_request(target, request, user)
 
-    async def _resolve_with_latest_definitions(self, request: ApiRequest) -> ResourceRequest | None:
+    async def _resolve_after_crd_cache_sync(self, request: ApiRequest) -> ResourceRequest | None:
         """Resolve a path again, since the cache may lack a CRD that was just created."""
         await self._definitions.wait_for_revision(await self._registry.current_store_revision())
         return resolve_resource_request(
@@ -231,7 +231,7 @@ class Router:
 
         return aggregated.AggregatedApiHandler(self.access)
 
-    async def _route_own_path(
+    async def _route_health_version_or_decube_path(
         self, request: ApiRequest
     ) -> Response | ChunkedResponse | HijackedResponse:
         """Route a probe, `/version`, or a path that kube-apiserver lacks."""

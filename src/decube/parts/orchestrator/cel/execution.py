@@ -23,7 +23,7 @@ STEPS_MAX: Final = 50_000_000
 """The limit for all rules of an object or a CRD, or for the expressions of a policy."""
 
 
-class _AttemptBudgetExceeded(Exception):
+class _CpuBudgetExceeded(Exception):
     """A CEL evaluation used up the CPU budget of one attempt, and is redone with a larger one."""
 
 
@@ -35,8 +35,8 @@ async def run_with_cpu_budget(work: Callable[[], T], *, is_large: bool = False) 
     """
     attempts = ((0, _INLINE_STEPS), (LARGE, _LARGE_STEPS))
     for weight, steps in attempts[is_large:]:
-        with suppress(_AttemptBudgetExceeded):
-            return await offload(weight, _call_with_cpu_budget, work, steps, _AttemptBudgetExceeded)
+        with suppress(_CpuBudgetExceeded):
+            return await offload(weight, _call_with_cpu_budget, work, steps, _CpuBudgetExceeded)
     return await offload(HUGE, _call_with_cpu_budget, work, STEPS_MAX, CostLimitExceeded)
 
 

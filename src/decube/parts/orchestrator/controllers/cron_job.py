@@ -28,7 +28,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_delete,
     plan_status_update,
     warning_event,
-    with_outcome_events,
+    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
 from decube.parts.orchestrator.model.api import CronJob, CronJobStatus, Job
@@ -155,7 +155,9 @@ def _plan_job_history_cleanup(
 
 
 def _plan_job_delete(job: Job) -> Step:
-    return with_outcome_events(plan_delete(job), on_success=_DELETED, on_failure=_DELETE_FAILED)
+    return with_success_and_failure_events(
+        plan_delete(job), on_success=_DELETED, on_failure=_DELETE_FAILED
+    )
 
 
 def _plan_scheduled_job_create(

@@ -136,12 +136,16 @@ def _plan_replica_set_sync(
         status["terminatingReplicas"] = sum(
             is_terminating(pod) and not is_terminal(pod) for pod in pods
         )
-    if status != replica_set.get("status") and not _awaits_first_pods(replica_set, pods, snapshot):
+    if status != replica_set.get("status") and not _is_about_to_create_first_pods(
+        replica_set, pods, snapshot
+    ):
         steps.append(plan_status_update(replica_set, status))
     return ReconcilePlan(steps, shortest_requeue_delay_s(filter(None, delays_s)))
 
 
-def _awaits_first_pods(replica_set: ReplicaSet, pods: list[Pod], snapshot: CacheSnapshot) -> bool:
+def _is_about_to_create_first_pods(
+    replica_set: ReplicaSet, pods: list[Pod], snapshot: CacheSnapshot
+) -> bool:
     """Return whether a new ReplicaSet is about to create its first pods.
 
     A status of zeros would only delay them. Their creation or rejection triggers the next plan.

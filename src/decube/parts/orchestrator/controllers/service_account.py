@@ -62,7 +62,7 @@ _ACCOUNT_CACHE_GRACE: Final = timedelta(seconds=10)
 _ACCOUNT_POLL_S: Final = 1.0
 
 
-def _namespace_mapper_for_object_name(name: str) -> MapFunc:
+def _map_named_object_to_its_namespace(name: str) -> MapFunc:
     """Return a watch handler that enqueues the Namespace of each changed object with this name."""
     return lambda changed, _: [("", changed.namespace)] if changed.name == name else []
 
@@ -73,7 +73,7 @@ class ServiceAccountController(Controller[Namespace]):
     name = "serviceaccount-controller"
     kind = NAMESPACES
     watches = (
-        Watch(SERVICE_ACCOUNTS, _namespace_mapper_for_object_name(_DEFAULT_SERVICE_ACCOUNT)),
+        Watch(SERVICE_ACCOUNTS, _map_named_object_to_its_namespace(_DEFAULT_SERVICE_ACCOUNT)),
     )
 
     @override
@@ -94,7 +94,7 @@ class RootCaPublisherController(Controller[Namespace]):
 
     name = "root-ca-certificate-publisher-controller"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _namespace_mapper_for_object_name(ROOT_CA_CONFIG_MAP)),)
+    watches = (Watch(CONFIG_MAPS, _map_named_object_to_its_namespace(ROOT_CA_CONFIG_MAP)),)
 
     def __init__(self, ca_bundle: str) -> None:
         self._data = {"ca.crt": ca_bundle}

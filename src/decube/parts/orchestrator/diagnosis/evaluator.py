@@ -71,7 +71,9 @@ class HealthEvaluator:
         except ReadForbidden as error:
             return Diagnosis(stopped=str(error))
 
-    async def problems(self, may_read: MayRead, kind: ResourceKind | None = None) -> list[Problem]:
+    async def list_problems(
+        self, may_read: MayRead, kind: ResourceKind | None = None
+    ) -> list[Problem]:
         """Return the problems of all objects of a kind, or of all kinds. Raises `StatusError`.
 
         Without `kind`, omits objects whose owner is a workload that the user may list.
@@ -80,7 +82,7 @@ class HealthEvaluator:
         await self._wait_for_cache_sync(listed)
         async with self._listing:
             view = await self._new_user_scoped_lister(listed, may_read)
-            is_listed = cache(partial(self._is_listable_workload, view.may_read))
+            is_listed = cache(partial(self._is_workload_readable_by_user, view.may_read))
             problems: list[Problem] = []
             slice_start_s = self._clock.monotonic_s()
             for each in listed:
@@ -102,7 +104,7 @@ class HealthEvaluator:
         preferred = (kind for kind in custom if self._kind_in_preferred_version(kind) is kind)
         return [*RULES, kinds.NAMESPACES, *preferred]
 
-    def _is_listable_workload(
+    def _is_workload_readable_by_user(
         self, may_read: MayRead, namespace: str, owner: PartialOwnerReference
     ) -> bool:
         """Return whether an owner is an existing built-in workload that the user may list.

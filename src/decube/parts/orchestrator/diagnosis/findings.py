@@ -127,7 +127,7 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-def missing(subject: DiagnosedObjectRef, hint: str = "") -> Finding:
+def missing_object_finding(subject: DiagnosedObjectRef, hint: str = "") -> Finding:
     """Return the finding that a referenced object does not exist."""
     reason = f"{subject.kind.kind}NotFound"
     return Finding(subject, reason, "does not exist", hint or "create it, or correct the name")

@@ -12,7 +12,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.diagnosis.findings import Finding, ReadForbidden, missing
+from decube.parts.orchestrator.diagnosis.findings import (
+    Finding,
+    ReadForbidden,
+    missing_object_finding,
+)
 from decube.parts.orchestrator.diagnosis.indexes import DiagnosisIndexes
 from decube.parts.orchestrator.model.kinds import EVENTS, PODS
 from decube.parts.orchestrator.model.metadata import AnyObjectT, metadata_of, namespace_of, uid_of
@@ -98,7 +102,7 @@ class UserScopedLister:
 
     def diagnose_missing_object(self, subject: DiagnosedObjectRef, hint: str = "") -> Finding:
         """Return a finding that an object absent from the cache is corrupt or does not exist."""
-        return self.unreadable(subject) or missing(subject, hint)
+        return self.unreadable(subject) or missing_object_finding(subject, hint)
 
     def list_owned_objects(
         self, kind: ResourceKind[AnyObjectT], owner: AnyObject

@@ -8,7 +8,11 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.diagnosis.findings import DiagnosedObjectRef, Finding, missing
+from decube.parts.orchestrator.diagnosis.findings import (
+    DiagnosedObjectRef,
+    Finding,
+    missing_object_finding,
+)
 from decube.parts.orchestrator.diagnosis.pods import diagnose_first_failing_pod
 from decube.parts.orchestrator.diagnosis.view import STARTUP_S
 from decube.parts.orchestrator.model import kinds
@@ -191,7 +195,7 @@ def _failed_create_finding(subject: DiagnosedObjectRef, error: str) -> Finding:
     cause = None
     if match := _MISSING_ACCOUNT.search(error):
         hint = f"run `kubectl create serviceaccount {match[1]} -n {subject.namespace}`"
-        cause = missing(
+        cause = missing_object_finding(
             DiagnosedObjectRef(kinds.SERVICE_ACCOUNTS, subject.namespace, match[1]), hint
         )
     return Finding(subject, "FailedCreate", f"cannot create pods: {error}", step, cause=cause)

@@ -188,7 +188,7 @@ class _ZoneUpdater:
             changed: list[ObjectKey] = []
             async for batch in cooperative_batches(dirty, _BATCH_SIZE):
                 changed += filter(self._update_service_records, batch)
-            self._problems.set_per_object_errors(_INVALID_SERVICE, self._errors)
+            self._problems.report_failing_objects_in_condition(_INVALID_SERVICE, self._errors)
             if changed or not (is_saved and self.has_synced.is_set()):
                 self._zone.has_synced = True
                 is_saved = await self._save_zone_to_file(changed)

@@ -74,7 +74,7 @@ class ObjectReverter:
     async def update(self, options: WriteOptions) -> RevertResult:
         """Update the existing object to its earlier configuration. Raises `StatusError`."""
         kind, version = self._kind, self._request.resource_version
-        earlier = await self._read_revert_target()
+        earlier = await self._read_version_to_restore()
         expected = await self._read_object_at_revision(int(version)) if version else None
         replaced: Object = {}
 
@@ -95,7 +95,7 @@ class ObjectReverter:
         """Recreate the deleted object by calling `create_object`. Raises `StatusError`."""
         if self._request.resource_version not in ("", _ABSENT):
             raise self._conflict_error()
-        earlier = await self._read_revert_target()
+        earlier = await self._read_version_to_restore()
         created = await create_object(_prepare_for_recreation(self._kind, earlier))
         return self._build_revert_response(
             None, created, created["metadata"].get("resourceVersion") or _ABSENT
@@ -117,7 +117,7 @@ class ObjectReverter:
         reason = "the object has changed meanwhile; look at the difference again"
         return conflict(self._kind, self._source.name, reason)
 
-    async def _read_revert_target(self) -> Object:
+    async def _read_version_to_restore(self) -> Object:
         revision = self._request.revision
         if obj := await self._read_object_at_revision(revision):
             return obj

@@ -23,7 +23,7 @@ _SAMPLES_MAX: Final = 4096
 """Beyond this, the older half is thinned out: old revisions get wider bounds."""
 
 
-class _RevisionSample(NamedTuple):
+class _TimestampedStoreRevision(NamedTuple):
     """A store revision, with the first and the last time at which it was seen as current."""
 
     revision: int
@@ -37,7 +37,7 @@ class RevisionTimeEstimator:
     def __init__(self, read_revision: Callable[[], Awaitable[int]], clock: Clock) -> None:
         self._read_revision = read_revision
         self._clock = clock
-        self._samples: list[_RevisionSample] = []
+        self._samples: list[_TimestampedStoreRevision] = []
 
     async def run(self) -> NoReturn:
         """Sample the store's current revision periodically, until cancelled."""
@@ -56,12 +56,12 @@ class RevisionTimeEstimator:
         if samples and samples[-1].revision == revision:
             samples[-1] = samples[-1]._replace(last_seen=asked)
         else:
-            samples.append(_RevisionSample(revision, self._clock.now(), asked))
+            samples.append(_TimestampedStoreRevision(revision, self._clock.now(), asked))
         if len(samples) > _SAMPLES_MAX:
             del samples[1 : _SAMPLES_MAX // 2 : 2]
         return revision
 
-    def write_time_bounds(self, revision: int) -> tuple[str, str]:
+    def estimate_time_range_of_revision(self, revision: int) -> tuple[str, str]:
         """Return the earliest and the latest possible time of a revision, "" where unknown."""
         samples = self._samples
         index = bisect_left(samples, revision, key=lambda sample: sample.revision)

@@ -93,7 +93,9 @@ class _TimelinePageReader:
             items=self._entries,
             continue_token=f"{window.last}-{window.span}" if has_more else "",
             compacted_revision=oldest if is_compacted else 0,
-            complete_since=self._times.write_time_bounds(oldest)[1] if is_compacted else "",
+            complete_since=self._times.estimate_time_range_of_revision(oldest)[1]
+            if is_compacted
+            else "",
         )
 
     def _is_page_full(self) -> bool:
@@ -153,7 +155,7 @@ class _TimelinePageReader:
         self._size_bytes += len(value)
         if entry.time:
             return entry
-        not_before, not_after = self._times.write_time_bounds(entry.revision)
+        not_before, not_after = self._times.estimate_time_range_of_revision(entry.revision)
         if not_before == not_after:
             return replace(entry, time=not_after)
         return replace(entry, not_before=not_before, not_after=not_after)

@@ -67,7 +67,7 @@ class _ObjectWithUid(msgspec.Struct):
 _DECODER: Final = msgspec.json.Decoder(_ObjectWithUid)
 
 
-class _BoundObject:
+class _TokenBoundObject:
     """An object without which a token is invalid."""
 
     def __init__(self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any]) -> None:
@@ -87,15 +87,15 @@ class _VerifiedToken:
         self.audiences = jwt.string_list_claim("aud") or list(default_audiences)
 
     @cached_property
-    def bound_objects(self) -> list[_BoundObject]:
+    def bound_objects(self) -> list[_TokenBoundObject]:
         """The ServiceAccount and the bound object. Not for legacy tokens."""
         claims = self.jwt.claims["kubernetes.io"]
         namespace = claims["namespace"]
-        objects = [_BoundObject(SERVICE_ACCOUNTS, namespace, claims["serviceaccount"])]
+        objects = [_TokenBoundObject(SERVICE_ACCOUNTS, namespace, claims["serviceaccount"])]
         for name, kind in BINDABLE_KINDS.items():
             # In a pod-bound token, the node claim is only informational.
             if claims.get(name) is not None and (name != "node" or "pod" not in claims):
-                objects.append(_BoundObject(kind, namespace, claims[name]))
+                objects.append(_TokenBoundObject(kind, namespace, claims[name]))
         return objects
 
     @cached_property
@@ -192,16 +192,16 @@ class ServiceAccountAuthenticator:
         # A legacy token has no `iat` claim.
         metadata = secret["metadata"]
         issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
-        await self._validate_bound_object(_BoundObject(SECRETS, namespace, metadata), issued_s)
+        await self._validate_bound_object(_TokenBoundObject(SECRETS, namespace, metadata), issued_s)
         uid = claims[f"{_LEGACY_PREFIX}service-account.uid"]
         account = {"name": claims[f"{_LEGACY_PREFIX}service-account.name"], "uid": uid}
         await self._validate_bound_object(
-            _BoundObject(SERVICE_ACCOUNTS, namespace, account), issued_s
+            _TokenBoundObject(SERVICE_ACCOUNTS, namespace, account), issued_s
         )
         groups = service_account_groups(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 
-    async def _validate_bound_object(self, bound: _BoundObject, issued_s: float) -> None:
+    async def _validate_bound_object(self, bound: _TokenBoundObject, issued_s: float) -> None:
         """Reject a token if its ServiceAccount or bound object is gone, or it was revoked."""
         kind = bound.kind
         row = await self._listers.get_stored_object(kind, bound.namespace, bound.name)

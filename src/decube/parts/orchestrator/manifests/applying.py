@@ -27,7 +27,7 @@ FIELD_MANAGER: Final = "decube-manifests"
 _REASONS_THAT_QUOTE_VALUES: Final = ("BadRequest", "InternalError", "Invalid")
 
 
-def winning_manifest_origin(own: ManifestOrigin, stored: ManifestOrigin) -> ManifestOrigin | None:
+def resolve_manifest_conflict(own: ManifestOrigin, stored: ManifestOrigin) -> ManifestOrigin | None:
     """Decide whether this server's manifest or the one last applied to an object wins.
 
     Returns the origin (file, time, hash) to annotate the object with, or None if the stored object
@@ -52,7 +52,7 @@ async def apply_manifest_unless_outdated(
         raise bad_request("metadata.namespace must be a string, and metadata.annotations a map")
     key = (namespace if kind.is_namespaced else "", metadata["name"])
     stored = await _read_stored_manifest_origin(registry, kind, key)
-    origin = winning_manifest_origin(manifest.origin, stored)
+    origin = resolve_manifest_conflict(manifest.origin, stored)
     if origin is None:
         return stored.source
 

@@ -70,7 +70,7 @@ class LocalVolumeMetadata(msgspec.Struct, frozen=True, rename="camel", omit_defa
     access_modes: tuple[str, ...] = ()
 
 
-def is_local_volume(volume: PersistentVolume) -> bool:
+def is_local_path_volume(volume: PersistentVolume) -> bool:
     """Return whether the built-in local provisioner created a volume."""
     return annotations_of(volume).get(PROVISIONED_BY) == LOCAL_PROVISIONER
 

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES, ResourceKi
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
     is_data_deletion_requested,
-    is_local_volume,
+    is_local_path_volume,
     volume_directory_state,
 )
 from decube.parts.orchestrator.model.metadata import Object, annotations_of
@@ -66,7 +66,7 @@ def _is_local_volume_deletion_update(attributes: AdmissionAttributes) -> bool:
     """Return whether an update requests or confirms the deletion of a local volume's files."""
     old = cast("PersistentVolume", attributes.old or {})
     new = cast("PersistentVolume", attributes.new or {})
-    if attributes.kind is not PERSISTENT_VOLUMES or not is_local_volume(old):
+    if attributes.kind is not PERSISTENT_VOLUMES or not is_local_path_volume(old):
         return False
     if attributes.options.user is None:
         return DELETED_CLAIM in annotations_of(new)

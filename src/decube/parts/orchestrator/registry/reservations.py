@@ -128,11 +128,11 @@ async def release_operations_for_undecodable(
         return NO_EXTRA_OPERATIONS
     holder = "/".join(filter(None, key)).encode()
     result = await store.range(RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode())))
-    names = [_reservation_name_from_key(row.key) for row in result.kvs if row.value == holder]
+    names = [_reserved_ip_or_port_from_key(row.key) for row in result.kvs if row.value == holder]
     return ExtraTxnOperations((), _operations_to_delete_reservations(names[:_RESERVATIONS_MAX]))
 
 
-def _reservation_name_from_key(key: bytes) -> str:
+def _reserved_ip_or_port_from_key(key: bytes) -> str:
     return key.decode(errors="replace").removeprefix(_KEY_PREFIX)
 
 
@@ -181,7 +181,7 @@ async def _read_reserved_ips_and_ports(store: Store) -> set[str]:
     """Read all reserved cluster IPs, node ports and pod CIDRs, including IPAddress objects."""
     everything = RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode()), keys_only=True)
     result = await store.range(everything)
-    names = {_reservation_name_from_key(row.key) for row in result.kvs}
+    names = {_reserved_ip_or_port_from_key(row.key) for row in result.kvs}
     return names | {
         f"{CLUSTER_IPS}/{address}" for address in await _read_ip_address_object_names(store)
     }

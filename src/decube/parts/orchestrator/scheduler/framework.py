@@ -165,11 +165,11 @@ class Framework:
             (True, self._pod_affinity.filter_existing_anti_affinity),
         ]
         scorers: list[tuple[object, int, Scorer]] = [
-            (self._taints.has_scores(pod), 3, self._taints.score),
-            (self._node_affinity.has_scores(pod), 2, self._node_affinity.score),
+            (self._taints.should_score(pod), 3, self._taints.score),
+            (self._node_affinity.should_score(pod), 2, self._node_affinity.score),
             (pod.soft_spread_constraints, 2, self._topology_spread.score),
             (True, 2, self._pod_affinity.score),
-            (self._images.has_scores(pod), 1, self._images.score),
+            (self._images.should_score(pod), 1, self._images.score),
         ]
         exists = self.cache.nodes.exists.copy()
         return _PreFilterState(

@@ -120,13 +120,13 @@ class ServiceProxy:
     ) -> None:
         async for changes in informer.changes():
             for proxy in self._proxies:
-                update(proxy.desired, map(_hide_if_owned_by_other_proxy, changes))
+                update(proxy.desired, map(_ignore_service_of_other_proxy, changes))
             self._unsynced.discard(informer)
             self._request_sync()
 
     async def _listen_on_proxy_health_ports(self) -> None:
         await self._health.listen()
-        self._problems.set_per_object_errors(
+        self._problems.report_failing_objects_in_condition(
             _HEALTH_PORT_BUSY,
             self._health.errors_by_port,
             "Services work, but load balancers cannot check this proxy until the port is free",
@@ -193,7 +193,7 @@ class ServiceProxy:
             for proxy in self._proxies
             for (namespace, name), message in proxy.errors_by_service.items()
         }
-        self._problems.set_per_object_errors(_NOT_SERVED, errors)
+        self._problems.report_failing_objects_in_condition(_NOT_SERVED, errors)
 
 
 class _SingleStackProxy:
@@ -248,7 +248,7 @@ class _SingleStackProxy:
         return errors | desired.invalid
 
 
-def _hide_if_owned_by_other_proxy(change: Change[ObjectT]) -> Change[ObjectT]:
+def _ignore_service_of_other_proxy(change: Change[ObjectT]) -> Change[ObjectT]:
     """Turn a watch event into a deletion if the `service-proxy-name` label names another proxy."""
     if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
         return Change(change.key, None)

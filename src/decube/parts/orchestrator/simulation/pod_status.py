@@ -63,7 +63,7 @@ def pod_status(
     host_ips = ipv4_to_dual_stack_ips(addresses.host_ip, addresses.families)
     status["hostIP"], status["hostIPs"] = host_ips[0], [{"ip": ip} for ip in host_ips]
     status.setdefault("startTime", timestamp)
-    status |= _observed_generation_field(pod)
+    status |= _status_observed_generation(pod)
     has_started = state.phase != "Pending"
     if has_started:
         pod_ip = addresses.host_ip if spec.get("hostNetwork") else addresses.pod_ip
@@ -88,7 +88,7 @@ def pod_status(
 
 def refresh_running_pod_status(pod: Pod, now: datetime) -> PodStatus:
     """Return a running pod's status, updated for readiness gates and new ephemeral containers."""
-    timestamp, status = rfc3339(now), pod["status"] | _observed_generation_field(pod)
+    timestamp, status = rfc3339(now), pod["status"] | _status_observed_generation(pod)
     status["conditions"] = _pod_conditions(pod, _RUNNING, timestamp)
     if containers := pod["spec"].get("ephemeralContainers"):
         started = {old["name"]: old for old in status.get("ephemeralContainerStatuses", ())}
@@ -99,7 +99,7 @@ def refresh_running_pod_status(pod: Pod, now: datetime) -> PodStatus:
     return status
 
 
-def _observed_generation_field(pod: Pod) -> PodStatus:
+def _status_observed_generation(pod: Pod) -> PodStatus:
     generation = pod["metadata"].get("generation")
     return {} if generation is None else {"observedGeneration": generation}
 

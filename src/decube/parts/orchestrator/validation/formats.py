@@ -33,7 +33,7 @@ class RegexFormatValidator:
         return "" if self._pattern.fullmatch(value) else self._message
 
 
-class _ValidStringCache(dict[str, str]):
+class _FormatValidationCache(dict[str, str]):
     """Maps strings to their error messages, and stores only the valid ones, which are short."""
 
     def __init__(self, format_check: Callable[[str], str]) -> None:
@@ -53,7 +53,7 @@ def _cache_valid_strings(format_check: Callable[[str], str]) -> Callable[[str], 
 
     `lru_cache` would also keep invalid strings, which can be megabytes long.
     """
-    return _ValidStringCache(format_check).__getitem__
+    return _FormatValidationCache(format_check).__getitem__
 
 
 _LABEL: Final = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
@@ -170,7 +170,7 @@ def domain_prefixed_path_error(value: str) -> str:
     return subdomain(domain)
 
 
-def parser_to_validity_check(parse: Callable[[str], object]) -> Callable[[str], bool]:
+def predicate_from_parser(parse: Callable[[str], object]) -> Callable[[str], bool]:
     """Turn a parser that raises `ValueError` into a function that says if a string is valid."""
 
     def check(text: str) -> bool:

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.patterns import compile_pattern
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.formats import parser_to_validity_check
+from decube.parts.orchestrator.validation.formats import predicate_from_parser
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -50,7 +50,7 @@ def _uuid_matcher(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> Forma
 
 
 def _is_date_time(text: str) -> bool:
-    return bool(_DATE_TIME.fullmatch(text)) and parser_to_validity_check(datetime.fromisoformat)(
+    return bool(_DATE_TIME.fullmatch(text)) and predicate_from_parser(datetime.fromisoformat)(
         text.upper()
     )
 
@@ -76,23 +76,23 @@ def _is_base64(text: str) -> bool:
 
 
 FORMAT_CHECKS: Final[dict[str, FormatCheck]] = {
-    "byte": parser_to_validity_check(_is_base64),
-    "cidr": lambda text: "/" in text and parser_to_validity_check(ip_interface)(text),
-    "date": parser_to_validity_check(date.fromisoformat),
+    "byte": predicate_from_parser(_is_base64),
+    "cidr": lambda text: "/" in text and predicate_from_parser(ip_interface)(text),
+    "date": predicate_from_parser(date.fromisoformat),
     "datetime": _is_date_time,
     "duration": lambda text: len(text) <= _DURATION_MAX and _DURATION.fullmatch(text),
     "email": lambda text: len(text) <= _EMAIL_MAX and "@" in parseaddr(text)[1],
     "hexcolor": _regex_matcher(r"#?(?:[0-9a-f]{3}|[0-9a-f]{6})"),
     "hostname": _is_hostname,
-    "ipv4": parser_to_validity_check(IPv4Address),
-    "ipv6": parser_to_validity_check(IPv6Address),
+    "ipv4": predicate_from_parser(IPv4Address),
+    "ipv6": predicate_from_parser(IPv6Address),
     "k8slongname": lambda text: not formats.subdomain(text),
     "k8sshortname": lambda text: not formats.dns_label_error(text),
     "mac": _regex_matcher(
         r"[0-9a-f]{2}(?:([:-])[0-9a-f]{2}(?:\1[0-9a-f]{2}){4}(?:(?:\1[0-9a-f]{2}){2})?)"
     ),
     "password": lambda _: True,
-    "uri": parser_to_validity_check(_is_uri),
+    "uri": predicate_from_parser(_is_uri),
     "uuid": _uuid_matcher(),
     "uuid3": _uuid_matcher("3"),
     "uuid4": _uuid_matcher("4", "[89ab]"),

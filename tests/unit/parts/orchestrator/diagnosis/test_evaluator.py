@@ -26,7 +26,7 @@ REPLICAS = workload(kinds.REPLICA_SETS, "web", WEB)
 
 async def check(objects: list[Stored], readable: str, expected: list[str]) -> None:
     async with evaluator_of(objects) as evaluator:
-        problems = await evaluator.problems(lambda kind, *_: kind.resource in readable.split())
+        problems = await evaluator.list_problems(lambda kind, *_: kind.resource in readable.split())
     assert [problem.kind for problem in problems] == expected
 
 
@@ -70,7 +70,7 @@ async def test_the_work_is_linear_in_services_and_workloads() -> None:
 
 async def test_the_list_of_one_kind_has_the_objects_that_a_workload_stands_for() -> None:
     async with evaluator_of([WEB, REPLICAS, pod("a", REPLICAS, **crashed())]) as evaluator:
-        problems = await evaluator.problems(lambda *_: True, kinds.PODS)
+        problems = await evaluator.list_problems(lambda *_: True, kinds.PODS)
     assert [problem.subject for problem in problems] == ["Pod default/a"]
 
 
@@ -82,8 +82,8 @@ async def test_lists_are_evaluated_one_after_the_other() -> None:
         return True
 
     async with evaluator_of([WEB, REPLICAS, pod("a", REPLICAS, **crashed())]) as evaluator:
-        await evaluator.problems(lambda *_: True)  # It loads the caches.
-        await asyncio.gather(*(evaluator.problems(partial(may_read, user)) for user in "ab"))
+        await evaluator.list_problems(lambda *_: True)  # It loads the caches.
+        await asyncio.gather(*(evaluator.list_problems(partial(may_read, user)) for user in "ab"))
     assert askers == sorted(askers)
 
 

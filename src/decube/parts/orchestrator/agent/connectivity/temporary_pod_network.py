@@ -120,8 +120,8 @@ async def probe_temporary_pod_network(
                 attempts = (
                     probes.probe_pod_to_pod_connection(client, server),
                     _probe_service_proxy(client, server, networks),
-                    _probe_temporary_dns_server(client, networks),
-                    _probe_stub_api_server(client, networks),
+                    _check_pod_reaches_cluster_dns(client, networks),
+                    _check_pod_reaches_api_cluster_ip(client, networks),
                 )
                 return await asyncio.gather(*map(probes.run_connectivity_probe, attempts))
 
@@ -193,7 +193,7 @@ async def _probe_service_proxy(
     return await probe_service_cluster_ip(client, server, networks)
 
 
-async def _probe_temporary_dns_server(
+async def _check_pod_reaches_cluster_dns(
     client: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
     api_service: Service = {
@@ -215,7 +215,9 @@ async def _probe_temporary_dns_server(
             await asyncio.wait([serving])
 
 
-async def _probe_stub_api_server(client: ConnectivityTestPod, networks: ClusterNetworks) -> str:
+async def _check_pod_reaches_api_cluster_ip(
+    client: ConnectivityTestPod, networks: ClusterNetworks
+) -> str:
     address = networks.api_address
     with socket.create_server((address, API_PORT), family=socket_family_of(address)):
         await probes.probe_tcp_connection(client, address, API_PORT)

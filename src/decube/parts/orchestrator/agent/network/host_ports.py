@@ -98,9 +98,9 @@ class HostPortController:
     async def run(self) -> None:
         """Keep the `hostPort` rules loaded until cancelled, and leave them in place."""
         await self._saved.restore_rules_until_synced(self._wait_for_initial_pod_sync())
-        await run_all(self._run_sync_loop_with_monitor(), self._saved.run_save_loop())
+        await run_all(self._watch_nftables_and_sync_rules(), self._saved.run_save_loop())
 
-    async def _run_sync_loop_with_monitor(self) -> None:
+    async def _watch_nftables_and_sync_rules(self) -> None:
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
             try:

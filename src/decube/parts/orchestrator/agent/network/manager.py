@@ -22,7 +22,7 @@ from decube.parts.orchestrator.agent.network.reconciler import (
     DesiredNetworkProvider,
     HostNetworkReconciler,
 )
-from decube.parts.orchestrator.agent.network.uplink import UplinkConflictChecker
+from decube.parts.orchestrator.agent.network.uplink import CidrOverlapWithHostChecker
 from decube.parts.orchestrator.node_state.problems import (
     DNS_DEGRADED,
     NETWORK_DEGRADED,
@@ -203,11 +203,11 @@ class NetworkManager:
 
     def _plan_loopback_cluster_ips(self, observed: ObservedNetwork) -> DesiredNetwork:
         ips = (self._networks.api_address, self._networks.dns_address)
-        UplinkConflictChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(ips)
+        CidrOverlapWithHostChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(ips)
         return pod_network.plan_loopback_cluster_ips(self._networks)
 
     def _plan_bridge(self, observed: ObservedNetwork) -> DesiredNetwork:
-        UplinkConflictChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(
+        CidrOverlapWithHostChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(
             self._pod_cidrs.cidrs
         )
         cni = CniPaths(self._options.cni, self._options.data)

@@ -264,7 +264,7 @@ class NetworkPolicyController:
             else:
                 backoff.reset()
                 self._problems.clear(_RULES_FAILED)
-                self._problems.set_per_object_errors(
+                self._problems.report_failing_objects_in_condition(
                     _RULE_SKIPPED, self._errors_by_network_policy()
                 )
 

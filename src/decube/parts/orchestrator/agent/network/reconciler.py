@@ -119,10 +119,12 @@ class HostNetworkReconciler:
             self._has_failed = False
             for contribution, outcome in zip(contributions, outcomes, strict=True):
                 if outcome.desired is not None or outcome.errors:
-                    await self._run_provider_hook_and_report(contribution, outcome.errors)
-            self._update_drift_watch_list([outcome for outcome in outcomes if outcome.desired])
+                    await self._configure_and_report_errors(contribution, outcome.errors)
+            self._select_files_and_links_to_watch(
+                [outcome for outcome in outcomes if outcome.desired]
+            )
 
-    async def _run_provider_hook_and_report(
+    async def _configure_and_report_errors(
         self, part: DesiredNetworkProvider, errors: list[str]
     ) -> None:
         """Run a provider's `configure` hook, then report its errors on the Node or clear them."""
@@ -137,7 +139,7 @@ class HostNetworkReconciler:
         else:
             self._problems.clear(part.problem)
 
-    def _update_drift_watch_list(self, outcomes: Iterable[_NetworkDiff]) -> None:
+    def _select_files_and_links_to_watch(self, outcomes: Iterable[_NetworkDiff]) -> None:
         """Record which files to poll for changes, and on which links to watch neighbour entries."""
         self._polled_contents, self._links_with_neighbours = {}, set()
         for outcome in outcomes:

@@ -221,7 +221,7 @@ class PodWorkerDependencies:
             return {**pod, "status": status}
         return written if api_pod is pod else {**pod, "status": written["status"]}
 
-    async def is_stored_pod_corrupt(self, pod: Pod) -> bool:
+    async def is_pod_corrupt_in_api_server(self, pod: Pod) -> bool:
         """Return whether the API server stores the pod but cannot decode it, so lists omit it."""
         try:
             await self._api.get(PODS, *key_of(pod))

@@ -246,7 +246,7 @@ class PodManager:
         is_responding = True
         while True:
             try:
-                with self._node.metrics.time("pleg_relist_duration_seconds"):
+                with self._node.metrics.measure_duration("pleg_relist_duration_seconds"):
                     sandboxes = await self._node.runtime.list_sandboxes({})
                     containers = await self._node.runtime.list_containers()
             except DecubeError as error:

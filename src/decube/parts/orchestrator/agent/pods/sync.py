@@ -16,7 +16,7 @@ from decube.parts.orchestrator.agent.pods.termination import (
 )
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.runtime.cri_config import (
-    ContainerInputs,
+    ResolvedContainerEnvAndMounts,
     container_config,
     sandbox_config,
     verify_container_supported,
@@ -44,7 +44,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
     WaitingReason,
 )
 from decube.parts.orchestrator.agent.volumes.manager import ContainerMountOptions
-from decube.parts.orchestrator.agent.volumes.sources import uses_optional_mount_features
+from decube.parts.orchestrator.agent.volumes.sources import needs_image_or_recursive_ro_mounts
 from decube.parts.orchestrator.model.metadata import uid_of
 
 if TYPE_CHECKING:
@@ -212,7 +212,7 @@ class PodSyncer:
 
     async def _resolve_env_and_mounts(
         self, pod: Pod, action: StartContainerAction, state: PodRuntimeState
-    ) -> ContainerInputs:
+    ) -> ResolvedContainerEnvAndMounts:
         """Resolve a container's environment and mounts. Raises `PodConfigError`, `DecubeError`."""
         node, container, name = self._node, action.container, action.container["name"]
         verify_container_supported(container)
@@ -229,12 +229,12 @@ class PodSyncer:
         environment = service_links | self._variables[name]
         running = {instance.name for instance in state.containers if instance.state == "running"}
         features = RuntimeFeatures()
-        if uses_optional_mount_features(pod, container):
+        if needs_image_or_recursive_ro_mounts(pod, container):
             features = await node.runtime.features(self._runtime_handler or "")
         context = ContainerMountOptions(environment, features, running)
         mounts = await node.volumes.prepare_container_mounts(pod, container, context)
         target_id = _ephemeral_container_target_id(action.target_container_name, state)
-        return ContainerInputs(environment, mounts, target_id, image_user)
+        return ResolvedContainerEnvAndMounts(environment, mounts, target_id, image_user)
 
     async def _read_image_user(self, pod: Pod, container: Container) -> str:
         """Return the user of a container's image, "" if the security context does not need it."""

@@ -190,7 +190,9 @@ class PodWorker:
             self._sync_task = asyncio.create_task(self._sync_pod(), name="pod-sync")
             requeue_after_s: float | None = 0.0
             try:
-                with self._node.metrics.time("pod_worker_duration_seconds", operation_type="sync"):
+                with self._node.metrics.measure_duration(
+                    "pod_worker_duration_seconds", operation_type="sync"
+                ):
                     requeue_after_s = await self._sync_task
                 self._backoff.reset()
             except asyncio.CancelledError:
@@ -335,7 +337,7 @@ class PodWorker:
         """Stop a deleted or killed pod, like `SyncTerminatingPod` and `SyncTerminatedPod`."""
         node = self._node
         may_exist = self.is_gone and state.sandboxes and not self.is_static
-        if may_exist and await node.is_stored_pod_corrupt(self.pod):
+        if may_exist and await node.is_pod_corrupt_in_api_server(self.pod):
             return _UNREADABLE_REQUEUE_S  # Lists omit it only because it cannot be decoded.
         if self._final_status is None:
             await self._stop_containers(state)

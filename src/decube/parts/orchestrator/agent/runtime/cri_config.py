@@ -99,7 +99,7 @@ def sandbox_config(
     )
 
 
-class ContainerInputs(NamedTuple):
+class ResolvedContainerEnvAndMounts(NamedTuple):
     """A container's resolved env vars, mounts, target container and image user, for its config."""
 
     environment: Mapping[str, str]
@@ -112,7 +112,7 @@ def container_config(
     pod: Pod,
     container: Container,
     previous: ContainerInstance | None,
-    inputs: ContainerInputs,
+    inputs: ResolvedContainerEnvAndMounts,
     memory_bytes: int,
 ) -> ContainerConfig:
     """Return the CRI configuration for starting a container, like `generateContainerConfig`."""

@@ -15,7 +15,7 @@ from decube.containers.types import IdRange
 from decube.kit.errors import Internal, system_reason
 from decube.kit.files import replace_file
 from decube.parts.orchestrator.agent.references import PodConfigError
-from decube.parts.orchestrator.agent.runtime.security_context import has_strict_groups
+from decube.parts.orchestrator.agent.runtime.security_context import has_strict_supplemental_groups
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -69,7 +69,7 @@ def verify_security_settings_supported(pod: Pod, features: RuntimeFeatures) -> N
         and not features.has_user_namespaces_with_host_network
     ):
         setting, remedy = "hostUsers: false with hostNetwork", "a newer container runtime"
-    elif has_strict_groups(pod) and not features.has_supplemental_groups_policy:
+    elif has_strict_supplemental_groups(pod) and not features.has_supplemental_groups_policy:
         setting, remedy = "supplementalGroupsPolicy: Strict", "containerd 2.0 or later"
     else:
         return

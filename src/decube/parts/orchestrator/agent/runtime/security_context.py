@@ -34,7 +34,7 @@ def sandbox_security_options(pod: Pod) -> SecurityOptions:
         user=context.get("runAsUser"),
         group=context.get("runAsGroup"),
         supplemental_groups=_supplemental_groups(context),
-        has_strict_groups=has_strict_groups(pod),
+        has_strict_supplemental_groups=has_strict_supplemental_groups(pod),
         # The pod's own profile need not allow the system calls of the pause container.
         seccomp="default",
         se_linux=cast("dict[str, str]", context.get("seLinuxOptions") or {}),
@@ -62,7 +62,7 @@ def container_security_options(pod: Pod, container: Container, image_user: str) 
         user_name=user_name,
         group=group,
         supplemental_groups=_supplemental_groups(pod_context),
-        has_strict_groups=has_strict_groups(pod),
+        has_strict_supplemental_groups=has_strict_supplemental_groups(pod),
         added_capabilities=tuple(capabilities.get("add", ())),
         dropped_capabilities=tuple(capabilities.get("drop", ())),
         has_read_only_root=bool(container_context.get("readOnlyRootFilesystem")),
@@ -73,12 +73,12 @@ def container_security_options(pod: Pod, container: Container, image_user: str) 
     )
 
 
-def has_strict_groups(pod: Pod) -> bool:
+def has_strict_supplemental_groups(pod: Pod) -> bool:
     """Return whether a pod has `supplementalGroupsPolicy: Strict`."""
     return pod["spec"].get("securityContext", {}).get("supplementalGroupsPolicy") == "Strict"
 
 
-def common_run_as_user(pod: Pod) -> int:
+def run_as_user_of_all_containers(pod: Pod) -> int:
     """Return the `runAsUser` that all containers of a pod have, or -1. Like `FsUserFrom`."""
     containers = init_and_regular_containers(pod["spec"])
     users = {_merged_security_context(pod, item).get("runAsUser", -1) for item in containers}

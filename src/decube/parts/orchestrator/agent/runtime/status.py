@@ -87,7 +87,7 @@ def generate_pod_status(
     ]
     incomplete = _incomplete_init_containers(pod, state, init_statuses)
     if terminal_phase and not incomplete:
-        statuses = list(map(_terminate_unstarted_status, statuses))
+        statuses = list(map(_mark_unstarted_container_terminated, statuses))
     fields = _PRESERVED_TERMINAL_FIELDS if is_terminal(pod) else _PRESERVED_FIELDS
     status: PodStatus = {
         **cast("PodStatus", {name: value for name, value in old.items() if name in fields}),
@@ -254,7 +254,7 @@ def _ephemeral_container_status(
     return {**status, "ready": False}
 
 
-def _terminate_unstarted_status(status: ContainerStatus) -> ContainerStatus:
+def _mark_unstarted_container_terminated(status: ContainerStatus) -> ContainerStatus:
     """Mark a container that never started in a terminal pod as terminated, like `TerminatePod`."""
     if "waiting" in status["state"]:
         return {**status, "state": {"terminated": STATUS_UNKNOWN}}

@@ -154,7 +154,7 @@ class ApiServerStreamConnection:
             await wait_at_most(self.wait_until_closed(), _LINGER_S_MAX)
 
 
-class _ResetTolerantProtocol(asyncio.StreamReaderProtocol):
+class _TcpResetAsEofProtocol(asyncio.StreamReaderProtocol):
     """An asyncio protocol that, after a TCP reset, delivers all received data and then EOF.
 
     After a failed write, asyncio closes the socket without reading the rest, and its reader raises
@@ -185,7 +185,7 @@ async def open_reset_tolerant_connection(
             peer.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _RECEIVE_BUFFER_BYTES)
         await loop.sock_connect(peer, (host, port))
         transport, protocol = await loop.create_connection(
-            lambda: _ResetTolerantProtocol(reader), sock=peer
+            lambda: _TcpResetAsEofProtocol(reader), sock=peer
         )
         on_error.pop_all()
     return reader, asyncio.StreamWriter(transport, protocol, reader, loop)

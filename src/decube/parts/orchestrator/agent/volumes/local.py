@@ -32,7 +32,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     LocalVolumeMetadata,
     VolumeDirectoryState,
     is_data_deletion_requested,
-    is_local_volume,
+    is_local_path_volume,
     local_volume_generation,
     node_name_of_volume,
     orphaned_volume_directories,
@@ -155,9 +155,9 @@ class LocalPersistentVolumeManager:
             name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
             for name, record in self._orphans.items()
         }
-        self._problems.set_per_object_errors(_ORPHANED, claims, _ORPHAN_REMEDY)
-        self._problems.set_per_object_errors(_MISSING, self._missing, _MISSING_REMEDY)
-        self._problems.set_per_object_errors(_FAILED, self._failures)
+        self._problems.report_failing_objects_in_condition(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.report_failing_objects_in_condition(_MISSING, self._missing, _MISSING_REMEDY)
+        self._problems.report_failing_objects_in_condition(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""
@@ -176,7 +176,7 @@ class LocalPersistentVolumeManager:
             volume = await self._api.get(PERSISTENT_VOLUMES, "", name)
         except NotFound:
             return None
-        is_here = is_local_volume(volume) and node_name_of_volume(volume) in (self._node, "")
+        is_here = is_local_path_volume(volume) and node_name_of_volume(volume) in (self._node, "")
         return volume if is_here else None
 
     async def _sync_volume_directory(

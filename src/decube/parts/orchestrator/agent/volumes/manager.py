@@ -37,7 +37,7 @@ from decube.parts.orchestrator.agent.volumes.sources import (
 )
 from decube.parts.orchestrator.agent.volumes.sub_paths import bind_sub_path, volume_mount_sub_path
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.local_volumes import is_local_volume
+from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import all_containers, pvc_name_of_pod_volume
 
@@ -135,7 +135,7 @@ class VolumeManager:
             await self._csi.mount_inline_volume(pod, volume, is_remount=True)
         elif claim := pvc_name_of_pod_volume(pod, volume):
             persistent = await self._get_bound_persistent_volume(pod, claim)
-            if is_local_volume(persistent) or not {"csi", "local"} & persistent["spec"].keys():
+            if is_local_path_volume(persistent) or not {"csi", "local"} & persistent["spec"].keys():
                 return
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
             is_read_only = is_volume_read_only(volume)
@@ -197,7 +197,7 @@ class VolumeManager:
             bound = await self._references.get_bound_claim_and_volume(namespace_of(pod), claim)
             verify_volume_mode(pod, volume, bound.volume)
             # A volume of the built-in provisioner has a directory only on its own node.
-            if "nodeAffinity" in bound.volume["spec"] and not is_local_volume(bound.volume):
+            if "nodeAffinity" in bound.volume["spec"] and not is_local_path_volume(bound.volume):
                 verify_node_affinity(bound.volume, await self._api.get(NODES, "", self._node_name))
             self._claims.setdefault(uid_of(pod), {})[claim] = bound.volume
             if "csi" in bound.volume["spec"]:
@@ -218,14 +218,14 @@ class VolumeManager:
         self, pod: Pod, volume: Volume, persistent: PersistentVolume
     ) -> None:
         """Prepare a `local` or `hostPath` persistent volume, and apply `fsGroup`."""
-        if is_local_volume(persistent):
+        if is_local_path_volume(persistent):
             await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
         containers = [container["name"] for container in all_containers(pod["spec"])]
         if volume["name"] not in _mounted_volume_names(pod, containers):
             return  # A raw or unused device must not be formatted.
         path = await self._mount_if_block_device(pod, volume, persistent)
         security = pod["spec"].get("securityContext", {})
-        is_owned = "local" in persistent["spec"] or is_local_volume(persistent)
+        is_owned = "local" in persistent["spec"] or is_local_path_volume(persistent)
         if "fsGroup" in security and is_owned and not is_volume_read_only(volume):
             on_root_mismatch = security.get("fsGroupChangePolicy") == "OnRootMismatch"
             await asyncio.to_thread(
@@ -397,7 +397,7 @@ class VolumeManager:
             return self._csi.mounted_target_path(uid_of(pod), name)
         if "nfs" in persistent["spec"]:
             return await self._mount_nfs(pod, volume, _nfs_export_of_claim(volume, persistent))
-        if is_local_volume(persistent) and not self._local.volume_directory_exists(name):
+        if is_local_path_volume(persistent) and not self._local.volume_directory_exists(name):
             # The directory vanished under a running pod, and may have been recreated since.
             await self._local.prepare_volume_for_pod(name, uid_of(pod))
         return await self._mount_if_block_device(pod, volume, persistent)
@@ -413,7 +413,7 @@ class VolumeManager:
             return MountedClaim(path, f"kubernetes.io/csi:{spec['csi']['driver']}")
         if "nfs" in spec:
             return MountedClaim(self.pod_volume_directory(pod, volume["name"]), "kubernetes.io/nfs")
-        if "hostPath" in spec and not is_local_volume(persistent):
+        if "hostPath" in spec and not is_local_path_volume(persistent):
             return MountedClaim(Path(spec["hostPath"]["path"]), "kubernetes.io/host-path")
         if block_device_of_local_volume(
             persistent, path := self._persistent_volume_path(persistent)
@@ -424,7 +424,7 @@ class VolumeManager:
     def _persistent_volume_path(self, volume: PersistentVolume) -> Path:
         """Return the path of a local-path, `local` or `hostPath` PV. Raises `PodConfigError`."""
         name, spec = name_of(volume), volume["spec"]
-        if is_local_volume(volume):
+        if is_local_path_volume(volume):
             return self._local.existing_volume_directory(name)
         if local := spec.get("local"):
             if not (path := Path(local["path"])).exists():  # The runtime would create it empty.

@@ -67,13 +67,13 @@ class PodDirectoryStore:
         """
         operation = asyncio.create_task(run_in_network_thread(change), name="pod-directory")
         self._operations[operation] = uid
-        operation.add_done_callback(self._untrack_finished_operation)
+        operation.add_done_callback(self._forget_finished_file_operation)
         try:
             return await asyncio.shield(operation)
         except OSError as error:
             raise Internal(f"{error.filename}: {system_reason(error)}") from error
 
-    def _untrack_finished_operation(self, operation: asyncio.Task[object]) -> None:
+    def _forget_finished_file_operation(self, operation: asyncio.Task[object]) -> None:
         del self._operations[operation]
         if not operation.cancelled():
             operation.exception()  # Its caller may be gone, and asyncio would log the error.

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.agent.runtime.environment import (
     resolve_pod_field_ref,
     resolve_resource_field_ref,
 )
-from decube.parts.orchestrator.agent.runtime.security_context import common_run_as_user
+from decube.parts.orchestrator.agent.runtime.security_context import run_as_user_of_all_containers
 from decube.parts.orchestrator.model.kinds import CLUSTER_TRUST_BUNDLES, CONFIG_MAPS, SECRETS
 from decube.parts.orchestrator.model.metadata import namespace_of
 
@@ -173,7 +173,7 @@ async def _files_of_projection_source(
 
 def _file_with_pod_ownership(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
     """Return a projected file, made private if the pod has a common `runAsUser` or an `fsGroup`."""
-    user = common_run_as_user(pod)
+    user = run_as_user_of_all_containers(pod)
     is_private = user >= 0 or pod_fs_group(pod) >= 0
     return ProjectedFile(data, _PRIVATE_MODE if is_private else mode, user)
 

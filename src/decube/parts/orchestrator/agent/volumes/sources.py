@@ -12,7 +12,7 @@ from decube.parts.orchestrator.agent.fs_group import pod_fs_group
 from decube.parts.orchestrator.agent.mounts import mount_hugetlbfs, mount_tmpfs
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.projected import is_atomic_writer_volume
-from decube.parts.orchestrator.model.local_volumes import is_local_volume
+from decube.parts.orchestrator.model.local_volumes import is_local_path_volume
 from decube.parts.orchestrator.model.metadata import labels_of, name_of
 from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
 from decube.parts.orchestrator.model.pods import all_containers
@@ -82,7 +82,7 @@ def verify_node_affinity(persistent: PersistentVolume, node: Node) -> None:
         )
 
 
-def uses_optional_mount_features(pod: Pod, container: Container) -> bool:
+def needs_image_or_recursive_ro_mounts(pod: Pod, container: Container) -> bool:
     """Return whether a pod has `image` volumes, or the container a `recursiveReadOnly` mount."""
     return any("image" in volume for volume in pod["spec"].get("volumes", ())) or any(
         "recursiveReadOnly" in mount for mount in container.get("volumeMounts", ())
@@ -109,7 +109,7 @@ def allows_selinux_relabel(volume: Volume, persistent: PersistentVolume | None) 
     `persistent` is the PersistentVolume, if the volume is a claim. `hostPath` and NFS volumes are
     never relabeled: the host or other machines could no longer use their files.
     """
-    if persistent is not None and is_local_volume(persistent):
+    if persistent is not None and is_local_path_volume(persistent):
         return True
     source = volume if persistent is None else persistent["spec"]
     return "hostPath" not in source and "nfs" not in source

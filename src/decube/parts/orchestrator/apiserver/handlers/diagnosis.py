@@ -68,7 +68,9 @@ class DiagnosisHandler:
         if resource and kind is None:
             return []
         try:
-            return await self._evaluator.problems(partial(self._is_authorized_to_read, user), kind)
+            return await self._evaluator.list_problems(
+                partial(self._is_authorized_to_read, user), kind
+            )
         except StatusError as error:
             raise Unavailable(error.message) from error
 

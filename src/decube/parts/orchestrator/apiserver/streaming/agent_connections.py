@@ -239,6 +239,6 @@ async def _relay_agent_bytes_to_client(link: AgentConnection, send: Send) -> Non
         closed.cancel()
 
 
-def pod_identity_fields(pod: Pod) -> dict[str, str]:
+def pod_namespace_name_and_uid(pod: Pod) -> dict[str, str]:
     """Return a pod's namespace, name and UID, as sent in a request to its node agent."""
     return {"namespace": namespace_of(pod), "name": name_of(pod), "uid": uid_of(pod)}

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.apiserver.http.websockets import (
     wrap_send_for_websocket_log,
 )
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
-    pod_identity_fields,
+    pod_namespace_name_and_uid,
     relay_agent_response_to_client,
 )
 from decube.parts.orchestrator.apiserver.streaming.proxy import (
@@ -108,7 +108,7 @@ class PodStreamHandler:
         task: dict[str, Any] = {
             "kind": target.subresource,
             "method": request.method,
-            "pod": pod_identity_fields(pod),
+            "pod": pod_namespace_name_and_uid(pod),
             "container": container,
             "query": request.scope["query_string"].decode("latin-1"),
             "headers": headers,

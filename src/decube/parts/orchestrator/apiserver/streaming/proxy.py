@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from decube.kit.net.addresses import Address
 from decube.parts.orchestrator.apiserver.http.responses import HijackedResponse, Response
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
-    pod_identity_fields,
+    pod_namespace_name_and_uid,
     relay_agent_response_to_client,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
@@ -125,7 +125,7 @@ class ProxyHandler:
         if not (node := pod["spec"].get("nodeName", "")):
             raise StatusError("ServiceUnavailable", f"pod {name_of(pod)} does not run")
         ip = pod.get("status", {}).get("podIP", "")
-        return _ProxyTarget(node, "proxy", pod_identity_fields(pod), port, ip)
+        return _ProxyTarget(node, "proxy", pod_namespace_name_and_uid(pod), port, ip)
 
     async def _resolve_node_proxy_target(self, address: _ProxySchemeNamePort) -> _ProxyTarget:
         name = address.name

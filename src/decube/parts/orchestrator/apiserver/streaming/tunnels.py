@@ -17,7 +17,7 @@ from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
     AgentConnection,
     AgentConnectionBroker,
-    pod_identity_fields,
+    pod_namespace_name_and_uid,
 )
 from decube.parts.orchestrator.model.errors import StatusError
 
@@ -69,7 +69,7 @@ class PodTunnelDialer:
         task = {
             "kind": "tunnel",
             "method": "CONNECT",
-            "pod": pod_identity_fields(pod),
+            "pod": pod_namespace_name_and_uid(pod),
             "container": "",
             "query": "",
             "headers": {},

@@ -35,7 +35,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
     plan_status_update,
     warning_event,
-    with_outcome_events,
+    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
@@ -104,7 +104,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         failed = warning_event("FailedUpdateStatus", "{error}")
         return ReconcilePlan(
             [
-                with_outcome_events(
+                with_success_and_failure_events(
                     plan_status_update(autoscaler, decision.status), on_failure=failed
                 )
             ]

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
-    PlannedReplicaSet,
+    ReplicaSetWithPendingChanges,
     max_unavailable,
 )
 from decube.parts.orchestrator.controllers.replica_set import REPLICA_FAILURE
@@ -41,12 +41,12 @@ class DeploymentWithReplicaSets(NamedTuple):
     """
 
     deployment: Deployment
-    new: PlannedReplicaSet | None
-    old: list[PlannedReplicaSet]
+    new: ReplicaSetWithPendingChanges | None
+    old: list[ReplicaSetWithPendingChanges]
     is_rolling: bool
 
     @property
-    def replica_sets(self) -> list[PlannedReplicaSet]:
+    def replica_sets(self) -> list[ReplicaSetWithPendingChanges]:
         """All ReplicaSets of the Deployment, the new one last."""
         return [*self.old, self.new] if self.new else self.old
 

@@ -28,7 +28,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_delete,
     plan_update,
     warning_event,
-    with_outcome_events,
+    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.snapshot import new_partial_object_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import (
@@ -172,7 +172,7 @@ def _plan_endpoint_slice_writes(
     steps += [plan_delete(stored) for stored in owned if stored["addressType"] not in families]
     message = f"Error updating Endpoint Slices for Service {'/'.join(key_of(service))}: {{error}}"
     failed = warning_event("FailedToUpdateEndpointSlices", message)
-    return [with_outcome_events(step, on_failure=failed) for step in steps]
+    return [with_success_and_failure_events(step, on_failure=failed) for step in steps]
 
 
 def _zone_of_node(node_name: str, snapshot: CacheSnapshot) -> str:
@@ -246,7 +246,7 @@ def _plan_endpoints_write(
 
     message = f"Failed to update endpoint {namespace}/{name}: {{error}}"
     failed = warning_event("FailedToUpdateEndpoint", message)
-    return [with_outcome_events(plan_update(endpoints, mutate), on_failure=failed)]
+    return [with_success_and_failure_events(plan_update(endpoints, mutate), on_failure=failed)]
 
 
 def _pods_to_endpoint_addresses(service: Service, pods: list[Pod]) -> Iterator[SubsetAddress]:

@@ -57,7 +57,7 @@ class EndpointSliceTemplate(NamedTuple):
     max_endpoints: int = 100
 
 
-class _PlannedEndpointSlice(NamedTuple):
+class _DesiredEndpointSlice(NamedTuple):
     """The desired content of an EndpointSlice. `stored` is None if it has yet to be created."""
 
     stored: EndpointSlice | None
@@ -104,7 +104,7 @@ def plan_placeholder_endpoint_slice(
     template: EndpointSliceTemplate, slices: list[EndpointSlice]
 ) -> list[Step]:
     """Return the writes that leave one empty EndpointSlice, for a Service without endpoints."""
-    placeholder = _PlannedEndpointSlice(slices[0] if slices else None, [], [])
+    placeholder = _DesiredEndpointSlice(slices[0] if slices else None, [], [])
     return [*_plan_slice_create_or_update(template, placeholder), *map(plan_delete, slices[1:])]
 
 
@@ -118,7 +118,7 @@ def _endpoint_ip_and_pod_uid(endpoint: Endpoint) -> tuple[str, str]:
 
 def _distribute_endpoints_over_slices(
     desired: list[DesiredEndpoint], slices: list[EndpointSlice], max_endpoints: int
-) -> list[_PlannedEndpointSlice]:
+) -> list[_DesiredEndpointSlice]:
     """Distribute endpoints with equal ports over EndpointSlices, filling existing slices first."""
     ports = desired[0].ports
     by_key = {_endpoint_ip_and_pod_uid(endpoint): endpoint for endpoint, _ in desired}
@@ -127,10 +127,10 @@ def _distribute_endpoints_over_slices(
         kept = [
             by_key.pop(_endpoint_ip_and_pod_uid(old), None) for old in stored["endpoints"] or ()
         ]
-        planned_slices.append(_PlannedEndpointSlice(stored, ports, [*filter(None, kept)]))
+        planned_slices.append(_DesiredEndpointSlice(stored, ports, [*filter(None, kept)]))
     unassigned = list(by_key.values())
 
-    def fill_endpoint_slice(planned: _PlannedEndpointSlice) -> None:
+    def fill_endpoint_slice(planned: _DesiredEndpointSlice) -> None:
         capacity = max_endpoints - len(planned.endpoints)
         planned.endpoints.extend(unassigned[:capacity])
         del unassigned[:capacity]
@@ -143,13 +143,13 @@ def _distribute_endpoints_over_slices(
         if unassigned and len(unassigned) + len(planned.endpoints) <= max_endpoints:
             fill_endpoint_slice(planned)
     while unassigned:
-        planned_slices.append(_PlannedEndpointSlice(None, ports, []))
+        planned_slices.append(_DesiredEndpointSlice(None, ports, []))
         fill_endpoint_slice(planned_slices[-1])
     return planned_slices
 
 
 def _plan_slice_create_or_update(
-    template: EndpointSliceTemplate, planned: _PlannedEndpointSlice
+    template: EndpointSliceTemplate, planned: _DesiredEndpointSlice
 ) -> list[Step]:
     """Return the create or update of an EndpointSlice, or nothing if it is up to date."""
     # Go encodes both fields as null when they are empty.

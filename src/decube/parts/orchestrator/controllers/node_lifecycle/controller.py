@@ -23,7 +23,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_delete,
     plan_update,
     shortest_requeue_delay_s,
-    with_outcome_events,
+    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.api import Node, Pod, PodCondition, Taint
@@ -169,7 +169,7 @@ def _plan_pod_eviction(pod: Pod, now: str) -> Iterator[Step]:
         yield _plan_pod_condition_update(pod, disruption)
     message = f"Marking for deletion Pod {namespace_of(pod)}/{name_of(pod)}"
     evicted = EventToRecord("TaintManagerEviction", message, involved_object=pod)
-    yield with_outcome_events(plan_delete(pod), on_success=evicted)
+    yield with_success_and_failure_events(plan_delete(pod), on_success=evicted)
 
 
 def _plan_pod_condition_update(pod: Pod, condition: PodCondition) -> Step:

@@ -188,7 +188,7 @@ def plan_delete(
     return DeleteStep(kind, *key_of(obj), uid, finalizer=finalizer, grace_period_s=grace_period_s)
 
 
-def with_outcome_events(
+def with_success_and_failure_events(
     step: _StepT,
     *,
     on_success: EventToRecord | None = None,

@@ -25,7 +25,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     plan_update,
     shortest_requeue_delay_s,
     warning_event,
-    with_outcome_events,
+    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.controllers.stateful_set.claim_retention import (
@@ -238,7 +238,7 @@ class _StatefulSetRolloutPlanner:
     def _attach_events_to_pod_write(self, step: Step, verb: str) -> Step:
         """Attach the success and failure Events to a pod's write, like `recordPodEvent`."""
         action = f"{verb} Pod {{name}} in StatefulSet {name_of(self._stateful_set)}"
-        return with_outcome_events(
+        return with_success_and_failure_events(
             step,
             on_success=EventToRecord(f"Successful{verb.title()}", f"{action} successful"),
             on_failure=warning_event(f"Failed{verb.title()}", f"{action} failed error: {{error}}"),

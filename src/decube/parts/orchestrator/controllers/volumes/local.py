@@ -41,7 +41,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     NODE_LABEL,
     VolumeDirectoryState,
     is_data_deletion_requested,
-    is_local_volume,
+    is_local_path_volume,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
     node_name_of_volume,
@@ -136,13 +136,13 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
 
     @override
     def plan(self, volume: PersistentVolume, snapshot: CacheSnapshot) -> ReconcilePlan:
-        if not is_local_volume(volume):
+        if not is_local_path_volume(volume):
             return ReconcilePlan()
         if _can_delete_local_pv(volume, snapshot):
             return ReconcilePlan([plan_delete(volume, finalizer=FINALIZER)])
         plan = ReconcilePlan()
-        if _with_backfilled_local_pv_metadata(volume) != volume:
-            plan.steps.append(plan_update(volume, _with_backfilled_local_pv_metadata))
+        if _with_node_label_and_finalizer(volume) != volume:
+            plan.steps.append(plan_update(volume, _with_node_label_and_finalizer))
         if is_data_deletion_requested(volume):
             plan.requeue_after_s = _NODE_POLL_S
         elif should_delete_volume(volume, LOCAL_PROVISIONER):
@@ -169,7 +169,7 @@ def _can_delete_local_pv(volume: PersistentVolume, snapshot: CacheSnapshot) -> b
     return should_delete_volume(volume, LOCAL_PROVISIONER) and state == VolumeDirectoryState.PENDING
 
 
-def _with_backfilled_local_pv_metadata(volume: PersistentVolume) -> PersistentVolume:
+def _with_node_label_and_finalizer(volume: PersistentVolume) -> PersistentVolume:
     """Give a local PersistentVolume its node label, and the finalizer for its files' cleanup."""
     labels = {**labels_of(volume), NODE_LABEL: node_name_of_volume(volume)}
     volume = with_metadata(volume, {"labels": labels})

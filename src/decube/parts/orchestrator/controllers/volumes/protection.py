@@ -28,7 +28,7 @@ from decube.parts.orchestrator.controllers.volumes.references import (
 )
 from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeClaim, Pod
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from decube.parts.orchestrator.model.local_volumes import DELETED_CLAIM, is_local_volume
+from decube.parts.orchestrator.model.local_volumes import DELETED_CLAIM, is_local_path_volume
 from decube.parts.orchestrator.model.metadata import (
     ObjectKey,
     has_finalizer,
@@ -77,7 +77,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(claim) or not has_finalizer(claim, CLAIM_FINALIZER):
             return ReconcilePlan()
-        steps = _plan_marking_pv_claim_deleted(claim)
+        steps = _plan_deleted_claim_pv_annotation(claim)
         if any(scheduled_pods_using_claim(key_of(claim), snapshot)):
             return ReconcilePlan(steps)
         for namespace, pod_name in snapshot.unreadable_object_keys(PODS):
@@ -97,11 +97,11 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
         )
 
 
-def _plan_marking_pv_claim_deleted(claim: PersistentVolumeClaim) -> list[Step]:
+def _plan_deleted_claim_pv_annotation(claim: PersistentVolumeClaim) -> list[Step]:
     """Plan annotating a local PersistentVolume with the uid of its deleted claim."""
 
     def mutate(volume: PersistentVolume) -> PersistentVolume:
-        if is_local_volume(volume) and is_volume_bound_to_claim(volume, claim):
+        if is_local_path_volume(volume) and is_volume_bound_to_claim(volume, claim):
             return with_annotations(volume, {DELETED_CLAIM: uid_of(claim)})
         return volume
 

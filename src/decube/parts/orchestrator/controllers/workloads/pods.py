@@ -12,7 +12,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     DeleteStep,
     EventToRecord,
     plan_delete,
-    with_outcome_events,
+    with_success_and_failure_events,
 )
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import (
@@ -63,7 +63,9 @@ def plan_pod_creates(pod: Pod, count: int = 1) -> CreateStep[Pod]:
 
 def plan_pod_delete(pod: Pod, *, finalizer: str = "") -> DeleteStep:
     """Return an API write that deletes a pod and records `SuccessfulDelete`, like `DeletePod`."""
-    return with_outcome_events(plan_delete(pod, finalizer=finalizer), on_success=_DELETED)
+    return with_success_and_failure_events(
+        plan_delete(pod, finalizer=finalizer), on_success=_DELETED
+    )
 
 
 def seconds_until_pod_available(pod: Pod, min_ready_s: int, now: datetime) -> float | None:

@@ -78,7 +78,7 @@ class CacheDelegator:
         return (
             revision_min is not None
             and self._is_store_remote()
-            and self._freshness_checker_for(watch_cache).has(revision_min)
+            and self._freshness_checker_for(watch_cache).is_fresh_at_revision(revision_min)
         )
 
     async def get(
@@ -122,7 +122,10 @@ class CacheDelegator:
         cache, freshness = watch_cache.cache, self._freshness_checker_for(watch_cache)
         if revision == LATEST and self.serves_from_cache(watch_cache, revision_min):
             return CacheSnapshot(cache, cache.revision)
-        if not freshness.is_worth_waiting_for or not await self._store_reports_progress():
+        if (
+            not freshness.is_cache_likely_to_catch_up
+            or not await self._store_supports_progress_notify()
+        ):
             return None
         if revision == LATEST:
             needed = await freshness.read_store_revision()
@@ -134,7 +137,7 @@ class CacheDelegator:
             return None
         return CacheSnapshot(cache, revision or cache.revision)
 
-    async def _store_reports_progress(self) -> bool:
+    async def _store_supports_progress_notify(self) -> bool:
         if self._reports_progress is None:
             self._reports_progress = (await self._store.status()).reports_progress
         return self._reports_progress
@@ -148,8 +151,8 @@ class CacheDelegator:
 
     def _bypass_all_caches(self) -> None:
         # A cache cannot notice a rollback itself once the store has passed its revision again.
-        for watch_cache in self._watch_caches.started():
-            self._freshness_checker_for(watch_cache).bypass_until_reload()
+        for watch_cache in self._watch_caches.started_caches():
+            self._freshness_checker_for(watch_cache).bypass_cache_until_relist()
 
 
 class _SnapshotStore(DelegatingStore):

@@ -37,20 +37,20 @@ class CacheFreshness:
         self._missed_revision = Revision(0)
         self._rolled_back_load: int | None = None
 
-    def has(self, revision: int) -> bool:
+    def is_fresh_at_revision(self, revision: int) -> bool:
         """Return whether the cache can serve a read that must not be older than a revision."""
         return self.cache.has(Revision(revision)) and self.cache.loads != self._rolled_back_load
 
     @property
-    def is_worth_waiting_for(self) -> bool:
+    def is_cache_likely_to_catch_up(self) -> bool:
         """Return False while the cache is loading, or still behind a read that timed out."""
-        return self.has(self._missed_revision)
+        return self.is_fresh_at_revision(self._missed_revision)
 
     async def read_store_revision(self) -> Revision:
         """Return the store's current revision, and call `on_rollback` if the cache is ahead."""
         load, cached = self.cache.loads, self.cache.revision
         current = await self._revisions.read()
-        if current < cached and load == self.cache.loads and self.has(cached):
+        if current < cached and load == self.cache.loads and self.is_fresh_at_revision(cached):
             _log.warning(
                 "the store went back in time: reads bypass the watch caches",
                 revision=current,
@@ -60,7 +60,7 @@ class CacheFreshness:
             self._on_rollback()
         return current
 
-    def bypass_until_reload(self) -> None:
+    def bypass_cache_until_relist(self) -> None:
         """Stop serving reads from the cache's current entries, which the store may have lost."""
         self._rolled_back_load, self._missed_revision = self.cache.loads, Revision(0)
 
@@ -71,4 +71,4 @@ class CacheFreshness:
                 await wait_at_most(self.cache.wait_until(revision), wait_s)
         if self.cache.revision < revision:
             self._missed_revision = revision
-        return self.has(revision)
+        return self.is_fresh_at_revision(revision)

@@ -70,4 +70,4 @@ class PodsOnNodeListIterator(ListIterator):
             async with asyncio.timeout(_CACHE_WAIT_S_MAX):
                 await self._pods.wait_until_loaded()
                 await self._pods.wait_until(revision)
-        return self._freshness.has(revision)
+        return self._freshness.is_fresh_at_revision(revision)

@@ -218,7 +218,7 @@ class WatchCache:
         if not self._subscriptions:
             return
         for change in changes:
-            if scopes := self._subscriptions.keys() & _scopes_of_change(change):
+            if scopes := self._subscriptions.keys() & _watcher_index_keys_of_event(change):
                 event = self._new_watch_event(change)
                 for scope in scopes:
                     for subscription in self._subscriptions[scope]:
@@ -255,7 +255,9 @@ class WatchCache:
         events: list[WatchEvent] = []
         size = 0
         for change in self.cache.changes_between(
-            Revision(revision), self.revision, lambda change: scope in _scopes_of_change(change)
+            Revision(revision),
+            self.revision,
+            lambda change: scope in _watcher_index_keys_of_event(change),
         ):
             is_full = len(events) >= _BUFFERED_MAX or size >= _BUFFERED_BYTES_MAX
             if is_full and change.revision > events[-1].revision:
@@ -275,7 +277,7 @@ class WatchCache:
             self._subscriptions.pop(scope, None)
 
 
-def _scopes_of_change(change: CacheEvent[IndexedFields]) -> list[Scope]:
+def _watcher_index_keys_of_event(change: CacheEvent[IndexedFields]) -> list[Scope]:
     """Return the scopes that contain an object before or after a change."""
     scopes = [_ALL]
     for entry in (change.before, change.after):

@@ -51,7 +51,7 @@ class WatchCacheManager:
         watch_cache.kind = kind
         return watch_cache
 
-    def started(self) -> list[WatchCache]:
+    def started_caches(self) -> list[WatchCache]:
         """Return the watch caches of the kinds that have been used."""
         return list(self._caches.values())
 

@@ -159,14 +159,14 @@ class NodeLeaseStore(DelegatingStore):
             if last.unforwarded_since_s < math.inf and last.last_s > oldest_s
         ]
 
-    def mark_forwarded(self, renewals: Iterable[ForwardedRenewal]) -> None:
+    def mark_renewals_forwarded(self, renewals: Iterable[ForwardedRenewal]) -> None:
         """Record that renewals were sent, so that the next ones can stay in memory too."""
         for renewal in renewals:
             key = _KEY_PREFIX + renewal.node.encode()
             if self.revision_of_in_memory_renewal(key, renewal.renew_time) == renewal.revision:
                 self._heartbeats[key] = self._heartbeats[key]._replace(unforwarded_since_s=math.inf)
 
-    def merge_forwarded(self, renewals: Iterable[ForwardedRenewal]) -> None:
+    def merge_forwarded_renewals(self, renewals: Iterable[ForwardedRenewal]) -> None:
         """Record the renewals of another server, as heartbeats that arrive now."""
         now_s = self._clock.monotonic_s()
         for renewal in renewals:

@@ -110,7 +110,7 @@ class NodeTable:
         row = self.rows.get(name)
         if row is None:
             if not self._free_rows:
-                self._make_room_for_node()
+                self._compact_or_grow_node_arrays()
                 self._free_rows = [
                     row for row in reversed(range(self.node_array_length)) if not self.names[row]
                 ]
@@ -165,7 +165,7 @@ class NodeTable:
         self.version += 1
         self._domains.clear()
 
-    def _make_room_for_node(self) -> None:
+    def _compact_or_grow_node_arrays(self) -> None:
         """Free the indexes of deleted nodes without pods; double the arrays if still half full."""
         has_no_pods = self.requested[:, self.columns[POD_COUNT]] == 0
         for row in np.flatnonzero(~self.exists & has_no_pods):

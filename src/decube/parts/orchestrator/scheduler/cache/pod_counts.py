@@ -63,7 +63,7 @@ class MatchingPodCounter:
                 self._terms_selecting.clear()
             self._by_term[term][row] += delta
         if not rows:
-            self._forget_pod_matches(pod)
+            self._drop_cached_selector_matches(pod)
 
     def matching_pods_per_node(self, *selectors: PodSelector) -> NodeValues:
         """Return the number of pods on each node that match all the selectors."""
@@ -111,7 +111,7 @@ class MatchingPodCounter:
             ]
         return arrays
 
-    def _forget_pod_matches(self, pod: PodInfo) -> None:
+    def _drop_cached_selector_matches(self, pod: PodInfo) -> None:
         """Drop the cached selector and affinity matches of a `PodInfo` without assigned pods."""
         del self._rows_by_pod[pod]
         self._selector_counts_of.pop(pod, None)

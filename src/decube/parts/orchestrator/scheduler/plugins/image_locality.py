@@ -26,7 +26,7 @@ class ImageLocalityPlugin:
         self._scaled_sizes: dict[str, NodeValues] = {}
         self._scores = PerPodResultCache(self._compute_image_locality_scores)
 
-    def has_scores(self, pod: PodInfo) -> bool:
+    def should_score(self, pod: PodInfo) -> bool:
         """Return whether any node has one of a pod's images."""
         self._index_image_sizes()
         return any(name in self._scaled_sizes for name in _image_names(pod))

@@ -40,7 +40,7 @@ class NodeAffinityPlugin:
         reason = "node(s) didn't match Pod's node affinity/selector"
         return (new_unresolvable_rejection(reason, ~self.matching_nodes(pod)),)
 
-    def has_scores(self, pod: PodInfo) -> bool:
+    def should_score(self, pod: PodInfo) -> bool:
         """Return whether a pod has preferred node affinity terms."""
         return bool(_preferred_affinity_terms(pod))
 

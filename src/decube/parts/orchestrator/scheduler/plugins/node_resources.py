@@ -31,7 +31,7 @@ _SINGLE_NODES_MAX: Final = 6
 """Up to this number of changed nodes, plain numbers are faster than arrays."""
 
 
-class _ScoredRequests(NamedTuple):
+class _PodRequestsForScoring(NamedTuple):
     """The requests of a pod that count for its scores."""
 
     cpu: int
@@ -45,7 +45,7 @@ class _CachedFilterAndScores:
 
     nodes_version: int
     log_position: int
-    scored_requests: _ScoredRequests
+    scored_requests: _PodRequestsForScoring
     fit_checks: list[tuple[int, int, NodeMask]]
     """For each requested resource: its column, the amount, and the mask of its rejection."""
     rejections: Rejections
@@ -93,7 +93,7 @@ class NodeResourcesPlugin:
                 reason = insufficient_resource_reason(name)
                 fit_checks.append((column, request, insufficient))
                 rejections.append(FilterRejection(reason, insufficient, exceeds_allocatable))
-        requests = _ScoredRequests(
+        requests = _PodRequestsForScoring(
             pod.requests.get(CPU, 0), pod.requests.get(MEMORY, 0), pod.non_zero_requests
         )
         scores = np.zeros(nodes.node_array_length, np.int64)
@@ -110,7 +110,9 @@ class NodeResourcesPlugin:
         non_zero = list(nodes.non_zero_requested[rows].T)
         for column, request, insufficient in state.fit_checks:
             insufficient[rows] = request > allocatable[column] - requested[column]
-        state.scores[rows] = _score(state.scored_requests, allocatable, requested, non_zero)
+        state.scores[rows] = _resource_fit_score(
+            state.scored_requests, allocatable, requested, non_zero
+        )
 
     def _evaluate_node(self, state: _CachedFilterAndScores, row: int) -> None:
         """Do the same for one node, with plain numbers."""
@@ -128,8 +130,8 @@ def insufficient_resource_reason(resource: str) -> str:
     return "Too many pods" if resource == POD_COUNT else f"Insufficient {resource}"
 
 
-def _score(
-    pod: _ScoredRequests,
+def _resource_fit_score(
+    pod: _PodRequestsForScoring,
     allocatable: Sequence[_Amount],
     requested: Sequence[_Amount],
     non_zero_requested: Sequence[_Amount],
@@ -139,11 +141,13 @@ def _score(
 
 
 # Nodes of one size pass through the same states while replicas fill them.
-_memoized_score: Final = lru_cache(256)(_score)
+_memoized_score: Final = lru_cache(256)(_resource_fit_score)
 
 
 def _least_allocated_score(
-    pod: _ScoredRequests, allocatable: Sequence[_Amount], non_zero_requested: Sequence[_Amount]
+    pod: _PodRequestsForScoring,
+    allocatable: Sequence[_Amount],
+    non_zero_requested: Sequence[_Amount],
 ) -> _Amount:
     """Return the mean percentage of CPU and memory that stays free, like `leastResourceScorer`."""
     total = resource_count = 0
@@ -156,7 +160,7 @@ def _least_allocated_score(
 
 
 def _balanced_allocation_score(
-    pod: _ScoredRequests, allocatable: Sequence[_Amount], requested: Sequence[_Amount]
+    pod: _PodRequestsForScoring, allocatable: Sequence[_Amount], requested: Sequence[_Amount]
 ) -> _Amount:
     """Score nodes by how much the pod improves the balance of their CPU and memory use."""
     if not (pod.cpu or pod.memory):

@@ -68,7 +68,7 @@ class TaintTolerationPlugin:
             ),
         )
 
-    def has_scores(self, pod: PodInfo) -> bool:
+    def should_score(self, pod: PodInfo) -> bool:
         """Return whether a node has a `PreferNoSchedule` taint that a pod does not tolerate."""
         return bool(self._soft_taints.get_or_compute(pod, self._nodes.version).any())
 

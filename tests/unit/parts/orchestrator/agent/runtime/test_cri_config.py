@@ -11,8 +11,8 @@ from decube.containers.messages import container_message
 from decube.containers.types import DnsConfig, Mount
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.runtime.cri_config import (
-    ContainerInputs,
     NodeConfig,
+    ResolvedContainerEnvAndMounts,
     container_config,
     sandbox_config,
     verify_container_supported,
@@ -41,7 +41,7 @@ def pod(container: dict[str, object] | None = None, **spec: object) -> Pod:
 
 
 def sent(target: Pod, image_user: str = "") -> Any:  # noqa: ANN401 - a message of the CRI
-    inputs = ContainerInputs({}, (), image_user=image_user)
+    inputs = ResolvedContainerEnvAndMounts({}, (), image_user=image_user)
     container = container_config(target, target["spec"]["containers"][0], None, inputs, 2**30)
     return container_message(
         sandbox_config(target, 0, NodeConfig(Path("/logs"), 2**30, ())), container
@@ -50,7 +50,7 @@ def sent(target: Pod, image_user: str = "") -> Any:  # noqa: ANN401 - a message 
 
 def test_the_runtime_relabels_only_the_mounts_that_need_it() -> None:
     mounts = (Mount(path="/a", source="/a", needs_relabel=True), Mount(path="/b", source="/b"))
-    target, inputs = pod(), ContainerInputs({}, mounts)
+    target, inputs = pod(), ResolvedContainerEnvAndMounts({}, mounts)
     container = container_config(target, target["spec"]["containers"][0], None, inputs, 2**30)
     sandbox = sandbox_config(target, 0, NodeConfig(Path("/logs"), 2**30, ()))
     sent_mounts = container_message(sandbox, container).mounts

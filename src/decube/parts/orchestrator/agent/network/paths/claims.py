@@ -16,7 +16,7 @@ _Bound = tuple[int, int]
 """An IP as its version and its number, so that both families sort in one list."""
 
 
-class PeerConflictResolver:
+class NodeCidrAndKeyConflictResolver:
     """Resolves conflicts between Nodes: the first to claim a pod CIDR or WireGuard key owns it.
 
     This node's own pod CIDRs come before all others, because its bridge has their routes.

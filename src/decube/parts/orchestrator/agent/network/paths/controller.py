@@ -150,7 +150,7 @@ class InterNodeRouteController:
             return
         self._prober.set_targets(plan.probe_targets)
         errors = {f"node {name}": error for name, error in plan.errors.items()}
-        self._problems.set_per_object_errors(_NO_PATH, errors)
+        self._problems.report_failing_objects_in_condition(_NO_PATH, errors)
         await self._update_pod_interface_mtu(observed)
         if not any(link.name == WIREGUARD_LINK for link in plan.network.links):
             return
@@ -190,4 +190,4 @@ class InterNodeRouteController:
             if name in peers and peers[name].is_ready
         }
         remedy = f"allow UDP port {tunnel_port(self._tunnel_mode or 'auto')} between the nodes"
-        self._problems.set_per_object_errors(_UNREACHABLE, silent, remedy)
+        self._problems.report_failing_objects_in_condition(_UNREACHABLE, silent, remedy)

@@ -26,8 +26,8 @@ from decube.parts.orchestrator.agent.network.desired import (
     Route,
     VxlanConfig,
 )
-from decube.parts.orchestrator.agent.network.paths.claims import PeerConflictResolver
-from decube.parts.orchestrator.agent.network.uplink import UplinkConflictChecker
+from decube.parts.orchestrator.agent.network.paths.claims import NodeCidrAndKeyConflictResolver
+from decube.parts.orchestrator.agent.network.uplink import CidrOverlapWithHostChecker
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -58,7 +58,7 @@ class LocalNode(NamedTuple):
     tunnel_mtu: int
 
 
-class ProbePacketAddresses(NamedTuple):
+class ReachabilityProbeAddresses(NamedTuple):
     """The IPs of a reachability probe to a peer node, and the source IP of that peer's probes."""
 
     source: str
@@ -70,9 +70,9 @@ class ProbePacketAddresses(NamedTuple):
 class ProbeTarget(NamedTuple):
     """The reachability probes to send to one peer node."""
 
-    control: ProbePacketAddresses
+    control: ReachabilityProbeAddresses
     """Takes the path of the tunnel. A response shows that the peer's agent runs."""
-    direct: tuple[ProbePacketAddresses, ...] = ()
+    direct: tuple[ReachabilityProbeAddresses, ...] = ()
     """Have pod addresses and bypass the tunnel, one for each IP family."""
 
 
@@ -105,8 +105,8 @@ def plan_routes_to_peers(
 
     Of two peers with overlapping pod CIDRs or the same WireGuard key, only the older gets a path.
     """
-    errors, claims, reachable = {}, PeerConflictResolver(local.pod_cidrs), []
-    uplink = UplinkConflictChecker([local.address], observed)
+    errors, claims, reachable = {}, NodeCidrAndKeyConflictResolver(local.pod_cidrs), []
+    uplink = CidrOverlapWithHostChecker([local.address], observed)
     for peer in sorted(peers, key=lambda peer: (peer.creation_timestamp, peer.name)):
         if error := _validate_and_reserve_peer(local, peer, claims, uplink):
             errors[peer.name] = error
@@ -123,7 +123,10 @@ def tunnel_port(mode: TunnelMode) -> int:
 
 
 def _validate_and_reserve_peer(
-    local: LocalNode, peer: PeerNode, claims: PeerConflictResolver, uplink: UplinkConflictChecker
+    local: LocalNode,
+    peer: PeerNode,
+    claims: NodeCidrAndKeyConflictResolver,
+    uplink: CidrOverlapWithHostChecker,
 ) -> str:
     """Validate and reserve a peer's pod CIDRs and WireGuard key. Return an error message or ""."""
     for cidr in peer.pod_cidrs:
@@ -173,7 +176,7 @@ def _plan_vxlan(
         )
         endpoint, mac = _peer_tunnel_endpoint_ip(peer, local), _vtep_mac(peer.pod_cidrs)
         if peer.mode and (peer.is_ready or endpoint not in live_ips):
-            control = ProbePacketAddresses(local.address, endpoint, endpoint, endpoint)
+            control = ReachabilityProbeAddresses(local.address, endpoint, endpoint, endpoint)
             targets[peer.name] = ProbeTarget(
                 control, tuple(_probe_addresses_per_pod_cidr(local, gateways))
             )
@@ -277,12 +280,14 @@ def _reserved_ips_of_pod_cidr(pod_cidr: str) -> _ReservedPodCidrIps:
 
 def _probe_addresses_per_pod_cidr(
     local: LocalNode, next_hops: Mapping[str, str]
-) -> Iterator[ProbePacketAddresses]:
+) -> Iterator[ReachabilityProbeAddresses]:
     """Yield the IPs with which to probe the direct route to each pod CIDR of a peer node."""
     for cidr, next_hop in next_hops.items():
         if own_cidr := first_of_family(local.pod_cidrs, ip_family_of(cidr)):
             own, other = _reserved_ips_of_pod_cidr(own_cidr), _reserved_ips_of_pod_cidr(cidr)
-            yield ProbePacketAddresses(own.probe_source, other.bridge, next_hop, other.probe_source)
+            yield ReachabilityProbeAddresses(
+                own.probe_source, other.bridge, next_hop, other.probe_source
+            )
 
 
 def _unreachable_routes_for_probe_ips(local: LocalNode) -> Iterator[Route]:

@@ -20,13 +20,19 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.tasks import wait_at_most
-from decube.parts.orchestrator.agent.network.paths.probe_socket import Probe, ProbeSocket
+from decube.parts.orchestrator.agent.network.paths.probe_socket import (
+    ProbeSocket,
+    ReachabilityProbe,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.network.paths.plan import ProbePacketAddresses, ProbeTarget
+    from decube.parts.orchestrator.agent.network.paths.plan import (
+        ProbeTarget,
+        ReachabilityProbeAddresses,
+    )
 
 _RESPONSE_WAIT_S: Final = 0.3
 _PAUSE_S: Final = 1.7
@@ -48,7 +54,7 @@ class PeerReachabilityTracker:
     target: ProbeTarget
     heard_at_s: float
     is_direct_working: bool | None = None
-    responses: set[ProbePacketAddresses] = field(default_factory=set)
+    responses: set[ReachabilityProbeAddresses] = field(default_factory=set)
     """The probes that got a response in the current round."""
     is_urgent: bool = True
     """Whether to probe again without a pause."""
@@ -79,7 +85,7 @@ class PeerReachabilityProber:
         self._nonce = os.urandom(_NONCE_BYTES)
         self._peers: dict[str, PeerReachabilityTracker] = {}
         """The peer whose turn is next comes first."""
-        self._by_source: dict[str, tuple[PeerReachabilityTracker, ProbePacketAddresses]] = {}
+        self._by_source: dict[str, tuple[PeerReachabilityTracker, ReachabilityProbeAddresses]] = {}
         self._has_urgent_peer = asyncio.Event()
 
     def set_targets(self, targets: Mapping[str, ProbeTarget]) -> None:
@@ -139,7 +145,9 @@ class PeerReachabilityProber:
         self._peers |= chosen
         for peer in chosen.values():
             peer.responses.clear()
-            request = Probe(self._nonce, is_direct_blocked=peer.is_direct_working is False)
+            request = ReachabilityProbe(
+                self._nonce, is_direct_blocked=peer.is_direct_working is False
+            )
             # The control goes last, so that a slow peer does not look like a blocked path.
             for route in (*peer.target.direct, peer.target.control):
                 self._socket.send(route, request)
@@ -147,7 +155,7 @@ class PeerReachabilityProber:
         for peer in chosen.values():
             peer.evaluate_probe_round()
 
-    def _handle_received_probe(self, source: str, probe: Probe) -> None:
+    def _handle_received_probe(self, source: str, probe: ReachabilityProbe) -> None:
         if source not in self._by_source:
             return
         peer, route = self._by_source[source]

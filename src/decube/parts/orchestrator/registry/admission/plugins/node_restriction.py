@@ -9,7 +9,7 @@ from decube.parts.orchestrator.model.kinds import NODES, PODS, SERVICE_ACCOUNTS
 from decube.parts.orchestrator.model.local_volumes import (
     GENERATION,
     STATE,
-    is_local_volume,
+    is_local_path_volume,
     node_name_of_volume,
 )
 from decube.parts.orchestrator.model.metadata import (
@@ -162,7 +162,12 @@ def _volume_write_denial_reason(node: str, attributes: AdmissionAttributes) -> s
     """Return why a node may not make an update to a PersistentVolume, or "" if it may."""
     new = cast("PersistentVolume | None", attributes.new)
     old = cast("PersistentVolume | None", attributes.old)
-    if new is None or old is None or not is_local_volume(old) or node_name_of_volume(old) != node:
+    if (
+        new is None
+        or old is None
+        or not is_local_path_volume(old)
+        or node_name_of_volume(old) != node
+    ):
         return f'node "{node}" can only update its own local volumes'
     if _pv_without_node_writable_fields(new) != _pv_without_node_writable_fields(old):
         return f'node "{node}" can only update the annotations {STATE} and {GENERATION}'
