@@ -16,7 +16,7 @@ from decube.daemon import data_directory
 from decube.daemon.boot import run_server
 from decube.daemon.listeners import check_listeners
 from decube.daemon.process import run_until_signal
-from decube.kit.process.memory import disable_huge_pages, use_single_malloc_arena
+from decube.kit.process.memory import use_single_malloc_arena
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 
 def run(loaded: LoadedSettings) -> int:
     """Run a server and return the exit code. Raises `DecubeError` if it fails."""
-    disable_huge_pages()
     if loaded.settings.store.backend == "cluster":
         from decube.daemon.backends.local_member import (  # noqa: PLC0415 - only this backend
             find_local_member,

@@ -26,19 +26,6 @@ def report():
 threading.Thread(target=report).start()
 run(["up", "--data-dir", sys.argv[1]])
 """
-UNTIL_THE_CORE = """
-import ctypes, os, sys
-from decube.cli.main import run
-
-def report(event, arguments):
-    if event == "import" and arguments[0] == "decube._native":
-        print(*(line for line in open("/proc/self/status") if "THP" in line), flush=True)
-        os._exit(0)
-
-ctypes.CDLL(None).prctl(41, 0, 0, 0, 0)  # PR_SET_THP_DISABLE, which it could have inherited
-sys.addaudithook(report)
-run(["up", "--data-dir", sys.argv[1]])
-"""
 CLIENT = """
 import sys
 from decube.cli.main import run
@@ -100,11 +87,3 @@ def test_an_agent_does_not_import_what_it_rarely_needs() -> None:
     imports = f"{package}.process, {package}.node_name, decube.parts.orchestrator.dns.server"
     modules = modules_of(f"import sys, {imports}; print(*sys.modules)")
     assert not modules & {"cryptography", "dns", "litestar", "numpy"}
-
-
-@pytest.mark.requires("Linux")
-def test_a_server_turns_off_huge_pages_before_it_imports_the_core(tmp_path: Path) -> None:
-    """The first allocations of the core took two huge pages, and left 3 MB of them unused."""
-    listeners = ("NODE_LISTEN_ADDRESS", "API_REST_ADDRESS", "API_GRPC_ADDRESS")
-    environment = {f"DECUBE_{name}": "127.0.0.1:0" for name in listeners}
-    assert modules_of(UNTIL_THE_CORE, str(tmp_path), **environment) == {"THP_enabled:", "0"}

@@ -1,4 +1,4 @@
-"""Tunes malloc, the page size and the garbage collector to keep processes small."""
+"""Tunes glibc's malloc and Python's garbage collector to keep processes small."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ SERVER_GC_THRESHOLDS: Final = (50_000, 10, 10)
 """Requests in flight hold tens of thousands of containers, which are freed without a collection."""
 _M_MMAP_THRESHOLD: Final = -3
 _M_ARENA_MAX: Final = -8
-_PR_SET_THP_DISABLE: Final = 41
 _keeps_startup_garbage = False
 
 
@@ -27,14 +26,6 @@ def release_large_blocks_on_free() -> None:
 def use_single_malloc_arena() -> None:
     """Limit glibc to one malloc arena, which threads that start later share."""
     _call_libc("mallopt", _M_ARENA_MAX, 1)
-
-
-def disable_huge_pages() -> None:
-    """Turn off transparent huge pages for this process and its children.
-
-    Call it before the Rust core is imported, whose first allocations would take two of 2 MiB.
-    """
-    _call_libc("prctl", _PR_SET_THP_DISABLE, 1, 0, 0, 0)
 
 
 def keep_startup_garbage() -> None:
