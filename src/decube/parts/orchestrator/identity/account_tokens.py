@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ServiceAccount
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-    from decube.store.types import KeyValue
 
 BINDABLE_KINDS: Final[Mapping[str, ResourceKind]] = {
     "pod": PODS,
@@ -75,8 +74,8 @@ class _TokenBoundObject:
         self.namespace = namespace if kind.is_namespaced else ""
         self.name: str = reference["name"]
         self.uid: str = reference["uid"]
-        self.row: KeyValue | None = None
-        """The last stored row that had the uid. It need not be decoded again."""
+        self.checked_hash: int | None = None
+        """The hash of the last stored value that had the uid. It need not be decoded again."""
 
 
 class _VerifiedToken:
@@ -206,10 +205,11 @@ class ServiceAccountAuthenticator:
         kind = bound.kind
         row = await self._listers.get_stored_object(kind, bound.namespace, bound.name)
         if row is None or (
-            row is not bound.row and _DECODER.decode(row.value).metadata.uid != bound.uid
+            hash(row.value) != bound.checked_hash
+            and _DECODER.decode(row.value).metadata.uid != bound.uid
         ):
             raise token_error(f"its {kind.singular} {bound.name} does not exist any more")
-        bound.row = row
+        bound.checked_hash = hash(row.value)
         if issued_s < await self._revocations.revocation_cutoff_time_s(row):
             raise token_error(f"it was revoked before a restore brought its {kind.singular} back")
 
