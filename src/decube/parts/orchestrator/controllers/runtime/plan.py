@@ -299,10 +299,11 @@ async def send_api_writes(
         if isinstance(step, CreateStep)
         for create in await _split_bulk_create_for_admission(registry, step)
     ]
-    updates_and_deletes = [step for step in steps if not isinstance(step, CreateStep)]
+    deletes = [step for step in steps if isinstance(step, DeleteStep)]
+    updates = [step for step in steps if isinstance(step, UpdateStep)]
     independent = [step for step in creates if not step.depends_on]
-    # The create starts first: other controllers wait for the new object, but not for a status.
-    await run([*independent[:1], *updates_and_deletes])
+    # A replacement follows the deletion. Controllers wait for a new object, but not for a status.
+    await run([*deletes, *independent[:1], *updates])
     await run(independent[1:])
     if dependent := [step for step in creates if step.depends_on]:
         created = {name for step, name in result.succeeded if isinstance(step, CreateStep)}
