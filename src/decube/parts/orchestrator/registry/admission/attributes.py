@@ -36,8 +36,6 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
     options: WriteOptions
     delete_options: Object = {}
     connect_metadata: Object | None = None
-    skips_dynamic_admission: bool = False
-    """Whether mutating admission found no webhook or policy, so validation need not look again."""
 
     @property
     def name(self) -> str:

@@ -254,8 +254,6 @@ class AdmissionChain:
             await set_default_container_resources(pod, self._listers)
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.mutate(attributes)
-        else:
-            attributes.skips_dynamic_admission = True
         return attributes.new or {}
 
     async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
@@ -285,7 +283,7 @@ class AdmissionChain:
             and "PodSecurity" not in self._disabled
         ):
             await validate_pod_security(attributes, attributes.new, self._listers)
-        if self._dynamic is not None and not attributes.skips_dynamic_admission:
+        if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
             await self._dynamic.validate(attributes)
 
 
