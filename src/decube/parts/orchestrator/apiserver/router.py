@@ -18,7 +18,10 @@ from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthori
 from decube.parts.orchestrator.apiserver.auth.signers import CERTIFICATES_GROUP
 from decube.parts.orchestrator.apiserver.flow_control.filter import FlowControlFilter
 from decube.parts.orchestrator.apiserver.handlers.deletes import DeleteHandler, EvictionHandler
-from decube.parts.orchestrator.apiserver.handlers.diagnosis import WHY_PATH, DiagnosisHandler
+from decube.parts.orchestrator.apiserver.handlers.diagnosis import (
+    WHY_PATH,
+    ObjectTroubleshootingHandler,
+)
 from decube.parts.orchestrator.apiserver.handlers.discovery import DiscoveryHandler
 from decube.parts.orchestrator.apiserver.handlers.history import HISTORY_PATH, HistoryHandler
 from decube.parts.orchestrator.apiserver.handlers.metrics import METRICS_PATHS, MetricsHandler
@@ -169,7 +172,7 @@ class Router:
             write_options=self._build_write_options,
             clock=clock,
         )
-        self.diagnosis = DiagnosisHandler(watch_caches, self.access, clock)
+        self.diagnosis = ObjectTroubleshootingHandler(watch_caches, self.access, clock)
         self._deletions = DeleteHandler(store, registry, listers.converter, clock)
         self._scale = ScaleHandler(registry, clock)
         self._evictions = EvictionHandler(store, registry, clock)

@@ -57,16 +57,16 @@ _NAME_FIELD_GROUPS: Final = (("plural", "singular", "shortNames"), ("kind", "lis
 _NAME_FIELDS: Final = tuple(chain(*_NAME_FIELD_GROUPS))
 
 
-class _PartialCrdStatus(TypedDict):
+class _CrdStatusFieldSubset(TypedDict):
     acceptedNames: dict[str, object]
     conditions: NotRequired[list[Object] | None]
 
 
-class _PartialCrd(TypedDict):
-    status: _PartialCrdStatus
+class _CrdFieldSubset(TypedDict):
+    status: _CrdStatusFieldSubset
 
 
-_decode_status: Final = new_partial_object_decoder(_PartialCrd)
+_decode_status: Final = new_partial_object_decoder(_CrdFieldSubset)
 
 
 def _map_to_affected_crds(changed: CachedObject, snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
@@ -86,7 +86,7 @@ def _map_to_affected_crds(changed: CachedObject, snapshot: CacheSnapshot) -> Ite
 
 def _other_crd_statuses_in_group(
     name: str, snapshot: CacheSnapshot
-) -> dict[ObjectKey, _PartialCrdStatus]:
+) -> dict[ObjectKey, _CrdStatusFieldSubset]:
     """Return the statuses of the other CRDs in a CRD's API group.
 
     They are selected by name, because the schemas of all CRDs can have tens of megabytes.

@@ -34,15 +34,15 @@ _RESCAN_S: Final = 60.0
 """The minimum interval between scans of all nodes for free CIDRs."""
 
 
-class _PartialNodeSpec(msgspec.Struct):
+class _NodeSpecFieldSubset(msgspec.Struct):
     pod_cidrs: tuple[str, ...] = msgspec.field(default=(), name="podCIDRs")
 
 
-class _PartialNode(msgspec.Struct):
-    spec: _PartialNodeSpec = msgspec.field(default_factory=_PartialNodeSpec)
+class _NodeFieldSubset(msgspec.Struct):
+    spec: _NodeSpecFieldSubset = msgspec.field(default_factory=_NodeSpecFieldSubset)
 
 
-_NODE_CIDRS: Final = new_partial_object_decoder(_PartialNode)
+_NODE_CIDRS: Final = new_partial_object_decoder(_NodeFieldSubset)
 
 
 class NodeIpamController(Controller[Node]):

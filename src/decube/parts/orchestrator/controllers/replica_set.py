@@ -64,15 +64,15 @@ class ReplicaSetController(Controller[ReplicaSet]):
         return _plan_replica_set_sync(replica_set, self._summaries, snapshot)
 
 
-class _PartialReplicationControllerSpec(msgspec.Struct):
+class _ReplicationControllerSpecFieldSubset(msgspec.Struct):
     selector: dict[str, str] = {}
 
 
-class _PartialReplicationController(msgspec.Struct):
-    spec: _PartialReplicationControllerSpec
+class _ReplicationControllerFieldSubset(msgspec.Struct):
+    spec: _ReplicationControllerSpecFieldSubset
 
 
-_MAP_SELECTOR: Final = new_partial_object_decoder(_PartialReplicationController)
+_MAP_SELECTOR: Final = new_partial_object_decoder(_ReplicationControllerFieldSubset)
 
 
 def _replication_controller_selector(replication_controller: CachedObject) -> Selector:
@@ -189,7 +189,7 @@ def _replica_set_conditions(
     return [*without_condition(conditions, REPLICA_FAILURE), failure]
 
 
-class _PartialPodMetadata(TypedDict, total=False):
+class _PodMetadataFieldSubset(TypedDict, total=False):
     name: object
     namespace: object
     uid: object
@@ -199,35 +199,35 @@ class _PartialPodMetadata(TypedDict, total=False):
     deletionTimestamp: object
 
 
-class _PartialPodSpec(TypedDict, total=False):
+class _PodSpecFieldSubset(TypedDict, total=False):
     nodeName: object
 
 
-class _PartialPodCondition(TypedDict, total=False):
+class _PodConditionFieldSubset(TypedDict, total=False):
     type: object
     status: object
     lastTransitionTime: object
 
 
-class _PartialContainerStatus(TypedDict, total=False):
+class _ContainerStatusFieldSubset(TypedDict, total=False):
     restartCount: object
 
 
-class _PartialPodStatus(TypedDict, total=False):
+class _PodStatusFieldSubset(TypedDict, total=False):
     phase: object
-    conditions: list[_PartialPodCondition] | None
-    containerStatuses: list[_PartialContainerStatus] | None
+    conditions: list[_PodConditionFieldSubset] | None
+    containerStatuses: list[_ContainerStatusFieldSubset] | None
 
 
-class _PartialPod(TypedDict, total=False):
+class _PodFieldSubset(TypedDict, total=False):
     """The fields of a pod that a ReplicaSet's status and the order of scale-down depend on."""
 
-    metadata: _PartialPodMetadata
-    spec: _PartialPodSpec
-    status: _PartialPodStatus
+    metadata: _PodMetadataFieldSubset
+    spec: _PodSpecFieldSubset
+    status: _PodStatusFieldSubset
 
 
-_POD_SUMMARY: Final = new_partial_object_decoder(_PartialPod)
+_POD_SUMMARY: Final = new_partial_object_decoder(_PodFieldSubset)
 
 
 class _PartialPodCache:

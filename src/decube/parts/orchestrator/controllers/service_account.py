@@ -120,11 +120,11 @@ class RootCaPublisherController(Controller[Namespace]):
         return {**config_map, "data": self._data}
 
 
-class _PartialSecret(msgspec.Struct):
+class _SecretFieldSubset(msgspec.Struct):
     type: str = ""
 
 
-_SECRET_TYPE: Final = new_partial_object_decoder(_PartialSecret)
+_SECRET_TYPE: Final = new_partial_object_decoder(_SecretFieldSubset)
 
 
 def _map_token_secret_to_own_key(

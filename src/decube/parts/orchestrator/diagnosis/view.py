@@ -43,24 +43,24 @@ STARTUP_S: Final = 60
 """How long an object may be unready without an error, before that is a problem."""
 
 
-class _PartialPodCondition(msgspec.Struct, gc=False):
+class _PodConditionFieldSubset(msgspec.Struct, gc=False):
     type: str = ""
     status: str = ""
 
 
-class _PartialPodStatus(msgspec.Struct, frozen=True, gc=False):
+class _PodStatusFieldSubset(msgspec.Struct, frozen=True, gc=False):
     phase: str = ""
-    conditions: tuple[_PartialPodCondition, ...] | None = None
+    conditions: tuple[_PodConditionFieldSubset, ...] | None = None
 
 
-class _PartialPod(msgspec.Struct, gc=False):
+class _PodFieldSubset(msgspec.Struct, gc=False):
     """A pod's phase and conditions, decoded alone to filter thousands of pods quickly."""
 
-    status: _PartialPodStatus = _PartialPodStatus()
+    status: _PodStatusFieldSubset = _PodStatusFieldSubset()
 
 
-_POD_STATE: Final = msgspec.json.Decoder(_PartialPod)
-_READY: Final = _PartialPodCondition("Ready", "True")
+_POD_STATE: Final = msgspec.json.Decoder(_PodFieldSubset)
+_READY: Final = _PodConditionFieldSubset("Ready", "True")
 
 
 class UserScopedLister:

@@ -62,7 +62,7 @@ class _ServiceAccountTokenSecretData(msgspec.Struct):
     token: str = ""
 
 
-class _PartialTokenBoundObject(msgspec.Struct):
+class _TokenBoundObjectFieldSubset(msgspec.Struct):
     metadata: _MetadataWithUid = msgspec.field(default_factory=_MetadataWithUid)
     spec: _PodSpecWithNodeName | None = None
     type: str = ""
@@ -79,7 +79,7 @@ class _CredentialFingerprint(msgspec.Struct, array_like=True):
     is_readable: bool = True
 
 
-_OBJECTS: Final = msgspec.json.Decoder(_PartialTokenBoundObject)
+_OBJECTS: Final = msgspec.json.Decoder(_TokenBoundObjectFieldSubset)
 _SUMMARIES: Final = msgspec.json.Decoder(_CredentialFingerprint)
 
 
@@ -90,7 +90,7 @@ def encode_credential_fingerprint(key: bytes, value: bytes, encryption: Encrypti
         if stored.encrypted and encryption is not None:
             stored = _OBJECTS.decode(encryption.decrypt(stored.encrypted, "secret", key))
     except (msgspec.DecodeError, UnicodeDecodeError, UnknownSecret, UnreadableValue):
-        stored = _PartialTokenBoundObject()
+        stored = _TokenBoundObjectFieldSubset()
     identity, is_token = stored.metadata.uid, stored.type == TOKEN_SECRET_TYPE
     if is_token and stored.data is not None:
         identity += hashlib.sha256(stored.data.token.encode()).hexdigest()

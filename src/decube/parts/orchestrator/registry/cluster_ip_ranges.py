@@ -28,7 +28,7 @@ class _ServiceCidrSpec(msgspec.Struct):
     cidrs: list[str]
 
 
-class _PartialServiceCidr(msgspec.Struct):
+class _ServiceCidrFieldSubset(msgspec.Struct):
     metadata: _ServiceCidrMetadata
     spec: _ServiceCidrSpec
 
@@ -44,7 +44,7 @@ class ClusterIpRanges:
         """Read the ServiceCIDRs from the store, and add the ranges of those not being deleted."""
         async for row in read_all(store, KeyRange.prefix(SERVICE_CIDRS.key_prefix.encode())):
             with suppress(ValueError):  # An unreadable row offers no addresses.
-                item = msgspec.json.decode(row.value, type=_PartialServiceCidr)
+                item = msgspec.json.decode(row.value, type=_ServiceCidrFieldSubset)
                 for cidr in () if item.metadata.deletion_timestamp else item.spec.cidrs:
                     if cluster_ip_range(cidr).size > 0:
                         unchanged = has_revision(row.key, row.mod_revision)

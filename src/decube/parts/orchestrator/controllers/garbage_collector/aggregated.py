@@ -63,17 +63,17 @@ class ObjectMetadata(msgspec.Struct, rename="camel"):
         )
 
 
-class _PartialObject(msgspec.Struct):
+class _ObjectFieldSubset(msgspec.Struct):
     metadata: ObjectMetadata = msgspec.field(default_factory=ObjectMetadata)
 
 
-class _PartialList(_PartialObject):
-    items: list[_PartialObject] | None = None
+class _ListFieldSubset(_ObjectFieldSubset):
+    items: list[_ObjectFieldSubset] | None = None
 
 
 class _WatchEvent(msgspec.Struct):
     type: str
-    object: _PartialObject
+    object: _ObjectFieldSubset
 
 
 class AggregatedResourceClient(NamedTuple):
@@ -89,7 +89,7 @@ class AggregatedResourceClient(NamedTuple):
         while True:
             path = self.server.object_path(self.kind.resource, namespace, **query)
             page = await self.server.call(
-                "GET", path, _PartialList, accept=_METADATA.format("List")
+                "GET", path, _ListFieldSubset, accept=_METADATA.format("List")
             )
             objects += (item.metadata for item in page.items or ())
             if page.metadata.continue_token in ("", query.get("continue")):
@@ -114,7 +114,9 @@ class AggregatedResourceClient(NamedTuple):
         """Fetch an object's owner graph node from its API server, or None if it is not found."""
         path = self.server.object_path(self.kind.resource, namespace, name)
         try:
-            found = await self.server.call("GET", path, _PartialObject, accept=_METADATA.format(""))
+            found = await self.server.call(
+                "GET", path, _ObjectFieldSubset, accept=_METADATA.format("")
+            )
         except StatusError as error:
             if error.reason == "NotFound" and error.details.get("name"):
                 return None

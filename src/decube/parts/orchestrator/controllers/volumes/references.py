@@ -34,18 +34,18 @@ class _PersistentVolumeClaimVolumeSource(_PartialObjectStruct, frozen=True):
     claim_name: str = ""
 
 
-class _PartialPodVolume(_PartialObjectStruct, frozen=True):
+class _PodVolumeFieldSubset(_PartialObjectStruct, frozen=True):
     name: str = ""
     persistent_volume_claim: _PersistentVolumeClaimVolumeSource | None = None
     ephemeral: _PartialObjectStruct | None = None
 
 
-class _PartialPodSpec(_PartialObjectStruct, frozen=True):
-    volumes: tuple[_PartialPodVolume, ...] | None = None
+class _PodSpecFieldSubset(_PartialObjectStruct, frozen=True):
+    volumes: tuple[_PodVolumeFieldSubset, ...] | None = None
 
 
-class _PartialPod(_PartialObjectStruct, frozen=True):
-    spec: _PartialPodSpec = _PartialPodSpec()
+class _PodFieldSubset(_PartialObjectStruct, frozen=True):
+    spec: _PodSpecFieldSubset = _PodSpecFieldSubset()
 
 
 class _ClaimRef(_PartialObjectStruct, frozen=True):
@@ -53,7 +53,7 @@ class _ClaimRef(_PartialObjectStruct, frozen=True):
     name: str = ""
 
 
-class _PartialCsiVolumeSource(_PartialObjectStruct, frozen=True):
+class _CsiVolumeSourceFieldSubset(_PartialObjectStruct, frozen=True):
     driver: str = ""
 
 
@@ -61,29 +61,29 @@ class _VolumeAttachmentSource(_PartialObjectStruct, frozen=True):
     persistent_volume_name: str = ""
 
 
-class _PartialPvcPvOrAttachmentSpec(_PartialObjectStruct, frozen=True):
+class _PvcPvOrAttachmentSpecFieldSubset(_PartialObjectStruct, frozen=True):
     volume_name: str = ""
     claim_ref: _ClaimRef = _ClaimRef()
-    csi: _PartialCsiVolumeSource = _PartialCsiVolumeSource()
+    csi: _CsiVolumeSourceFieldSubset = _CsiVolumeSourceFieldSubset()
     source: _VolumeAttachmentSource = _VolumeAttachmentSource()
 
 
-class _PartialPvcPvOrAttachmentStatus(_PartialObjectStruct, frozen=True):
+class _PvcPvOrAttachmentStatusFieldSubset(_PartialObjectStruct, frozen=True):
     phase: str = ""
 
 
-class _PartialPvcPvOrAttachment(_PartialObjectStruct, frozen=True):
+class _PvcPvOrAttachmentFieldSubset(_PartialObjectStruct, frozen=True):
     """The fields by which a claim, volume or VolumeAttachment refers to other objects."""
 
-    spec: _PartialPvcPvOrAttachmentSpec = _PartialPvcPvOrAttachmentSpec()
-    status: _PartialPvcPvOrAttachmentStatus = _PartialPvcPvOrAttachmentStatus()
+    spec: _PvcPvOrAttachmentSpecFieldSubset = _PvcPvOrAttachmentSpecFieldSubset()
+    status: _PvcPvOrAttachmentStatusFieldSubset = _PvcPvOrAttachmentStatusFieldSubset()
 
 
-_POD: Final = new_partial_object_decoder(_PartialPod)
-_STORAGE_OBJECT: Final = new_partial_object_decoder(_PartialPvcPvOrAttachment, memoize=True)
+_POD: Final = new_partial_object_decoder(_PodFieldSubset)
+_STORAGE_OBJECT: Final = new_partial_object_decoder(_PvcPvOrAttachmentFieldSubset, memoize=True)
 
 
-def _volumes_of_pod(pod: CachedObject[Pod]) -> tuple[_PartialPodVolume, ...]:
+def _volumes_of_pod(pod: CachedObject[Pod]) -> tuple[_PodVolumeFieldSubset, ...]:
     try:
         return pod.decode_selected_fields(_POD).spec.volumes or ()
     except msgspec.ValidationError:

@@ -60,7 +60,7 @@ class GraphNode(msgspec.Struct, frozen=True):
     is_unreadable: bool = False
 
 
-class _PartialObjectMeta(msgspec.Struct, rename="camel"):
+class _ObjectMetaFieldSubset(msgspec.Struct, rename="camel"):
     uid: str = ""
     namespace: str = ""
     owner_references: tuple[OwnerEdge, ...] = ()
@@ -68,24 +68,24 @@ class _PartialObjectMeta(msgspec.Struct, rename="camel"):
     deletion_timestamp: str = ""
 
 
-class _PartialObject(msgspec.Struct):
-    metadata: _PartialObjectMeta = msgspec.field(default_factory=_PartialObjectMeta)
+class _ObjectFieldSubset(msgspec.Struct):
+    metadata: _ObjectMetaFieldSubset = msgspec.field(default_factory=_ObjectMetaFieldSubset)
 
 
-class _PartialContainer(msgspec.Struct, frozen=True):
+class _ContainerFieldSubset(msgspec.Struct, frozen=True):
     pass
 
 
-class _PartialPodSpec(msgspec.Struct, frozen=True):
-    containers: tuple[_PartialContainer, ...] | None = ()
+class _PodSpecFieldSubset(msgspec.Struct, frozen=True):
+    containers: tuple[_ContainerFieldSubset, ...] | None = ()
 
 
-class _PartialPod(_PartialObject):
-    spec: _PartialPodSpec = _PartialPodSpec()
+class _PodFieldSubset(_ObjectFieldSubset):
+    spec: _PodSpecFieldSubset = _PodSpecFieldSubset()
 
 
-_DECODER: Final = msgspec.json.Decoder(_PartialObject)
-_POD_DECODER: Final = msgspec.json.Decoder(_PartialPod)
+_DECODER: Final = msgspec.json.Decoder(_ObjectFieldSubset)
+_POD_DECODER: Final = msgspec.json.Decoder(_PodFieldSubset)
 _POD_KEY_PREFIX: Final = POD_KEY_PREFIX.encode()
 _NON_OBJECT_PREFIXES: Final = (_KEY_PREFIX + b"reserved/", _KEY_PREFIX + b"servers/")
 _UNREADABLE_INDEX: Final = "unreadable"

@@ -84,7 +84,7 @@ class InterNodeRouteController:
                 _ROUTES_FAILED,
                 impact,
                 self._plan_inter_node_routes,
-                self._sync_probes_mtu_and_wireguard,
+                self._apply_mtu_wireguard_and_peer_checks,
             )
         )
 
@@ -144,7 +144,7 @@ class InterNodeRouteController:
         )
         return self._plan.network
 
-    async def _sync_probes_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
+    async def _apply_mtu_wireguard_and_peer_checks(self, observed: ObservedNetwork) -> None:
         """Update probe targets, pod MTU and WireGuard once routes are set. Raises `Unavailable`."""
         if (plan := self._plan) is None:
             return
