@@ -61,7 +61,7 @@ async def test_the_work_is_linear_in_services_and_workloads() -> None:
             *(stored(kinds.SERVICES, name, spec={"selector": {"app": name}}) for name in names),
         ]
         async with evaluator_of(objects) as evaluator:
-            problems = partial(evaluator.problems, lambda *_: True)
+            problems = partial(evaluator.list_problems, lambda *_: True)
             assert await problems() == []
             return await calls_on_loop(problems)
 
@@ -92,7 +92,7 @@ async def test_nothing_is_indexed_for_a_user_without_permissions() -> None:
 
     async def calls(objects: list[Stored]) -> int:
         async with evaluator_of(objects) as evaluator:
-            problems = partial(evaluator.problems, lambda *_: False)
+            problems = partial(evaluator.list_problems, lambda *_: False)
             await problems()
             return await calls_on_loop(problems)
 
