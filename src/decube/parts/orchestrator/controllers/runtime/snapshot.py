@@ -25,9 +25,7 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
 )
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
-from decube.parts.orchestrator.registry.storage.selection import (
-    IndexedFields,
-)
+from decube.parts.orchestrator.registry.storage.selection import IndexedFields
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 
 if TYPE_CHECKING:
@@ -36,9 +34,7 @@ if TYPE_CHECKING:
 
     from decube.model.selector import Selector
     from decube.parts.orchestrator.model.api import Pod
-    from decube.parts.orchestrator.registry.storage.selection import (
-        PartialOwnerReference,
-    )
+    from decube.parts.orchestrator.registry.storage.selection import PartialOwnerReference
 
 _ObjectT_co = TypeVar("_ObjectT_co", covariant=True, default=Any)
 _PartialT = TypeVar("_PartialT")

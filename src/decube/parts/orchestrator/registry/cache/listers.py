@@ -164,7 +164,7 @@ class ObjectLister:
 
     def _cache_has_own_writes(self, kind: ResourceKind, cache: Cache[IndexedFields]) -> bool:
         """Return whether a watch cache has caught up with this server's own writes."""
-        return cache.loaded_revision >= self._last_writes.get(kind.group_resource, 0)
+        return cache.has(Revision(self._last_writes.get(kind.group_resource, 0)))
 
     async def _wait_for_own_writes(self, kind: ResourceKind, cache: Cache[IndexedFields]) -> None:
         await cache.wait_until_loaded()

@@ -35,7 +35,6 @@ from decube.parts.orchestrator.registry.patches.managed.apply import (
     fields_of_apply_configuration,
 )
 from decube.parts.orchestrator.registry.patches.managed.shapes import (
-    SCHEMALESS,
     MergeSchema,
     merge_schema_of_type,
 )
@@ -273,4 +272,4 @@ def _atomic_field_paths(value: JsonValue, shape: MergeSchema, path: str) -> Iter
         if shape.keys is None:
             yield path
         for index, child in enumerate(value):
-            yield from _atomic_field_paths(child, shape.items or SCHEMALESS, f"{path}[{index}]")
+            yield from _atomic_field_paths(child, shape.item_schema, f"{path}[{index}]")

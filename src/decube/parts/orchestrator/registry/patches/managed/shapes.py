@@ -64,11 +64,8 @@ class MergeSchema:
         values = tuple(map(item.get, self.keys, self.keys.values()))
         for value in values:
             # A client can send a map or a list as a key, and the cache must not keep long strings.
-            if (
-                len(value) > _CACHED_KEY_LENGTH_MAX
-                if type(value) is str
-                else isinstance(value, (dict, list))
-            ):
+            is_long = type(value) is str and len(value) > _CACHED_KEY_LENGTH_MAX
+            if is_long or isinstance(value, (dict, list)):
                 return _keyed_item_path_element.__wrapped__(tuple(self.keys), *values)
         return _keyed_item_path_element(tuple(self.keys), *values)
 
