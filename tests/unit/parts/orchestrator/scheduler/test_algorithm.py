@@ -136,3 +136,7 @@ def test_a_replica_prefers_the_node_that_has_pulled_its_image_since_the_last_one
     cluster.cache.nodes.add_or_update_node(msgspec.convert(node, Node))
     (second,) = cluster.algorithm.schedule_one(QueuedPod(("", "b"), "b", info, ROW)).bindings
     assert second.node == first.node
+    status["images"] = []
+    cluster.cache.nodes.add_or_update_node(msgspec.convert(node, Node))
+    (third,) = cluster.algorithm.schedule_one(QueuedPod(("", "c"), "c", info, ROW)).bindings
+    assert third.node != first.node

@@ -60,6 +60,8 @@ class NodeTable:
         self.taint_sets: list[tuple[Taint, ...]] = [()]
         """The distinct values of `spec.taints`."""
         self.taint_set_index: NodeValues = np.zeros(_INITIAL_ROWS, np.int64)
+        self.image_sizes: dict[str, dict[int, int]] = {}
+        """For each name of an image, its size by the rows of the nodes that have it."""
         self.version = 0
         self._domains: dict[str, NodeValues] = {}
 
@@ -75,7 +77,7 @@ class NodeTable:
             self.nodes[row]
         ) == _node_fields_affecting_scheduling(node):
             return
-        self.nodes[row] = node
+        self._replace_node(row, node)
         self.exists[row] = True
         allocatable = resource_list_to_integers(parse_resources(node.status.allocatable))
         columns = [self.get_or_add_resource_index(name) for name in allocatable]
@@ -92,7 +94,7 @@ class NodeTable:
         row = self.rows.get(name)
         if row is not None and self.exists[row]:
             self.exists[row] = False
-            self.nodes[row] = _NO_NODE
+            self._replace_node(row, _NO_NODE)
             self._bump_node_version()
 
     def update_requested(self, pod: PodInfo, row: int, delta: int) -> None:
@@ -161,6 +163,15 @@ class NodeTable:
         sums[0] = 0
         return sums[domains].astype(np.int64)
 
+    def _replace_node(self, row: int, node: Node) -> None:
+        for name in _image_sizes_by_name(self.nodes[row]):
+            del self.image_sizes[name][row]
+            if not self.image_sizes[name]:
+                del self.image_sizes[name]
+        for name, size_bytes in _image_sizes_by_name(node).items():
+            self.image_sizes.setdefault(name, {})[row] = size_bytes
+        self.nodes[row] = node
+
     def _bump_node_version(self) -> None:
         self.version += 1
         self._domains.clear()
@@ -184,6 +195,10 @@ class NodeTable:
             for table in (self.allocatable, self.requested, self.non_zero_requested)
         )
         self._bump_node_version()
+
+
+def _image_sizes_by_name(node: Node) -> dict[str, int]:
+    return {name: image.size_bytes for image in node.status.images for name in image.names}
 
 
 def _taint_without_time_added(taint: Taint) -> Taint:

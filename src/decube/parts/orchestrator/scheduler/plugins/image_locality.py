@@ -22,42 +22,30 @@ class ImageLocalityPlugin:
 
     def __init__(self, nodes: NodeTable) -> None:
         self._nodes = nodes
-        self._version = -1
-        self._scaled_sizes: dict[str, NodeValues] = {}
         self._scores = PerPodResultCache(self._compute_image_locality_scores)
 
     def should_score(self, pod: PodInfo) -> bool:
         """Return whether any node has one of a pod's images."""
-        self._index_image_sizes()
-        return any(name in self._scaled_sizes for name in _image_names(pod))
+        return any(name in self._nodes.image_sizes for name in _image_names(pod))
 
     def score(self, pod: PodInfo, _feasible: NodeMask) -> NodeValues:
         """Score each node by the pod's images that it has."""
         return self._scores.get_or_compute(pod, self._nodes.version)
 
-    def _index_image_sizes(self) -> None:
-        """Index each image's size times the share of nodes with it, like `scaledImageScore`."""
-        nodes = self._nodes
-        if self._version == nodes.version:
-            return
-        self._version, self._scaled_sizes = nodes.version, {}
-        for row in np.flatnonzero(nodes.exists):
-            for image in nodes.nodes[row].status.images:
-                for name in image.names:
-                    sizes = self._scaled_sizes.setdefault(
-                        name, np.zeros(nodes.node_array_length, np.int64)
-                    )
-                    sizes[row] = image.size_bytes
-        for sizes in self._scaled_sizes.values():
-            spread = np.count_nonzero(sizes) / nodes.node_count
-            sizes[:] = (sizes * spread).astype(np.int64)
+    def _scaled_image_sizes(self, name: str) -> NodeValues:
+        """Return an image's size times the share of nodes with it, like `scaledImageScore`."""
+        sizes = np.zeros(self._nodes.node_array_length, np.int64)
+        by_row = self._nodes.image_sizes[name]
+        sizes[list(by_row)] = list(by_row.values())
+        spread = np.count_nonzero(sizes) / self._nodes.node_count
+        return (sizes * spread).astype(np.int64)
 
     def _compute_image_locality_scores(self, pod: PodInfo) -> NodeValues:
-        self._index_image_sizes()
         names = _image_names(pod)
         total = np.zeros(self._nodes.node_array_length, np.int64)
         for name in names:
-            total += self._scaled_sizes.get(name, 0)
+            if name in self._nodes.image_sizes:
+                total += self._scaled_image_sizes(name)
         low, high = _MIN_THRESHOLD, _MAX_THRESHOLD_PER_CONTAINER * len(names)
         return MAX_NODE_SCORE * (np.clip(total, low, high) - low) // (high - low)
 
