@@ -30,6 +30,16 @@ from decube._native_kubernetes import diff_fields as diff_fields
 from decube._native_listener import EtcdListenerOptions
 from decube._native_offline import OfflineRestore as OfflineRestore
 from decube._native_offline import import_etcd_file as import_etcd_file
+from decube.store.types import (
+    Event,
+    KeyValue,
+    LeaseId,
+    RangeRequest,
+    RangeResult,
+    Revision,
+    Txn,
+    TxnResult,
+)
 
 __all__ = [
     "Dump",
@@ -53,7 +63,7 @@ __all__ = [
     "Normalizer",
     "OfflineRestore",
     "PartsDigest",
-    "RangeAnswer",
+    "RangePages",
     "Replication",
     "StoreError",
     "TlsConnector",
@@ -80,43 +90,14 @@ class StoreError(Exception):
 
     args: tuple[str, str, dict[str, int | str]]
 
-_Target: TypeAlias = Literal["version", "create_revision", "mod_revision", "value", "lease"]
-_Operator: TypeAlias = Literal["=", ">", "<", "!="]
 # key, value, create revision, mod revision, version, lease
-_KeyValue: TypeAlias = tuple[bytes, bytes, int, int, int, int]
-# key, range end, target, operator, operand (bytes for "value")
-_Compare: TypeAlias = tuple[bytes, bytes, _Target | str, _Operator | str, int | bytes]
-# key, range end, limit, revision, keys_only, count_only, serializable
-_Range: TypeAlias = tuple[Literal["range"], bytes, bytes, int, int, bool, bool, bool]
-_Operation: TypeAlias = (
-    # key, value, lease, prev_kv
-    tuple[Literal["put"], bytes, bytes, int, bool]
-    | _Range
-    # key, range end, prev_kv
-    | tuple[Literal["delete"], bytes, bytes, bool]
-    # compares, success, failure
-    | tuple[Literal["txn"], list[_Compare], list[_Operation], list[_Operation]]
-)
-_OperationResponse: TypeAlias = (
-    # revision, previous
-    tuple[Literal["put"], int, _KeyValue | None]
-    # revision, records, count, more
-    | tuple[Literal["range"], int, list[_KeyValue], int, bool]
-    # revision, deleted, previous
-    | tuple[Literal["delete"], int, int, list[_KeyValue]]
-    # revision, succeeded, results
-    | tuple[Literal["txn"], int, bool, list[_OperationResponse]]
-)
-# revision, succeeded, results
-_TxnResponse: TypeAlias = tuple[int, bool, list[_OperationResponse]]
+_KeyValue: TypeAlias = tuple[bytes, bytes, Revision, Revision, int, LeaseId]
 # A transaction's result; the revision for a compaction or a revocation; the lease and its TTL for
 # a grant; the TTL for a keep-alive, 0 without such a lease.
-_Response: TypeAlias = _TxnResponse | int | tuple[int, int] | StoreError
-# record, deleted, previous
-_Event: TypeAlias = tuple[_KeyValue, bool, _KeyValue | None]
+_Response: TypeAlias = TxnResult | int | tuple[int, int] | StoreError
 _WatchItem: TypeAlias = (
     # whole revisions, oldest first
-    tuple[Literal["events"], list[_Event]]
+    tuple[Literal["events"], tuple[Event, ...]]
     # all events up to and including this revision were returned
     | tuple[Literal["progress"], int]
     # the compact revision; the last item
@@ -127,20 +108,18 @@ _WatchItem: TypeAlias = (
     | tuple[Literal["failed"], StoreError]
 )
 # revision, events, fragment, created, and if it was cancelled the reason and the compact revision
-_WatchResponse: TypeAlias = tuple[int, list[_Event], bool, bool, tuple[str, int] | None]
+_WatchResponse: TypeAlias = tuple[int, tuple[Event, ...], bool, bool, tuple[str, int] | None]
 
-def encode_range_request(request: _Range) -> bytes:
+def encode_range_request(request: RangeRequest) -> bytes:
     """Encode etcd's `RangeRequest`."""
 
-def encode_txn_request(
-    compares: list[_Compare], success: list[_Operation], failure: list[_Operation]
-) -> bytes:
-    """Encode etcd's `TxnRequest`."""
+def encode_txn_request(request: Txn) -> bytes:
+    """Encode etcd's `TxnRequest`. Kind: `bad_argument` (field)."""
 
-def decode_range_response(message: bytes) -> tuple[int, list[_KeyValue], int, bool]:
-    """Decode etcd's `RangeResponse`: revision, records, count, more. Raises `ValueError`."""
+def decode_range_response(message: bytes) -> RangeResult:
+    """Decode etcd's `RangeResponse`. Raises `ValueError`."""
 
-def decode_txn_response(message: bytes) -> _TxnResponse:
+def decode_txn_response(message: bytes) -> TxnResult:
     """Decode etcd's `TxnResponse`. Raises `ValueError`."""
 
 def decode_watch_response(message: bytes) -> _WatchResponse:
@@ -203,26 +182,22 @@ class Engine:
     def server_proof(self) -> str | None:
         """Return the token that authenticates this server to its peers while etcd auth is on."""
 
-    def range(
-        self, key: bytes, end: bytes, limit: int, revision: int, keys_only: bool, count_only: bool
-    ) -> RangeAnswer:
+    def range(self, request: RangeRequest) -> RangeResult:
         """Read at one revision in the caller's thread, without using the disk.
 
         Kinds: `key_empty`, `compacted` (compact_revision), `future_revision` (current).
         """
 
-    def submit_txn(
-        self,
-        ticket: int,
-        compares: list[_Compare],
-        success: list[_Operation],
-        failure: list[_Operation],
-        beyond_quota: bool = False,
-    ) -> None:
-        """Queue a transaction. Raises if it is malformed; other errors are in the result.
+    def range_in_pages(self, request: RangeRequest) -> RangePages:
+        """Read like `range`, for a result that may be too large to convert at once."""
 
-        Kinds here: `key_empty`, `too_many_operations`, `duplicate_key`, `request_too_large`
-        (limit_bytes), `too_many_requests`, `bad_argument` (field).
+    def flush(self) -> None:
+        """Pass the submitted commands to the writer, together."""
+
+    def submit_txn(self, ticket: int, request: Txn, beyond_quota: bool) -> None:
+        """Queue a transaction. Most errors are in its result.
+
+        Kinds here: `request_too_large` (limit_bytes), `bad_argument` (field).
         """
 
     def submit_compact(self, ticket: int, revision: int) -> None:
@@ -385,7 +360,7 @@ class Replication:
         """Disconnect from the peers. Blocks briefly. Idempotent."""
 
 @final
-class RangeAnswer:
+class RangePages:
     """The result of a range read. Its key-values become Python objects page by page."""
 
     @property
@@ -400,7 +375,7 @@ class RangeAnswer:
     def more(self) -> bool:
         """Whether the limit truncated the result."""
 
-    def take(self, records_max: int) -> list[_KeyValue]:
+    def take(self, records_max: int) -> tuple[KeyValue, ...]:
         """Take the next records; an empty list after the last."""
 
 @final

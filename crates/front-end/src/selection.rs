@@ -36,7 +36,7 @@ pub(crate) fn select(
         records.truncate(limit);
     }
     let count = i64::try_from(count).unwrap_or(i64::MAX);
-    RangeResult { revision: current, records, count, more }
+    RangeResult { revision: current, records, count, more, keys_only: request.keys_only }
 }
 
 /// Whether the result is sorted before the limit applies. As in etcd, a target without an order

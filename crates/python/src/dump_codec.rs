@@ -9,7 +9,7 @@ use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 
-use crate::convert::key_value;
+use crate::convert::record_fields;
 use crate::errors;
 use crate::options::seconds;
 
@@ -146,7 +146,7 @@ fn item_of(py: Python<'_>, item: DumpItem) -> PyResult<Bound<'_, PyAny>> {
             ("tombstone", PyBytes::new(py, record.key()), record.mod_revision().0)
                 .into_bound_py_any(py)
         }
-        DumpItem::Record(record) => ("put", key_value(py, &record)?).into_bound_py_any(py),
+        DumpItem::Record(record) => ("put", record_fields(&record)).into_bound_py_any(py),
     }
 }
 

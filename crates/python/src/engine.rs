@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use decube_engine::{
-    Command, Engine, Error, KeyRange, LeaseId, Mailbox, RangeRequest, Revision, Role, Status,
+    Command, Engine, Error, KeyRange, LeaseId, Mailbox, RangeResult, Revision, Role, Status,
     TxnRequest, WatchRequest,
 };
+use parking_lot::Mutex;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyList};
 
-use crate::convert::{self, TxnArguments};
+use crate::convert;
 use crate::dump::PyDump;
 use crate::errors;
 use crate::inbox::{Inbox, WatchNotice};
@@ -23,7 +24,7 @@ use crate::options::{EngineOptions, ListenerOptions};
 use crate::owned::Owned;
 use crate::pages;
 use crate::purge::Purger;
-use crate::range::PyRangeResponse;
+use crate::range::PyRangePages;
 use crate::replication::{MemberOptions, PyReplication, Started};
 use crate::watch::PyWatch;
 
@@ -38,6 +39,8 @@ struct Running {
     inbox: Arc<Inbox>,
     /// The inbox again, with the type that the engine needs.
     mailbox: Arc<dyn Mailbox>,
+    /// The commands until the next `flush`, with their tickets. Locked only with the GIL held.
+    unflushed: Mutex<Vec<(u64, Command)>>,
     watch_ids: AtomicU64,
     closed: AtomicBool,
     /// Finds the primary for the calls that the etcd port forwards.
@@ -55,10 +58,14 @@ impl PyEngine {
         Ok(running)
     }
 
-    fn submit(&self, py: Python<'_>, ticket: u64, command: Command) -> PyResult<()> {
-        let running = self.running()?;
-        py.detach(|| running.engine.submit(command, &running.mailbox, ticket))
-            .map_err(|error| self.rejected(&error))
+    fn submit(&self, ticket: u64, command: Command) -> PyResult<()> {
+        self.running()?.unflushed.lock().push((ticket, command));
+        Ok(())
+    }
+
+    fn read(&self, request: &Bound<'_, PyAny>) -> PyResult<RangeResult> {
+        let (engine, converted) = (&self.running()?.engine, convert::read_range(request)?);
+        request.py().detach(|| engine.range(&converted)).map_err(|error| self.rejected(&error))
     }
 
     fn rejected(&self, error: &Error) -> PyErr {
@@ -83,7 +90,16 @@ impl PyEngine {
             py.detach(|| Engine::open(options)).map_err(|error| errors::not_opened(&error))?;
         let (watch_ids, closed) = (AtomicU64::new(1), AtomicBool::new(false));
         let started = Started::default();
-        let running = Running { engine, inbox, mailbox, watch_ids, closed, started, purger };
+        let running = Running {
+            engine,
+            inbox,
+            mailbox,
+            unflushed: Mutex::default(),
+            watch_ids,
+            closed,
+            started,
+            purger,
+        };
         Ok(Self { running: Owned::new(running), request_bytes_max })
     }
 
@@ -98,67 +114,45 @@ impl PyEngine {
         Ok((responses, waiting.watches))
     }
 
-    #[expect(clippy::too_many_arguments, reason = "plain arguments cross cheapest on a hot path")]
-    fn range(
-        &self,
-        py: Python<'_>,
-        key: &Bound<'_, PyBytes>,
-        end: &Bound<'_, PyBytes>,
-        limit: i64,
-        revision: i64,
-        keys_only: bool,
-        count_only: bool,
-    ) -> PyResult<PyRangeResponse> {
-        let running = self.running()?;
-        let request = RangeRequest {
-            range: key_range(key, end),
-            limit,
-            revision: Revision(revision),
-            keys_only,
-            count_only,
-            ..RangeRequest::default()
-        };
-        let result = py.detach(|| running.engine.range(&request));
-        result
-            .map(|result| PyRangeResponse::new(result, keys_only))
-            .map_err(|error| self.rejected(&error))
+    fn range<'py>(&self, request: &Bound<'py, PyAny>) -> PyResult<Bound<'py, PyAny>> {
+        convert::range_result(request.py(), &self.read(request)?)
     }
 
-    #[pyo3(signature = (ticket, compares, success, failure, beyond_quota = false))]
+    fn range_in_pages(&self, request: &Bound<'_, PyAny>) -> PyResult<PyRangePages> {
+        self.read(request).map(PyRangePages::new)
+    }
+
     fn submit_txn(
         &self,
-        py: Python<'_>,
         ticket: u64,
-        compares: &Bound<'_, PyList>,
-        success: &Bound<'_, PyList>,
-        failure: &Bound<'_, PyList>,
+        request: &Bound<'_, PyAny>,
         beyond_quota: bool,
     ) -> PyResult<()> {
-        let arguments = TxnArguments { compares, success, failure };
-        let txn = convert::read_txn(&arguments, self.request_bytes_max)?;
-        self.submit(py, ticket, Command::Txn(TxnRequest { beyond_quota, ..txn }))
+        let txn = convert::read_txn(request, self.request_bytes_max)?;
+        self.submit(ticket, Command::Txn(TxnRequest { beyond_quota, ..txn }))
     }
 
-    fn submit_compact(&self, py: Python<'_>, ticket: u64, revision: i64) -> PyResult<()> {
-        self.submit(py, ticket, Command::Compact(Revision(revision)))
+    fn submit_compact(&self, ticket: u64, revision: i64) -> PyResult<()> {
+        self.submit(ticket, Command::Compact(Revision(revision)))
     }
 
-    fn submit_lease_grant(
-        &self,
-        py: Python<'_>,
-        ticket: u64,
-        lease_id: i64,
-        ttl_s: i64,
-    ) -> PyResult<()> {
-        self.submit(py, ticket, Command::LeaseGrant { id: LeaseId(lease_id), ttl_s })
+    fn submit_lease_grant(&self, ticket: u64, lease_id: i64, ttl_s: i64) -> PyResult<()> {
+        self.submit(ticket, Command::LeaseGrant { id: LeaseId(lease_id), ttl_s })
     }
 
-    fn submit_lease_revoke(&self, py: Python<'_>, ticket: u64, lease_id: i64) -> PyResult<()> {
-        self.submit(py, ticket, Command::LeaseRevoke { id: LeaseId(lease_id) })
+    fn submit_lease_revoke(&self, ticket: u64, lease_id: i64) -> PyResult<()> {
+        self.submit(ticket, Command::LeaseRevoke { id: LeaseId(lease_id) })
     }
 
-    fn submit_lease_keep_alive(&self, py: Python<'_>, ticket: u64, lease_id: i64) -> PyResult<()> {
-        self.submit(py, ticket, Command::LeaseKeepAlive { id: LeaseId(lease_id) })
+    fn submit_lease_keep_alive(&self, ticket: u64, lease_id: i64) -> PyResult<()> {
+        self.submit(ticket, Command::LeaseKeepAlive { id: LeaseId(lease_id) })
+    }
+
+    fn flush(&self, py: Python<'_>) -> PyResult<()> {
+        let running = self.running.get()?;
+        let commands = std::mem::take(&mut *running.unflushed.lock());
+        py.detach(|| running.engine.submit_all(commands, &running.mailbox));
+        Ok(())
     }
 
     fn lease_status<'py>(

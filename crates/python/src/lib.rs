@@ -79,7 +79,7 @@ mod _native {
     #[pymodule_export]
     use crate::offline::{PyOfflineRestore, import_etcd_file};
     #[pymodule_export]
-    use crate::range::PyRangeResponse;
+    use crate::range::PyRangePages;
     #[pymodule_export]
     use crate::read_log::read;
     #[pymodule_export]

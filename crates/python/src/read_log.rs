@@ -68,7 +68,7 @@ fn entry_of<'py>(
         Entry::Write { records, .. } => {
             let list = PyList::empty(py);
             for record in records {
-                list.append((convert::key_value(py, record)?, record.is_tombstone()))?;
+                list.append((convert::record_fields(record), record.is_tombstone()))?;
             }
             (intern!(py, "write"), list).into_bound_py_any(py)
         }

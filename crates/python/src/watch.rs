@@ -59,11 +59,8 @@ impl PyWatch {
 fn item_of(py: Python<'_>, item: WatchItem) -> PyResult<Bound<'_, PyAny>> {
     match item {
         WatchItem::Events { events, .. } => {
-            let list = PyList::empty(py);
-            for event in events.iter() {
-                list.append(convert::event(py, event)?)?;
-            }
-            (intern!(py, "events"), list).into_bound_py_any(py)
+            let events = convert::tuple_of(py, events.iter(), |event| convert::event(py, event))?;
+            (intern!(py, "events"), events).into_bound_py_any(py)
         }
         WatchItem::Progress { revision, .. } => {
             (intern!(py, "progress"), revision.0).into_bound_py_any(py)

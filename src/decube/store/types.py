@@ -1,6 +1,7 @@
 """The request and result types of a store, and its limits: the same for every backend.
 
-Revisions and leases are the store's own numbers (etcd's int64). Keys and values are bytes.
+Revisions and leases are the store's own numbers (etcd's int64). Keys and values are bytes. The Rust
+core reads requests by the names of their fields, and builds results by their order (`convert/`).
 """
 
 from __future__ import annotations
@@ -71,7 +72,7 @@ class KeyRange(msgspec.Struct, frozen=True):
         return cls(prefix, bare[:-1] + bytes([bare[-1] + 1]))
 
 
-class KeyValue(msgspec.Struct, frozen=True):
+class KeyValue(msgspec.Struct, frozen=True, gc=False):
     """One version of a key. In a delete event only `key` and `mod_revision` are set."""
 
     key: bytes

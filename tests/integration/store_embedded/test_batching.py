@@ -16,6 +16,20 @@ def start_puts(store: EmbeddedStore, *keys: bytes) -> list[asyncio.Task[TxnResul
     return [asyncio.create_task(store.txn(Txn(success=(Put(key, b""),)))) for key in keys]
 
 
+async def test_the_writes_of_one_iteration_share_a_commit() -> None:
+    store = await EmbeddedStore.open(EmbeddedOptions())
+    try:
+        commits = []
+        for _ in range(20):
+            before = store.statistics()["commits"]
+            await asyncio.gather(*start_puts(store, *(b"%d" % key for key in range(100))))
+            commits.append(store.statistics()["commits"] - before)
+    finally:
+        await store.close()
+    # A writer that is still awake from the previous round can take a part.
+    assert 1 in commits
+
+
 async def test_a_rejected_or_cancelled_write_leaves_the_others_in_order() -> None:
     store = await EmbeddedStore.open(EmbeddedOptions())
     try:

@@ -24,6 +24,7 @@ FORK = """
 import asyncio, json, os, sys
 from decube.kit.errors import Closed
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
+from decube.store.types import KeyRange, RangeRequest, Txn
 from decube import _native
 
 async def main():
@@ -33,8 +34,8 @@ async def main():
     listener = engine.serve_etcd(__import__("decube.store.embedded.options", fromlist=["x"])
         .EtcdListenerOptions(address="127.0.0.1:0"))
     calls = {
-        "range": lambda: engine.range(b"a", b"", 0, 0, False, False),
-        "txn": lambda: engine.submit_txn(1, [], [], []),
+        "range": lambda: engine.range(RangeRequest(range=KeyRange(b"a"))),
+        "txn": lambda: engine.submit_txn(1, Txn(), False),
         "compact": lambda: engine.submit_compact(1, 1),
         "grant": lambda: engine.submit_lease_grant(1, 0, 10),
         "revoke": lambda: engine.submit_lease_revoke(1, 1),
@@ -69,7 +70,7 @@ async def main():
     with os.fdopen(reader) as pipe:
         output = pipe.read()
     assert os.waitpid(child, 0)[1] == 0
-    answer = engine.range(b"a", b"", 0, 0, False, False)
+    answer = engine.range(RangeRequest(range=KeyRange(b"a")))
     print(json.dumps({"child": json.loads(output), "parent": answer.revision}))
     listener.stop(1.0)
     await store.close()

@@ -19,7 +19,7 @@ use crate::follow::Follower;
 use crate::format::StoreIds;
 use crate::hash_kv::hash_kv;
 use crate::log::{FollowError, Installation, Journal, Log, Recovered};
-use crate::mailbox::Mailbox;
+use crate::mailbox::{Completion, Mailbox};
 use crate::meters::Meters;
 use crate::options::Options;
 use crate::state::{Loader, State};
@@ -91,6 +91,22 @@ impl Engine {
         ticket: u64,
     ) -> Result<(), Error> {
         self.submit_for(None, command, mailbox, ticket)
+    }
+
+    /// Submits commands with their tickets, so that an idle writer commits them as one group.
+    /// The mailbox also receives the rejections, in the caller's thread.
+    pub fn submit_all(&self, commands: Vec<(u64, Command)>, mailbox: &Arc<dyn Mailbox>) {
+        let mut rejections = Vec::new();
+        self.core().queue.batch(|| {
+            for (ticket, command) in commands {
+                if let Err(error) = self.submit(command, mailbox, ticket) {
+                    rejections.push(Completion { ticket, result: Err(error) });
+                }
+            }
+        });
+        if !rejections.is_empty() {
+            mailbox.deliver(rejections);
+        }
     }
 
     /// Submits a command and waits for the response.

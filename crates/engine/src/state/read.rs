@@ -115,7 +115,7 @@ impl<'a> Scan<'a> {
         } else {
             files.load_all(records)?
         };
-        Ok(RangeResult { revision: current, records, count, more })
+        Ok(RangeResult { revision: current, records, count, more, keys_only: request.keys_only })
     }
 
     fn take(&mut self, state: &State, version: Option<&IndexRecord>) {

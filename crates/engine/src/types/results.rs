@@ -15,6 +15,8 @@ pub struct RangeResult {
     pub count: i64,
     /// Whether the limit omitted keys.
     pub more: bool,
+    /// Whether the request had `keys_only`.
+    pub keys_only: bool,
 }
 
 /// The result of a put.

@@ -92,6 +92,15 @@ impl Queue {
         Ok(())
     }
 
+    /// Calls `put_items`, and only then wakes the consumer, so that it takes them together.
+    pub(crate) fn batch(&self, put_items: impl FnOnce()) {
+        let sleeps = std::mem::take(&mut self.inner.lock().taker_sleeps);
+        put_items();
+        if sleeps {
+            self.wake.notify_one();
+        }
+    }
+
     /// Wakes the consumer even without an item.
     pub(crate) fn nudge(&self) {
         let mut inner = self.inner.lock();

@@ -286,7 +286,7 @@ fn texts(records: &[Record]) -> Vec<String> {
 }
 
 fn range_text(result: &RangeResult) -> String {
-    let RangeResult { revision, records, count, more } = result;
+    let RangeResult { revision, records, count, more, .. } = result;
     format!("range @{} count {count} more {more} {:?}", revision.0, texts(records))
 }
 

@@ -1,13 +1,14 @@
-//! Converts the engine's responses to Python's tuples (see `_native.pyi`).
+//! Converts the engine's responses to Python's.
 
 use decube_engine::{
     Completion, DeleteRangeResult, Event, OperationResult, Outcome, PutResult, RangeResult, Record,
     TxnResult,
 };
+use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
-use pyo3::types::{PyBytes, PyList, PyTuple};
-use pyo3::{IntoPyObjectExt, intern};
+use pyo3::types::{PyList, PyTuple};
 
+use super::{Value, tuple_of};
 use crate::errors;
 
 /// Responses by ticket. A rejected command has an exception object.
@@ -29,7 +30,7 @@ pub(crate) fn responses(
 
 fn outcome_of(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>> {
     match outcome {
-        Outcome::Txn(result) => txn(py, result)?.into_bound_py_any(py),
+        Outcome::Txn(result) => txn_result(py, &result, result.revision.0),
         Outcome::Compact { revision } | Outcome::LeaseRevoke { revision } => {
             revision.0.into_bound_py_any(py)
         }
@@ -47,57 +48,58 @@ fn outcome_of(py: Python<'_>, outcome: Outcome) -> PyResult<Bound<'_, PyAny>> {
     }
 }
 
-fn txn(py: Python<'_>, result: TxnResult) -> PyResult<(i64, bool, Bound<'_, PyList>)> {
-    let results = PyList::empty(py);
-    for operation in result.results {
-        results.append(operation_result(py, operation)?)?;
-    }
-    Ok((result.revision.0, result.succeeded, results))
-}
-
-fn operation_result(py: Python<'_>, result: OperationResult) -> PyResult<Bound<'_, PyAny>> {
-    match result {
+/// As in etcd, nested transactions have no revision of their own.
+fn txn_result<'py>(py: Python<'py>, txn: &TxnResult, outermost: i64) -> PyResult<Value<'py>> {
+    let results = tuple_of(py, &txn.results, |result| match result {
         OperationResult::Put(PutResult { revision, previous }) => {
-            let previous = previous.map(|record| key_value(py, &record)).transpose()?;
-            (intern!(py, "put"), revision.0, previous).into_bound_py_any(py)
+            let previous = previous.as_ref().map(|record| key_value(py, record)).transpose()?;
+            store_type!(py, "PutResult").call1((revision.0, previous))
         }
-        OperationResult::Range(RangeResult { revision, records, count, more }) => {
-            let records = key_values(py, &records)?;
-            (intern!(py, "range"), revision.0, records, count, more).into_bound_py_any(py)
-        }
+        OperationResult::Range(range) => range_result(py, range),
         OperationResult::DeleteRange(DeleteRangeResult { revision, deleted, previous }) => {
-            let previous = key_values(py, &previous)?;
-            (intern!(py, "delete"), revision.0, deleted, previous).into_bound_py_any(py)
+            let previous = key_values(py, previous, false)?;
+            store_type!(py, "DeleteResult").call1((revision.0, deleted, previous))
         }
-        OperationResult::Txn(result) => {
-            let (revision, succeeded, results) = txn(py, result)?;
-            (intern!(py, "txn"), revision, succeeded, results).into_bound_py_any(py)
-        }
-    }
+        OperationResult::Txn(nested) => txn_result(py, nested, outermost),
+    })?;
+    store_type!(py, "TxnResult").call1((outermost, txn.succeeded, results))
 }
 
-pub(crate) fn key_values<'py>(py: Python<'py>, records: &[Record]) -> PyResult<Bound<'py, PyList>> {
-    let list = PyList::empty(py);
-    for record in records {
-        list.append(key_value(py, record)?)?;
-    }
-    Ok(list)
+pub(crate) fn range_result<'py>(py: Python<'py>, range: &RangeResult) -> PyResult<Value<'py>> {
+    let kvs = key_values(py, &range.records, range.keys_only)?;
+    store_type!(py, "RangeResult").call1((range.revision.0, kvs, range.count, range.more))
 }
 
-/// Converts a record. A tombstone has only a key and a revision.
-pub(crate) fn key_value<'py>(py: Python<'py>, record: &Record) -> PyResult<Bound<'py, PyTuple>> {
-    (
-        PyBytes::new(py, record.key()),
-        PyBytes::new(py, record.value()),
-        record.create_revision().0,
-        record.mod_revision().0,
-        record.version(),
-        record.lease().0,
-    )
-        .into_pyobject(py)
-}
-
-pub(crate) fn event<'py>(py: Python<'py>, event: &Event) -> PyResult<Bound<'py, PyTuple>> {
+pub(crate) fn event<'py>(py: Python<'py>, event: &Event) -> PyResult<Value<'py>> {
     let previous = event.previous.as_ref().map(|record| key_value(py, record)).transpose()?;
-    (key_value(py, &event.record)?, event.record.is_tombstone(), previous).into_pyobject(py)
+    let fields = (key_value(py, &event.record)?, event.record.is_tombstone(), previous);
+    store_type!(py, "Event").call1(fields)
+}
+
+pub(crate) fn key_values<'py>(
+    py: Python<'py>,
+    records: &[Record],
+    keys_only: bool,
+) -> PyResult<Bound<'py, PyTuple>> {
+    tuple_of(
+        py,
+        records,
+        |record| if keys_only { key_only(py, record) } else { key_value(py, record) },
+    )
+}
+
+fn key_value<'py>(py: Python<'py>, record: &Record) -> PyResult<Value<'py>> {
+    store_type!(py, "KeyValue").call1(record_fields(record))
+}
+
+/// As in etcd, without value and lease.
+fn key_only<'py>(py: Python<'py>, record: &Record) -> PyResult<Value<'py>> {
+    let (key, _, create_revision, mod_revision, version, _) = record_fields(record);
+    store_type!(py, "KeyValue").call1((key, b"", create_revision, mod_revision, version))
+}
+
+/// Returns the fields of a `KeyValue`. A tombstone has only a key and a revision.
+pub(crate) fn record_fields(record: &Record) -> (&[u8], &[u8], i64, i64, i64, i64) {
+    let (created, modified) = (record.create_revision().0, record.mod_revision().0);
+    (record.key(), record.value(), created, modified, record.version(), record.lease().0)
 }

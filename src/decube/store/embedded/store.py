@@ -13,11 +13,10 @@ import itertools
 import os
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
-from typing import TYPE_CHECKING, Any, Self
+from typing import TYPE_CHECKING, Any, Self, TypeVarTuple
 
 from decube import _native
 from decube.kit.errors import Closed, Exhausted, NotFound
-from decube.store.codec import decode_key_values, decode_txn, encode_txn
 from decube.store.embedded.dump import EmbeddedDump, install_dump
 from decube.store.embedded.errors import translate
 from decube.store.embedded.listener import EtcdListener
@@ -43,6 +42,8 @@ if TYPE_CHECKING:
     from decube.store.protocol import StoreDump, Watch
     from decube.store.types import KeyValue, RangeRequest, Txn, TxnResult, WatchRequest
 
+Ts = TypeVarTuple("Ts")
+
 RANGE_THREADS = 2
 RANGES_WAITING_MAX = 1_000
 PAGE_RECORDS = 1_000
@@ -60,8 +61,7 @@ class EmbeddedStore:
         self._loop = asyncio.get_running_loop()
         self._tickets = itertools.count(1)
         self._pending: dict[int, asyncio.Future[Any]] = {}
-        # The commands that wait for the end of this loop iteration. None before its first command.
-        self._batch: list[tuple[int, Callable[[int], None]]] | None = None
+        self._is_flush_scheduled = False
         self._watches: dict[int, EmbeddedWatch] = {}
         self._progress: asyncio.TimerHandle | None = None
         self._threads = ThreadPoolExecutor(RANGE_THREADS, thread_name_prefix="decube-range")
@@ -90,38 +90,37 @@ class EmbeddedStore:
 
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read keys; see `Store.range`."""
-        if not request.range.end:
-            result = self._read_range(request)
-        else:
-            if self._ranges_waiting >= RANGES_WAITING_MAX:
-                raise Exhausted("too many ranges are being read", reason="overload")
-            self._require_open()
-            self._ranges_waiting += 1
-            reading = self._loop.run_in_executor(self._threads, self._read_range, request)
-            reading.add_done_callback(self._on_range_read_done)
-            result = await reading
+        try:
+            if not request.range.end:
+                return self._engine.range(request)
+            return await self._read_in_thread(request)
+        except _native.StoreError as error:
+            raise translate(error) from None
+
+    async def _read_in_thread(self, request: RangeRequest) -> RangeResult:
+        if self._ranges_waiting >= RANGES_WAITING_MAX:
+            raise Exhausted("too many ranges are being read", reason="overload")
+        self._require_open()
+        self._ranges_waiting += 1
+        reading = self._loop.run_in_executor(self._threads, self._engine.range_in_pages, request)
+        reading.add_done_callback(self._on_range_read_done)
+        result = await reading
         if request.bytes_max:
             return _limit_range_to_bytes(result, request.bytes_max)
-        kvs = decode_key_values(result.take(PAGE_RECORDS))
+        kvs = result.take(PAGE_RECORDS)
         if len(kvs) == PAGE_RECORDS:
             pages = [kvs]
             while page := result.take(PAGE_RECORDS):
                 await asyncio.sleep(0)
-                pages.append(decode_key_values(page))
+                pages.append(page)
             kvs = tuple(itertools.chain.from_iterable(pages))
         return RangeResult(Revision(result.revision), kvs, result.count, result.more)
 
     async def txn(self, request: Txn, *, beyond_quota: bool = False) -> TxnResult:
         """Evaluate a transaction; see `Store.txn` and `Txn.beyond_quota`."""
-        compares, success, failure = encode_txn(request)
-        return decode_txn(
-            request,
-            await self._submit_command(
-                lambda ticket: self._engine.submit_txn(
-                    ticket, compares, success, failure, beyond_quota or request.beyond_quota
-                )
-            ),
-        )
+        beyond_quota = beyond_quota or request.beyond_quota
+        result: TxnResult = await self._submit(self._engine.submit_txn, request, beyond_quota)
+        return result
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
@@ -144,16 +143,12 @@ class EmbeddedStore:
     async def lease_grant(self, ttl_s: int, lease_id: LeaseId | None = None) -> LeaseGrant:
         """Grant a lease; see `Store.lease_grant`."""
         requested_id = lease_id or NO_LEASE
-        granted = await self._submit_command(
-            lambda ticket: self._engine.submit_lease_grant(ticket, requested_id, ttl_s)
-        )
+        granted = await self._submit(self._engine.submit_lease_grant, requested_id, ttl_s)
         return LeaseGrant(*granted)
 
     async def lease_keep_alive(self, lease_id: LeaseId) -> int:
         """Renew a lease; see `Store.lease_keep_alive`."""
-        ttl_s: int = await self._submit_command(
-            lambda ticket: self._engine.submit_lease_keep_alive(ticket, lease_id)
-        )
+        ttl_s: int = await self._submit(self._engine.submit_lease_keep_alive, lease_id)
         if ttl_s <= 0:
             raise lease_not_found_error(lease_id)
         return ttl_s
@@ -161,11 +156,7 @@ class EmbeddedStore:
     async def lease_revoke(self, lease_id: LeaseId) -> Revision:
         """End a lease; see `Store.lease_revoke`."""
         try:
-            return Revision(
-                await self._submit_command(
-                    lambda ticket: self._engine.submit_lease_revoke(ticket, lease_id)
-                )
-            )
+            return Revision(await self._submit(self._engine.submit_lease_revoke, lease_id))
         except NotFound as error:
             raise lease_not_found_error(lease_id) from error
 
@@ -196,7 +187,7 @@ class EmbeddedStore:
 
     async def compact(self, revision: Revision) -> None:
         """Remove history; see `Store.compact`."""
-        await self._submit_command(lambda ticket: self._engine.submit_compact(ticket, revision))
+        await self._submit(self._engine.submit_compact, revision)
 
     @asynccontextmanager
     async def dump(self, *, history: bool = False) -> AsyncIterator[StoreDump]:
@@ -287,7 +278,7 @@ class EmbeddedStore:
         await asyncio.shield(self._closing)
 
     async def _close_engine(self) -> None:
-        self._send_batch()
+        self._flush()
         await asyncio.to_thread(self._engine.close)
         self._dispatch_results()
         self._loop.remove_reader(self._engine.fileno())
@@ -311,62 +302,35 @@ class EmbeddedStore:
         if self._watches:
             self._schedule_progress_notifications()
 
-    def _read_range(self, request: RangeRequest) -> _native.RangeAnswer:
-        try:
-            return self._engine.range(
-                request.range.key,
-                request.range.end,
-                request.limit,
-                request.revision,
-                request.keys_only,
-                request.count_only,
-            )
-        except _native.StoreError as error:
-            raise translate(error) from None
-
-    def _on_range_read_done(self, _reading: asyncio.Future[_native.RangeAnswer]) -> None:
+    def _on_range_read_done(self, _reading: asyncio.Future[_native.RangePages]) -> None:
         self._ranges_waiting -= 1
 
-    async def _submit_command(self, send: Callable[[int], None]) -> Any:  # noqa: ANN401 - any result
-        """Queue a command and await its result. Cancelling does not withdraw the command.
+    def _submit(self, submit: Callable[[int, *Ts], None], *arguments: *Ts) -> asyncio.Future[Any]:
+        """Queue a command and return its result. Cancelling does not withdraw the command.
 
-        The first command of a loop iteration reaches the engine at once. The others follow
-        together, so they share one wake-up of the writer and one sync.
+        The commands of one loop iteration share a wake-up of the writer, and its sync.
         """
         ticket = next(self._tickets)
-        result: asyncio.Future[Any] = self._loop.create_future()
-        self._pending[ticket] = result
         try:
-            if self._batch is None:
-                self._send_command(ticket, send)
-                self._batch = []
-                self._loop.call_soon(self._send_batch)
-            else:
-                self._batch.append((ticket, send))
-            return await result
-        finally:
-            del self._pending[ticket]
+            submit(ticket, *arguments)
+        except _native.StoreError as error:
+            raise translate(error) from None
+        if not self._is_flush_scheduled:
+            self._is_flush_scheduled = True
+            self._loop.call_soon(self._flush)
+        result = self._pending[ticket] = self._loop.create_future()
+        return result
 
-    def _send_batch(self) -> None:
-        batch, self._batch = self._batch, None
-        for ticket, send in batch or ():
-            self._send_command(ticket, send)
-
-    def _send_command(self, ticket: int, send: Callable[[int], None]) -> None:
-        try:
-            send(ticket)
-        except Exception as error:  # noqa: BLE001 - raised in the caller's task
-            if (result := self._pending.get(ticket)) is not None and not result.done():
-                result.set_exception(
-                    translate(error) if isinstance(error, _native.StoreError) else error
-                )
+    def _flush(self) -> None:
+        self._is_flush_scheduled = False
+        self._engine.flush()
 
     def _dispatch_results(self) -> None:
         """Deliver the results of a group commit, and wake the watches that have events."""
         results, ready = self._engine.take()
         for ticket, result in results:
-            future = self._pending.get(ticket)
-            if future is None or future.done():
+            future = self._pending.pop(ticket)
+            if future.done():
                 continue
             if isinstance(result, _native.StoreError):
                 future.set_exception(translate(result))
@@ -382,13 +346,13 @@ class EmbeddedStore:
             raise Closed("the store is closed")
 
 
-def _limit_range_to_bytes(result: _native.RangeAnswer, bytes_max: int) -> RangeResult:
+def _limit_range_to_bytes(result: _native.RangePages, bytes_max: int) -> RangeResult:
     """Take key-values from a range result until their values add up to `bytes_max`."""
     kvs: list[KeyValue] = []
     size = 0
     while size < bytes_max:
         batch_size = _SMALL_VALUES_PER_BATCH if size < _SMALL_BYTES * len(kvs) else 1
-        batch = decode_key_values(result.take(batch_size))
+        batch = result.take(batch_size)
         if not batch:
             break
         kvs += batch

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Literal
 import msgspec
 
 from decube import _native
-from decube.store.codec import decode_key_value
 from decube.store.embedded.errors import translate
 from decube.store.types import KeyValue, LeaseId, Revision
 
@@ -116,7 +115,7 @@ def last_revision_in_log(path: Path) -> int:
 def _decode_logged_change(change: _native._Logged) -> Logged:  # noqa: PLR0911 - one for each kind
     match change:
         case ("write", records):
-            return Write(tuple(KeyChange(decode_key_value(kv), deleted) for kv, deleted in records))
+            return Write(tuple(KeyChange(KeyValue(*kv), deleted) for kv, deleted in records))
         case ("lease_grant", lease, ttl_s, expires_at_s):
             return LeaseGrant(LeaseId(lease), ttl_s, expires_at_s)
         case ("lease_keep_alive", lease, expires_at_s):

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING
 
 from decube import _native
 from decube.kit.errors import Closed, Compacted, DecubeError
-from decube.store.codec import decode_event
 from decube.store.embedded.errors import translate
 from decube.store.types import Revision, WatchBatch
 
@@ -61,15 +60,17 @@ class EmbeddedWatch:
         return self
 
     async def __anext__(self) -> WatchBatch:
+        has_waited = False
         while not self._batches:
             if self._failure is not None:
                 raise self._failure
             self._wake.clear()
-            if self._take_engine_events():
+            if not self._take_engine_events():
+                await self._wake.wait()
+                has_waited = True
+            elif not has_waited:
                 # A watcher with much history must not block the event loop.
                 await asyncio.sleep(0)
-            else:
-                await self._wake.wait()
         return self._batches.popleft()
 
     def _take_engine_events(self) -> bool:
@@ -86,8 +87,7 @@ class EmbeddedWatch:
         match item:
             case ("events", events):
                 self._idle = False
-                decoded = tuple([decode_event(event) for event in events])
-                self._batches.append(WatchBatch(decoded[-1].kv.mod_revision, decoded))
+                self._batches.append(WatchBatch(events[-1].kv.mod_revision, events))
             case ("progress", revision):
                 self._batches.append(WatchBatch(Revision(revision)))
             case ("compacted", compact_revision):

@@ -10,16 +10,15 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from decube import _native
+from decube.kit.errors import Invalid
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.store.codec import decode_key_values, encode_range, encode_txn
-from decube.store.types import RangeResult, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from google.protobuf.message import Message
 
-    from decube.store.types import RangeRequest, Txn
+    from decube.store.types import Txn
 
 Request = TypeVar("Request")
 Response = TypeVar("Response")
@@ -42,20 +41,17 @@ def _generated(
     return Method(f"/etcdserverpb.{name}", request.SerializeToString, response.FromString)
 
 
-def _encode_range_request(request: RangeRequest) -> bytes:
-    return _native.encode_range_request(encode_range(request))
-
-
-def _decode_range_response(message: bytes) -> RangeResult:
-    revision, kvs, count, more = _native.decode_range_response(message)
-    return RangeResult(Revision(revision), decode_key_values(kvs), count, more)
-
-
 def _encode_txn_request(request: Txn) -> bytes:
-    return _native.encode_txn_request(*encode_txn(request))
+    try:
+        return _native.encode_txn_request(request)
+    except _native.StoreError as error:
+        _, message, attributes = error.args
+        raise Invalid(message, field=str(attributes["field"])) from None
 
 
-RANGE: Final = Method("/etcdserverpb.KV/Range", _encode_range_request, _decode_range_response)
+RANGE: Final = Method(
+    "/etcdserverpb.KV/Range", _native.encode_range_request, _native.decode_range_response
+)
 TXN: Final = Method("/etcdserverpb.KV/Txn", _encode_txn_request, _native.decode_txn_response)
 WATCH: Final[Method[rpc.WatchRequest, _native._WatchResponse]] = Method(
     "/etcdserverpb.Watch/Watch", rpc.WatchRequest.SerializeToString, _native.decode_watch_response

@@ -10,7 +10,6 @@ import msgspec
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, NotFound, Unimplemented
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.store.codec import decode_txn
 from decube.store.remote import methods
 from decube.store.remote.calls import REQUIRE_LEADER, RpcCaller
 from decube.store.remote.connection import Connection
@@ -94,7 +93,7 @@ class RemoteStore:
 
     async def txn(self, request: Txn) -> TxnResult:
         """Evaluate a transaction; see `Store.txn`."""
-        return decode_txn(request, await self._calls.unary(methods.TXN, request))
+        return await self._calls.unary(methods.TXN, request)
 
     async def send(self, method: Method[Request, Response], request: Request) -> Response:
         """Send a raw, idempotent etcd RPC: for calls that `Store` lacks, and for bulk data."""

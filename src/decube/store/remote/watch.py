@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Closed, DecubeError, Denied, Internal, Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.store.codec import decode_event
 from decube.store.remote import methods
 from decube.store.remote.calls import REQUIRE_LEADER
 from decube.store.remote.errors import RpcError, cancelled_watch_error, translate
@@ -212,7 +211,7 @@ class RemoteWatch:
         """Queue the events of responses that arrived together as one batch."""
         for revision, events, is_fragment, _, cancellation in responses:
             if events:
-                self._add_events(map(decode_event, events), is_fragment=is_fragment)
+                self._add_events(events, is_fragment=is_fragment)
                 continue
             await self._queue_complete_events()
             if cancellation is not None:
