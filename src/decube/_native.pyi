@@ -27,6 +27,8 @@ from decube._native_http import HttpTls as HttpTls
 from decube._native_kubernetes import KubernetesCodec as KubernetesCodec
 from decube._native_kubernetes import Normalizer as Normalizer
 from decube._native_kubernetes import diff_fields as diff_fields
+from decube._native_kubernetes import is_same_json as is_same_json
+from decube._native_kubernetes import with_sorted_keys as with_sorted_keys
 from decube._native_listener import EtcdListenerOptions
 from decube._native_offline import OfflineRestore as OfflineRestore
 from decube._native_offline import import_etcd_file as import_etcd_file
@@ -76,7 +78,9 @@ __all__ = [
     "encode_range_request",
     "encode_txn_request",
     "import_etcd_file",
+    "is_same_json",
     "read_log",
+    "with_sorted_keys",
 ]
 
 __version__: str

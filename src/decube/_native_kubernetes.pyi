@@ -24,8 +24,9 @@ class KubernetesCodec:
     def object_to_protobuf(self, content: bytes) -> bytes:
         """Convert an object or a list from JSON to protobuf."""
 
-    def watch_events_to_protobuf(self, content: bytes) -> bytes:
-        """Convert the JSON lines of a watch to protobuf frames."""
+    @staticmethod
+    def watch_frame(event_type: str, content: bytes) -> bytes:
+        """Wrap an object in protobuf as an event of a watch."""
 
 @final
 class Normalizer:
@@ -35,7 +36,7 @@ class Normalizer:
     def for_scalar(
         function: Callable[[Any], Any], canonical: type | None, zero: object
     ) -> Normalizer:
-        """Call `function` for each value whose type is not `canonical`."""
+        """Call `function` for values whose type is not `canonical`. It caches small results."""
 
     @staticmethod
     def for_union(function: Callable[[Any, Any], Any]) -> Normalizer:
@@ -54,3 +55,9 @@ class Normalizer:
 
 def diff_fields(old: _Object, new: _Object, schema: object) -> tuple[_Object, _Object, _Object]:
     """Return the removed, modified and added fields as `FieldsV1` sets, by a `MergeSchema`."""
+
+def is_same_json(left: object, right: object) -> bool:
+    """Compare decoded JSON. Unlike `==`, it distinguishes `true`, `1` and `1.0`."""
+
+def with_sorted_keys(tree: _Object) -> _Object:
+    """Return nested maps with their keys sorted. Maps that are sorted already are not copied."""

@@ -29,10 +29,10 @@ impl<'a> Reader<'a> {
     /// Reads an object. `member` gets each name, and must read the value.
     pub(crate) fn object(
         &mut self,
-        mut member: impl FnMut(&str, &mut Self) -> Result<()>,
+        mut member: impl FnMut(&[u8], &mut Self) -> Result<()>,
     ) -> Result<()> {
         self.sequence(b'{', b'}', |reader| {
-            let name = reader.string()?;
+            let name = reader.string_bytes()?;
             reader.expect(b':')?;
             member(&name, reader)
         })
@@ -44,16 +44,22 @@ impl<'a> Reader<'a> {
     }
 
     pub(crate) fn string(&mut self) -> Result<Cow<'a, str>> {
-        if self.peek() != Some(b'"') {
-            return Err(NOT_JSON);
+        match self.string_bytes()? {
+            Cow::Borrowed(bytes) => str::from_utf8(bytes).map(Cow::Borrowed).or(Err(NOT_JSON)),
+            Cow::Owned(bytes) => String::from_utf8(bytes).map(Cow::Owned).or(Err(NOT_JSON)),
         }
-        let quoted = self.take(string_length(self.rest)?)?;
-        match quoted {
-            [_, plain @ .., _] if !plain.contains(&b'\\') => {
-                str::from_utf8(plain).map(Cow::Borrowed).or(Err(NOT_JSON))
-            }
-            _ => serde_json::from_slice(quoted).map(Cow::Owned).or(Err(NOT_JSON)),
+    }
+
+    /// Reads a string without validating its UTF-8.
+    pub(crate) fn string_bytes(&mut self) -> Result<Cow<'a, [u8]>> {
+        self.peek();
+        let content = self.rest.strip_prefix(b"\"").ok_or(NOT_JSON)?;
+        if let (plain, [b'"', rest @ ..]) = content.split_at(plain_length(content)) {
+            self.rest = rest;
+            return Ok(Cow::Borrowed(plain));
         }
+        let unescaped: String = serde_json::from_slice(self.raw()?).or(Err(NOT_JSON))?;
+        Ok(Cow::Owned(unescaped.into_bytes()))
     }
 
     /// Reads any value, and returns its text.
@@ -105,12 +111,32 @@ fn string_length(text: &[u8]) -> Result<usize> {
     let mut length = 1;
     loop {
         let rest = text.get(length..).ok_or(NOT_JSON)?;
-        length += memchr::memchr2(b'"', b'\\', rest).ok_or(NOT_JSON)?;
+        length += plain_length(rest);
         if text.get(length) == Some(&b'"') {
             return Ok(length + 1);
         }
         length += 2;
     }
+}
+
+/// Returns the number of bytes before the first quote or backslash, or else all.
+///
+/// It tests eight bytes at a time. Most strings are too short for a call of `memchr` to pay.
+fn plain_length(text: &[u8]) -> usize {
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    // The lowest bit of the result is in the first byte of `word` that equals `byte`.
+    let find = |word: u64, byte: u8| {
+        let difference = word ^ (ONES * u64::from(byte));
+        difference.wrapping_sub(ONES) & !difference & (ONES << 7)
+    };
+    let (words, tail) = text.as_chunks::<8>();
+    for (index, word) in words.iter().copied().map(u64::from_le_bytes).enumerate() {
+        let found = find(word, b'"') | find(word, b'\\');
+        if found != 0 {
+            return 8 * index + found.trailing_zeros() as usize / 8;
+        }
+    }
+    8 * words.len() + tail.iter().take_while(|byte| !matches!(byte, b'"' | b'\\')).count()
 }
 
 /// Returns the length of the object or array at the start of `text`.
@@ -126,4 +152,25 @@ fn container_length(text: &[u8]) -> Result<usize> {
         }
     }
     Err(NOT_JSON)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_string_ends_at_its_quote_wherever_its_escapes_are() {
+        for special in ["", "\"", "\\", "\n", "\u{a2}", "#]"] {
+            for (before, after) in (0..20).flat_map(|before| [(before, 0), (before, 9)]) {
+                let text = ["a".repeat(before), special.into(), "b".repeat(after)].concat();
+                let quoted = serde_json::Value::from(text.as_str()).to_string();
+                let followed = format!("{quoted},\"next\"");
+                let mut json = Reader::new(followed.as_bytes());
+                assert_eq!(json.string().as_deref(), Ok(text.as_str()));
+                assert_eq!(json.peek(), Some(b','));
+                let unterminated = quoted.as_bytes().split_at(quoted.len() - 1).0;
+                assert_eq!(Reader::new(unterminated).string(), Err(NOT_JSON));
+            }
+        }
+    }
 }

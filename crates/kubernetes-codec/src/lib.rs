@@ -11,6 +11,7 @@ mod to_protobuf;
 mod wire;
 
 pub use schema::Schema;
+pub use to_protobuf::watch_frame;
 
 const MAGIC: &[u8] = b"k8s\0";
 /// Levels of nesting, as for JSON requests. It also bounds the recursion.

@@ -84,13 +84,20 @@ impl Schema {
     }
 
     /// Returns the field with a JSON name, or the inlined struct that has it.
-    pub(crate) fn field_named(&self, id: StructId, name: &str) -> Option<&Field> {
-        self.fields(id).iter().find(|field| match field.kind {
+    pub(crate) fn field_named(&self, id: StructId, name: &[u8]) -> Option<&Field> {
+        let first = name.first()?;
+        // Most names of one length differ in their first letter, which saves a call of `memcmp`.
+        let has_name =
+            |own: &[u8]| own.len() == name.len() && own.first() == Some(first) && own == name;
+        let has_inlined = |field: &&Field| match field.kind {
             Type::Struct(inlined) if field.name.is_empty() => {
                 self.field_named(inlined, name).is_some()
             }
-            _ => *field.name == *name,
-        })
+            _ => false,
+        };
+        let fields = self.fields(id);
+        (fields.iter().find(|field| has_name(field.name.as_bytes())))
+            .or_else(|| fields.iter().find(has_inlined))
     }
 }
 

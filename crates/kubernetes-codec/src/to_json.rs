@@ -8,7 +8,7 @@ use time::OffsetDateTime;
 
 use crate::json::{NOT_JSON, Reader};
 use crate::schema::{Field, Schema, StructId, Type};
-use crate::wire::{Value, WRONG_TYPE, read_varint};
+use crate::wire::{Fields, Value, WRONG_TYPE, read_varint};
 use crate::{Error, MAGIC, Result, one_level_deeper};
 
 const EMPTY: Value = Value::Bytes(b"");
@@ -41,19 +41,14 @@ struct JsonWriter<'a> {
 }
 
 impl JsonWriter<'_> {
-    /// Writes the fields of a struct. Protobuf merges all `occurrences` of its message.
+    /// Writes the fields of a struct.
     fn members(&mut self, id: StructId, occurrences: &[Value], depth: usize) -> Result<()> {
-        let mut found = Vec::new();
-        for occurrence in occurrences {
-            found.append(&mut occurrence.fields()?);
-        }
-        found.sort_by_key(|(number, _)| *number);
-        let (numbers, values): (Vec<u64>, Vec<Value>) = found.into_iter().unzip();
-        for field in self.schema.fields(id) {
-            let start = numbers.partition_point(|number| *number < field.number.into());
-            let end = numbers.partition_point(|number| *number <= field.number.into());
-            if let Some(values @ [_, ..]) = values.get(start..end) {
-                self.member(field, values, depth)?;
+        let mut known = self.schema.fields(id).iter().peekable();
+        for (number, values) in Fields::read(occurrences)?.by_number() {
+            while let Some(field) = known.next_if(|field| u64::from(field.number) <= number) {
+                if u64::from(field.number) == number {
+                    self.member(field, values, depth)?;
+                }
             }
         }
         Ok(())
@@ -71,7 +66,11 @@ impl JsonWriter<'_> {
                 Ok(())
             }
             _ => {
-                self.name(&field.name);
+                // The names of fields need no escapes.
+                self.separate();
+                self.literal("\"");
+                self.literal(&field.name);
+                self.literal("\":");
                 self.value(&field.kind, values, depth)
             }
         }
@@ -87,7 +86,9 @@ impl JsonWriter<'_> {
                 self.out.push(b'}');
             }
             Type::List(item) => self.list(item, values, depth)?,
-            Type::WrappedList(item) => self.list(item, &repeated(last, 1)?, depth)?,
+            Type::WrappedList(item) => {
+                self.list(item, Fields::read(&[last])?.repeated(1), depth)?
+            }
             Type::Map(value) => self.map(value, values, depth)?,
             Type::SchemaOrBool(id) => match last.first_fields()? {
                 [_, Some(schema)] => self.value(&Type::Struct(*id), &[schema], depth)?,
@@ -95,7 +96,7 @@ impl JsonWriter<'_> {
             },
             Type::SchemaOrList(id, item) => match last.first_fields()? {
                 [Some(schema)] => self.value(&Type::Struct(*id), &[schema], depth)?,
-                [None] => self.list(item, &repeated(last, 2)?, depth)?,
+                [None] => self.list(item, Fields::read(&[last])?.repeated(2), depth)?,
             },
             _ => self.scalar(kind, last)?,
         }
@@ -136,10 +137,10 @@ impl JsonWriter<'_> {
     fn scalar(&mut self, kind: &Type, value: Value) -> Result<()> {
         match kind {
             Type::String => self.string(value.text()?),
-            Type::Bool => self.literal(value.integer()? != 0),
-            Type::Integer => self.literal(value.integer()?),
+            Type::Bool => self.literal(if value.integer()? == 0 { "false" } else { "true" }),
+            Type::Integer => self.integer(value.integer()?, 0),
             Type::Float => match value.float()? {
-                float if float.is_finite() => self.literal(float),
+                float if float.is_finite() => self.literal(&float.to_string()),
                 _ => return Err(Error::Malformed("a number is not finite")),
             },
             Type::Bytes => self.string(&BASE64_STANDARD.encode(value.bytes()?)),
@@ -149,7 +150,7 @@ impl JsonWriter<'_> {
             }
             Type::IntOrString => match value.first_fields()? {
                 [Some(Value::Varint(1..)), _, text] => self.string(or_empty(text).text()?),
-                [_, integer, _] => self.literal(integer.map_or(Ok(0), Value::integer)?),
+                [_, integer, _] => self.integer(integer.map_or(Ok(0), Value::integer)?, 0),
             },
             Type::Time | Type::MicroTime => self.time(value, matches!(kind, Type::MicroTime))?,
             Type::Raw => {
@@ -173,11 +174,14 @@ impl JsonWriter<'_> {
                 .or(Err(Error::Malformed("a time is out of range")))?;
         let (year, month, day) = (time.year(), u8::from(time.month()), time.day());
         let (hour, minute, second, microsecond) = time.to_hms_micro();
-        self.literal(format_args!(
-            "\"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}"
-        ));
+        self.literal("\"");
+        self.integer(year, 4);
+        for (separator, part) in b"--T::".iter().zip([month, day, hour, minute, second]) {
+            self.out.extend_from_slice(&[*separator, b'0' + part / 10, b'0' + part % 10]);
+        }
         if has_microseconds {
-            self.literal(format_args!(".{microsecond:06}"));
+            self.literal(".");
+            self.integer(microsecond, 6);
         }
         self.literal("Z\"");
         Ok(())
@@ -202,23 +206,23 @@ impl JsonWriter<'_> {
         }
     }
 
-    // Writing to a `Vec` cannot fail.
-
     fn string(&mut self, text: &str) {
-        serde_json::to_writer(&mut self.out, text).ok();
+        serde_json::to_writer(&mut self.out, text).ok(); // Writing to a `Vec` cannot fail.
     }
 
-    fn literal(&mut self, text: impl std::fmt::Display) {
-        std::io::Write::write_fmt(&mut self.out, format_args!("{text}")).ok();
+    /// Writes an integer, padded with zeros.
+    fn integer(&mut self, number: impl itoa::Integer, width: usize) {
+        let mut buffer = itoa::Buffer::new();
+        let digits = buffer.format(number);
+        self.out.resize(self.out.len() + width.saturating_sub(digits.len()), b'0');
+        self.literal(digits);
+    }
+
+    fn literal(&mut self, text: &str) {
+        self.out.extend_from_slice(text.as_bytes());
     }
 }
 
 fn or_empty(value: Option<Value>) -> Value {
     value.unwrap_or(EMPTY)
-}
-
-/// Returns all values of one field of a message.
-fn repeated(message: Value, number: u64) -> Result<Vec<Value>> {
-    let fields = message.fields()?.into_iter();
-    Ok(fields.filter_map(|(found, value)| (found == number).then_some(value)).collect())
 }

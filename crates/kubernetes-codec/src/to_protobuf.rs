@@ -3,6 +3,8 @@
 //! Unknown fields and values of the wrong type are left out, because a watch that has started
 //! cannot change to JSON for one object. Only the free-form status of a pod record has them.
 
+use std::borrow::Cow;
+
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use time::OffsetDateTime;
@@ -13,6 +15,17 @@ use crate::schema::{Schema, StructId, Type};
 use crate::wire::Writer;
 use crate::{Error, MAGIC, Result, one_level_deeper};
 
+/// Returns the frame of a watch for a converted object: a length of four bytes, and a `WatchEvent`.
+pub fn watch_frame(event_type: &str, object: &[u8]) -> Result<Vec<u8>> {
+    let mut event = Writer(Vec::with_capacity(object.len() + 32));
+    event.bytes(1, event_type);
+    event.wrapped_bytes(2, object)?;
+    let length =
+        u32::try_from(event.0.len()).or(Err(Error::Malformed("an event has more than 4 GiB")))?;
+    event.0.splice(..0, length.to_be_bytes());
+    Ok(event.0)
+}
+
 impl Schema {
     /// Converts an object or a list, which must have `apiVersion` and `kind`.
     pub fn object_to_protobuf(&self, json: &[u8]) -> Result<Vec<u8>> {
@@ -21,33 +34,13 @@ impl Schema {
         Ok(out.0)
     }
 
-    /// Converts the lines of a watch to frames: a length of four bytes, and a `WatchEvent`.
-    pub fn watch_events_to_protobuf(&self, lines: &[u8]) -> Result<Vec<u8>> {
-        let mut out = Writer(Vec::with_capacity(lines.len()));
-        let mut json = Reader::new(lines);
-        while json.peek().is_some() {
-            let start = out.0.len();
-            json.object(|name, json| match name {
-                "type" => json.string().map(|text| out.bytes(1, &*text)),
-                "object" => out.message(2, |extension| {
-                    extension.message(1, |raw| self.write_envelope(json, raw))
-                }),
-                _ => Err(NOT_JSON),
-            })?;
-            let length = u32::try_from(out.0.len() - start)
-                .or(Err(Error::Malformed("an event has more than 4 GiB")))?;
-            out.0.splice(start..start, length.to_be_bytes());
-        }
-        Ok(out.0)
-    }
-
     fn write_envelope(&self, json: &mut Reader, out: &mut Writer) -> Result<()> {
         let (api_version, kind) = read_type_meta(*json)?;
         let id = self.struct_of_kind(&api_version, &kind)?;
         out.0.extend_from_slice(MAGIC);
         out.message(1, |type_meta| {
-            type_meta.bytes(1, api_version);
-            type_meta.bytes(2, kind);
+            type_meta.bytes(1, &*api_version);
+            type_meta.bytes(2, &*kind);
             Ok(())
         })?;
         self.write_struct(2, id, json, out, 0)
@@ -70,7 +63,7 @@ impl Schema {
     fn write_member(
         &self,
         id: StructId,
-        name: &str,
+        name: &[u8],
         json: &mut Reader,
         out: &mut Writer,
         depth: usize,
@@ -130,7 +123,7 @@ impl Schema {
 
 fn write_scalar(number: u32, kind: &Type, json: &mut Reader, out: &mut Writer) -> Result<()> {
     match (kind, json.peek().ok_or(NOT_JSON)?) {
-        (Type::String, b'"') => out.bytes(number, &*json.string()?),
+        (Type::String, b'"') => out.bytes(number, json.string_bytes()?),
         (Type::Bool, b't' | b'f') => out.integer(number, (json.raw()? == b"true").into()),
         (Type::Integer, _) => {
             if let Some(integer) = json.parse()? {
@@ -147,7 +140,7 @@ fn write_scalar(number: u32, kind: &Type, json: &mut Reader, out: &mut Writer) -
                 out.bytes(number, bytes);
             }
         }
-        (Type::Quantity, b'"') => out.wrapped_bytes(number, &*json.string()?)?,
+        (Type::Quantity, b'"') => out.wrapped_bytes(number, json.string_bytes()?)?,
         (Type::IntOrString, b'"') => out.message(number, |out| {
             out.integer(1, 1);
             write_scalar(3, &Type::String, json, out)
@@ -181,12 +174,12 @@ fn decode_base64(text: &str) -> std::result::Result<Vec<u8>, base64::DecodeError
 }
 
 /// Returns the `apiVersion` and `kind` of an object. They usually come first.
-fn read_type_meta(mut json: Reader) -> Result<(String, String)> {
+fn read_type_meta(mut json: Reader<'_>) -> Result<(Cow<'_, str>, Cow<'_, str>)> {
     let (mut api_version, mut kind) = (None, None);
     let outcome = json.object(|name, json| {
         match name {
-            "apiVersion" => api_version = Some(json.string()?.into_owned()),
-            "kind" => kind = Some(json.string()?.into_owned()),
+            b"apiVersion" => api_version = Some(json.string()?),
+            b"kind" => kind = Some(json.string()?),
             _ => drop(json.raw()?),
         }
         match (&api_version, &kind) {

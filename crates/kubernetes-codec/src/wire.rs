@@ -43,16 +43,6 @@ impl<'a> Value<'a> {
         str::from_utf8(self.bytes()?).or(Err(Error::Malformed("a text is not UTF-8")))
     }
 
-    /// Returns the numbers and values of the fields of a message.
-    pub(crate) fn fields(self) -> Result<Vec<(u64, Value<'a>)>> {
-        let mut fields = Vec::new();
-        let mut rest = self.bytes()?;
-        while !rest.is_empty() {
-            fields.push(read_field(&mut rest)?);
-        }
-        Ok(fields)
-    }
-
     /// Returns the last values of the fields 1 to `N` of a message.
     pub(crate) fn first_fields<const N: usize>(self) -> Result<[Option<Value<'a>>; N]> {
         let mut values = [None; N];
@@ -64,6 +54,44 @@ impl<'a> Value<'a> {
             }
         }
         Ok(values)
+    }
+}
+
+/// The fields of a message in the order of their numbers. Repeated ones keep their order.
+pub(crate) struct Fields<'a> {
+    numbers: Vec<u64>,
+    values: Vec<Value<'a>>,
+}
+
+impl<'a> Fields<'a> {
+    /// Protobuf merges all `occurrences` of a message.
+    pub(crate) fn read(occurrences: &[Value<'a>]) -> Result<Self> {
+        let (mut numbers, mut values) = (Vec::with_capacity(16), Vec::with_capacity(16));
+        for occurrence in occurrences {
+            let mut rest = occurrence.bytes()?;
+            while !rest.is_empty() {
+                let (number, value) = read_field(&mut rest)?;
+                numbers.push(number);
+                values.push(value);
+            }
+        }
+        if !numbers.is_sorted() {
+            let mut pairs: Vec<_> = numbers.into_iter().zip(values).collect();
+            pairs.sort_by_key(|(number, _)| *number);
+            (numbers, values) = pairs.into_iter().unzip();
+        }
+        Ok(Self { numbers, values })
+    }
+
+    /// Returns each number with all its values.
+    pub(crate) fn by_number(&self) -> impl Iterator<Item = (u64, &[Value<'a>])> {
+        let mut values = self.values.as_slice();
+        let runs = self.numbers.chunk_by(|left, right| left == right);
+        runs.map_while(move |run| Some((*run.first()?, values.split_off(..run.len())?)))
+    }
+
+    pub(crate) fn repeated(&self, number: u64) -> &[Value<'a>] {
+        self.by_number().find(|(found, _)| *found == number).map_or(&[], |(_, values)| values)
     }
 }
 
@@ -127,6 +155,12 @@ impl Writer {
         let start = self.0.len();
         content(self)?;
         let end = self.0.len();
+        if let (Ok(length @ ..0x80), Some(reserved)) =
+            (u8::try_from(end - start), self.0.get_mut(start - 1))
+        {
+            *reserved = length;
+            return Ok(());
+        }
         self.varint((end - start) as u64);
         self.0.swap(start - 1, end);
         self.0.remove(end);

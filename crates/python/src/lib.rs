@@ -71,7 +71,9 @@ mod _native {
     #[pymodule_export]
     use crate::installer::PyDumpInstaller;
     #[pymodule_export]
-    use crate::kubernetes::{PyKubernetesCodec, PyNormalizer, diff_fields};
+    use crate::kubernetes::{
+        PyKubernetesCodec, PyNormalizer, diff_fields, is_same_json, with_sorted_keys,
+    };
     #[pymodule_export]
     use crate::listener::PyEtcdListener;
     #[pymodule_export]

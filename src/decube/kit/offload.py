@@ -14,6 +14,7 @@ import asyncio
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import TYPE_CHECKING, Final, ParamSpec, TypeVar
 
 if TYPE_CHECKING:
@@ -26,6 +27,7 @@ LARGE: Final = 1_000
 """The smallest weight that is offloaded to a thread."""
 HUGE: Final = 30_000
 _BYTES_PER_UNIT: Final = 100
+_NOT_BEFORE_VALUES: Final = bytes(set(range(256)) - set(b",{["))
 _SWITCH_INTERVAL_S: Final = 0.0005
 """The loop waits this long for the GIL after each system call. Python's default is 5 ms."""
 
@@ -35,7 +37,7 @@ _huge: Final = ThreadPoolExecutor(1, "decube-huge")
 
 def estimate_json_cost(json_text: bytes) -> int:
     """Estimate the CPU cost of processing a JSON document, from its size and punctuation."""
-    values = json_text.count(b",") + json_text.count(b"{") + json_text.count(b"[")
+    values = len(json_text.translate(None, _NOT_BEFORE_VALUES))
     return values + len(json_text) // _BYTES_PER_UNIT
 
 
@@ -45,12 +47,13 @@ async def offload(
     """Call a function: inline if `weight` is small, otherwise in a worker thread."""
     if weight < LARGE:
         return function(*arguments, **keywords)
+    thread, call = _large if weight < HUGE else _huge, partial(function, *arguments, **keywords)
+    return await asyncio.get_running_loop().run_in_executor(thread, _call_in_thread, call)
 
-    def run() -> T:
-        with _quick_switches:
-            return function(*arguments, **keywords)
 
-    return await asyncio.get_running_loop().run_in_executor(_large if weight < HUGE else _huge, run)
+def _call_in_thread(call: Callable[[], T]) -> T:
+    with _quick_switches:
+        return call()
 
 
 class _ShortGilSwitchInterval:

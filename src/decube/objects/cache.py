@@ -18,6 +18,7 @@ from __future__ import annotations
 import asyncio
 from bisect import bisect_left, insort
 from contextlib import suppress
+from functools import lru_cache
 from typing import TYPE_CHECKING, ClassVar, Final, Generic
 
 import structlog
@@ -50,6 +51,7 @@ _PAGE_BYTES: Final = 512 * 1024
 """A larger page would keep other tasks of the event loop waiting."""
 _PROGRESS_RETRY_S: Final = 0.1
 """The time after which progress is requested again, because the server's copy was too old."""
+_SHARED_INDEX_VALUES_MAX: Final = 512
 _NOT_LOADED: Final = -1
 _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.cache")
@@ -308,12 +310,18 @@ class Cache(Generic[V]):
                 "a row is left out of the cache: its view failed", key=escape_bytes(row.key)
             )
         else:
-            return Entry(self.row_to_cache(row), view, tuple(indexed))
+            return Entry(self.row_to_cache(row), view, _share_index_values(tuple(indexed)))
         return None
 
     def row_to_cache(self, row: KeyValue) -> KeyValue:
         """Return the part of a key-value pair to cache. Subclasses override it to save memory."""
         return row
+
+
+@lru_cache(_SHARED_INDEX_VALUES_MAX)
+def _share_index_values(indexed: tuple[tuple[str, str], ...]) -> tuple[tuple[str, str], ...]:
+    """Return an equal tuple of a recent entry, if there is one: replicas have the same values."""
+    return indexed
 
 
 def _unknown_index_error(index: str) -> Internal:

@@ -37,12 +37,9 @@ impl PyKubernetesCodec {
         self.convert(py, content, Schema::object_to_protobuf)
     }
 
-    fn watch_events_to_protobuf<'py>(
-        &self,
-        py: Python<'py>,
-        content: &[u8],
-    ) -> PyResult<Bound<'py, PyBytes>> {
-        self.convert(py, content, Schema::watch_events_to_protobuf)
+    #[staticmethod]
+    fn watch_frame(event_type: &str, content: &[u8]) -> PyResult<Vec<u8>> {
+        decube_kubernetes_codec::watch_frame(event_type, content).map_err(exception)
     }
 }
 

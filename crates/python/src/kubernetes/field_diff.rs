@@ -5,7 +5,7 @@
 
 use pyo3::intern;
 use pyo3::prelude::*;
-use pyo3::types::{PyDict, PyList};
+use pyo3::types::{PyDict, PyList, PyString};
 
 use super::GilSharing;
 
@@ -72,7 +72,18 @@ impl<'py> MergeSchema<'py> {
     }
 
     fn step_to_item(&self, item: &Value<'py>) -> PyResult<Value<'py>> {
-        self.0.call_method1(intern!(self.0.py(), "path_element_of_item"), (item,))
+        match self.step_to_plainly_named_item(item) {
+            Some(step) => Ok(PyString::new(item.py(), &step).into_any()),
+            None => self.0.call_method1(intern!(item.py(), "path_element_of_item"), (item,)),
+        }
+    }
+
+    /// Nearly all items have one key, such as `name`, which needs no escapes in JSON.
+    fn step_to_plainly_named_item(&self, item: &Value<'py>) -> Option<String> {
+        let keys = self.0.getattr(intern!(item.py(), "keys")).ok()?.cast_into::<PyDict>().ok()?;
+        let (key, _) = keys.iter().next().filter(|_| keys.len() == 1)?;
+        let value = item.cast::<PyDict>().ok()?.get_item(&key).ok()??;
+        Some([r#"k:{""#, plain_text(&key)?, r#"":""#, plain_text(&value)?, r#""}"#].concat())
     }
 }
 
@@ -230,6 +241,13 @@ impl<'py> Walk<'py> {
         }
         Ok(node)
     }
+}
+
+fn plain_text<'a>(value: &'a Value<'_>) -> Option<&'a str> {
+    let text = value.cast::<PyString>().ok()?.to_str().ok()?;
+    text.bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_./:".contains(&byte))
+        .then_some(text)
 }
 
 fn step_to_field<'py>(name: &Value<'py>) -> PyResult<Value<'py>> {

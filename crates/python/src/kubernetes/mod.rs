@@ -2,12 +2,14 @@
 
 mod codec;
 mod field_diff;
+mod json_values;
 mod normalizer;
 
 use pyo3::prelude::*;
 
 pub(crate) use self::codec::PyKubernetesCodec;
 pub(crate) use self::field_diff::diff_fields;
+pub(crate) use self::json_values::{is_same_json, with_sorted_keys};
 pub(crate) use self::normalizer::PyNormalizer;
 
 /// About a millisecond of work.

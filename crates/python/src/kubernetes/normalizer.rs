@@ -6,11 +6,14 @@
 use pyo3::intern;
 use pyo3::prelude::*;
 use pyo3::sync::PyOnceLock;
-use pyo3::types::{PyDict, PyList, PyString, PyType};
+use pyo3::types::{PyDict, PyInt, PyList, PyString, PyType};
 
 use super::GilSharing;
 
 type Value<'py> = Bound<'py, PyAny>;
+
+const RECENT_VALUES_MAX: usize = 256;
+const SHORT_LENGTH_MAX: usize = 32;
 
 #[pyclass(name = "Normalizer", module = "decube._native", frozen)]
 pub(crate) struct PyNormalizer {
@@ -24,6 +27,8 @@ enum Kind {
     Scalar {
         canonical: Option<Py<PyType>>,
         zero: Py<PyAny>,
+        /// The results for recent short strings and integers: timestamps and quantities repeat.
+        recent: Py<PyDict>,
     },
     /// Its function also gets the unknown fields.
     Union,
@@ -50,8 +55,13 @@ struct Fields(
 #[pymethods]
 impl PyNormalizer {
     #[staticmethod]
-    fn for_scalar(function: Py<PyAny>, canonical: Option<Py<PyType>>, zero: Py<PyAny>) -> Self {
-        Self { kind: Kind::Scalar { canonical, zero }, function }
+    fn for_scalar(
+        py: Python<'_>,
+        function: Py<PyAny>,
+        canonical: Option<Py<PyType>>,
+        zero: Py<PyAny>,
+    ) -> Self {
+        Self { kind: Kind::Scalar { canonical, zero, recent: PyDict::new(py).unbind() }, function }
     }
 
     #[staticmethod]
@@ -98,6 +108,9 @@ impl<'py> Walk<'py> {
         match (&normalizer.kind, value.cast_exact::<PyDict>(), value.cast_exact::<PyList>()) {
             (Kind::Scalar { canonical: Some(kind), .. }, ..) if value.get_type().is(kind) => {
                 Ok(value.clone())
+            }
+            (Kind::Scalar { recent, .. }, ..) if is_short_scalar(value) => {
+                call_cached(function, value, recent.bind(self.py))
             }
             (Kind::Struct(fields), Ok(object), _) => self.fields(fields, object),
             (Kind::Map(item), Ok(map), _) => self.map(item.get(), map),
@@ -177,4 +190,28 @@ impl<'py> Walk<'py> {
     fn prefix_unknown_paths(&self, start: usize, parent: &Value<'py>) -> PyResult<()> {
         self.unknown.call_method1("prefix_paths_with_parent", (start, parent)).map(drop)
     }
+}
+
+/// Booleans and floats are not cached, because Python takes `true` and `1.0` for the key `1`.
+fn is_short_scalar(value: &Value<'_>) -> bool {
+    if value.is_exact_instance_of::<PyString>() {
+        return value.len().is_ok_and(|length| length <= SHORT_LENGTH_MAX);
+    }
+    value.is_exact_instance_of::<PyInt>()
+}
+
+fn call_cached<'py>(
+    function: &Value<'py>,
+    value: &Value<'py>,
+    recent: &Bound<'py, PyDict>,
+) -> PyResult<Value<'py>> {
+    if let Some(result) = recent.get_item(value)? {
+        return Ok(result);
+    }
+    let result = function.call1((value,))?;
+    if recent.len() >= RECENT_VALUES_MAX {
+        recent.clear();
+    }
+    recent.set_item(value, &result)?;
+    Ok(result)
 }

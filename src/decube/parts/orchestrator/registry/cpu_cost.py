@@ -17,9 +17,15 @@ if TYPE_CHECKING:
 _encode = msgspec.json.Encoder().encode
 
 
-async def estimate_validation_cpu_cost(kind: ResourceKind, item: AnyObject | bytes) -> int:
-    """Estimate the CPU cost of decoding and validating an object, to offload heavy work."""
-    weight = estimate_json_cost(item if isinstance(item, bytes) else _encode(item))
+async def estimate_validation_cpu_cost(
+    kind: ResourceKind, item: AnyObject | bytes, weight: int | None = None
+) -> int:
+    """Estimate the CPU cost of decoding and validating an object, to offload heavy work.
+
+    `weight` is that of the object's JSON, if it is known.
+    """
+    if weight is None:
+        weight = estimate_json_cost(item if isinstance(item, bytes) else _encode(item))
     if (custom := kind.custom) is None:
         # Even a small definition can have patterns that are slow to compile.
         return weight + LARGE if kind is CUSTOM_RESOURCE_DEFINITIONS else weight

@@ -123,10 +123,13 @@ class ObjectCreator:
                 unwritten = await dry_run_object_in_request_version(store, allocated)
                 return with_crd_status_defaults(kind, unwritten)
             conditions = ExtraTxnOperations((is_absent(key), *namespace_conditions))
+            value = require_size_within_limit(encode_for_storage(kind, allocated))
+            put = Put(key, value, await self._event_leases.ttl_lease_for_kind(kind))
             result = await self._commit_new_object(
-                store, kind, allocated, conditions.combined_with(extra)
+                store, kind, allocated, put, conditions.combined_with(extra)
             )
             if result.succeeded:
+                options.stored_json = value
                 metadata["resourceVersion"] = str(result.revision)
                 written = await written_object_in_request_version(store, allocated)
                 return with_crd_status_defaults(kind, written)
@@ -232,7 +235,7 @@ class ObjectCreator:
     ) -> Object:
         """Default, admit and validate a new object. Raises `StatusError`."""
         _reject_if_crd_terminating(kind, body)
-        weight = await estimate_validation_cpu_cost(kind, body)
+        weight = await estimate_validation_cpu_cost(kind, body, options.body_weight)
         uid, now = self._ids.uid(), rfc3339(self._clock.now())
         item = await offload(weight, _decode_and_default, kind, body, options, (uid, now), weight)
         attributes = AdmissionAttributes(
@@ -253,19 +256,13 @@ class ObjectCreator:
         return item
 
     async def _commit_new_object(
-        self, store: Store, kind: ResourceKind, item: Object, extra: ExtraTxnOperations
+        self, store: Store, kind: ResourceKind, item: Object, put: Put, extra: ExtraTxnOperations
     ) -> TxnResult:
         """Store a new object and its ResourceQuota usage atomically. Raises `StatusError`.
 
         If the transaction fails, its result holds any existing object with the same name.
         """
-        key = kind.key(item["metadata"].get("namespace", ""), name_of(item))
-        put = Put(
-            key,
-            require_size_within_limit(encode_for_storage(kind, item)),
-            await self._event_leases.ttl_lease_for_kind(kind),
-        )
-        read = RangeRequest(range=KeyRange(key))
+        read = RangeRequest(range=KeyRange(put.key))
         async with self._quotas.charge(kind, item) as charge:
             result = await store.txn(
                 Txn(

@@ -8,9 +8,11 @@ for deletions when the store is full.
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
 import msgspec
 
@@ -18,7 +20,10 @@ from decube.kit.errors import Exhausted
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, not_found
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
+from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.model.metadata import Object, ObjectKey
 from decube.parts.orchestrator.registry.full_store import is_store_full_error
+from decube.parts.orchestrator.registry.options import DeleteOptions
 from decube.parts.orchestrator.registry.reservations import (
     operations_to_release_ips_and_ports,
     release_operations_for_undecodable,
@@ -29,7 +34,6 @@ from decube.parts.orchestrator.registry.storage.rows import (
     read_stored_object_unchecked,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
-    NO_EXTRA_OPERATIONS,
     compare_and_swap,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import (
@@ -42,12 +46,10 @@ from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Mapping
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import AnyObject, Object, ObjectKey
-    from decube.parts.orchestrator.registry.options import DeleteOptions
+    from decube.parts.orchestrator.model.metadata import AnyObject
     from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
     from decube.store.protocol import Store
 
@@ -62,6 +64,28 @@ class DeleteAdmissionCallback(Protocol):
         ...
 
 
+class DeleteRequest(msgspec.Struct, frozen=True):
+    """A request to delete one object.
+
+    `admit` runs before each attempt. If the store is too full to write `deletionTimestamp`,
+    `prepare_removal` is called, if given, and the object is removed.
+    """
+
+    kind: ResourceKind
+    key: ObjectKey
+    options: DeleteOptions
+    admit: DeleteAdmissionCallback
+    prepare_removal: Callable[[Object], Awaitable[None]] | None = None
+
+
+class DeleteOutcome(NamedTuple):
+    """A deleted or terminating object, with its stored JSON if that has the same content."""
+
+    obj: Object
+    is_gone: bool
+    stored_json: bytes = b""
+
+
 class ObjectDeleter:
     """Deletes objects for the `Registry`, honoring finalizers and grace periods."""
 
@@ -72,68 +96,82 @@ class ObjectDeleter:
         self._converter = converter
         self._clock = clock
 
-    async def delete(
-        self,
-        kind: ResourceKind,
-        key: ObjectKey,
-        options: DeleteOptions,
-        admit: DeleteAdmissionCallback,
-        prepare_removal: Callable[[Object], Awaitable[None]] | None = None,
-    ) -> tuple[Object, bool]:
-        """Remove an object or mark it as terminating. Return it and whether it is gone.
+    async def delete(self, request: DeleteRequest, cached: KeyValue | None) -> DeleteOutcome:
+        """Remove an object or mark it as terminating. Raises `StatusError`.
 
-        `admit` runs before each attempt. If the store is too full to write `deletionTimestamp`,
-        this calls `prepare_removal`, if given, and removes the object. Raises `StatusError`.
+        It starts from the `cached` object, like `conditionalDelete`. Only a successful write proves
+        that this was current, so after any other outcome it starts again from the stored one.
         """
+        kind = request.kind
         store = store_with_version_conversion(self._store, kind, self._converter)
-        row = await read_stored_object_unchecked(store, kind, *key)
+        if cached is not None and not request.options.dry_run:
+            with suppress(StatusError, Exhausted):
+                speculative = msgspec.structs.replace(request, prepare_removal=None)
+                outcome = await self._delete_readable(store, speculative, cached)
+                if isinstance(outcome, DeleteOutcome) and (outcome.is_gone or outcome.stored_json):
+                    return outcome
+        row = await read_stored_object_unchecked(store, kind, *request.key)
         for _ in range(_ATTEMPTS_MAX):
-            write: Operation | None
             if reason := unreadable_reason(row):
-                item = _stub_for_undecodable_object(kind, row, reason, options)
-                await admit(item, is_readable=False)
-                write = Delete(KeyRange(row.key))
-                extra = await release_operations_for_undecodable(self._store, kind, key)
+                outcome = await self._remove_unreadable(store, request, row, reason)
             else:
-                item = decode_stored_object(kind, row.value, row.mod_revision)
-                check_preconditions(kind, item, options)
-                await admit(item)
-                write = self._build_deletion_operation(kind, row, item, options)
-                is_removal = isinstance(write, Delete)
-                extra = (
-                    operations_to_release_ips_and_ports(kind, item)
-                    if is_removal
-                    else NO_EXTRA_OPERATIONS
-                )
-            is_gone = isinstance(write, Delete)
-            if write is None or options.dry_run:
-                return item, is_gone
-            marked = (
-                await self._persist_zero_grace_period(store, kind, row, item) if is_gone else None
-            )
-            row = marked or row
-            try:
-                outcome = await compare_and_swap(store, row, write, extra, frees_space=True)
-            except Exhausted as error:
-                if is_gone or prepare_removal is None or not is_store_full_error(error):
-                    raise
-                await prepare_removal(item)
-                is_gone = True
-                outcome = await compare_and_swap(
-                    store,
-                    row,
-                    Delete(KeyRange(row.key)),
-                    operations_to_release_ips_and_ports(kind, item),
-                )
-            if isinstance(outcome, int):
-                item["metadata"]["resourceVersion"] = str(outcome)
-                return item, is_gone
-            if outcome is None and marked:
-                return item, True  # An update has removed it as soon as its grace period was over.
+                outcome = await self._delete_readable(store, request, row)
+            if isinstance(outcome, DeleteOutcome):
+                return outcome
             if outcome is None:
-                raise not_found(kind, key[1])
+                raise not_found(kind, request.key[1])
             row = outcome
-        raise conflict(kind, key[1])
+        raise conflict(kind, request.key[1])
+
+    async def _delete_readable(
+        self, store: Store, request: DeleteRequest, row: KeyValue
+    ) -> DeleteOutcome | KeyValue | None:
+        """Make one attempt. After a conflict, return the current row, or None if it is gone."""
+        kind, options = request.kind, request.options
+        item = decode_stored_object(kind, row.value, row.mod_revision)
+        check_preconditions(kind, item, options)
+        await request.admit(item)
+        write = self._build_deletion_operation(kind, row, item, options)
+        if write is None or options.dry_run:
+            return DeleteOutcome(item, is_gone=isinstance(write, Delete))
+        if not isinstance(write, Put):
+            return await self._remove(store, kind, row, item)
+        try:
+            result = await compare_and_swap(store, row, write, frees_space=True)
+        except Exhausted as error:
+            if request.prepare_removal is None or not is_store_full_error(error):
+                raise
+            await request.prepare_removal(item)
+            extra = operations_to_release_ips_and_ports(kind, item)
+            result = await compare_and_swap(store, row, Delete(KeyRange(row.key)), extra)
+            return _outcome_of_write(result, item, is_gone=True)
+        return _outcome_of_write(result, item, write.value, is_gone=False)
+
+    async def _remove(
+        self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
+    ) -> DeleteOutcome | KeyValue | None:
+        stored_json, marked = row.value, None
+        if item["metadata"].get("deletionGracePeriodSeconds"):
+            marked = await self._persist_zero_grace_period(store, kind, row, item)
+            stored_json = b"" if marked is None else marked.value
+        write, extra = Delete(KeyRange(row.key)), operations_to_release_ips_and_ports(kind, item)
+        result = await compare_and_swap(store, marked or row, write, extra, frees_space=True)
+        if result is None and marked is not None:
+            # An update has removed it as soon as its grace period was over.
+            return DeleteOutcome(item, is_gone=True)
+        return _outcome_of_write(result, item, stored_json, is_gone=True)
+
+    async def _remove_unreadable(
+        self, store: Store, request: DeleteRequest, row: KeyValue, reason: str
+    ) -> DeleteOutcome | KeyValue | None:
+        item = _stub_for_undecodable_object(request.kind, row, reason, request.options)
+        await request.admit(item, is_readable=False)
+        extra = await release_operations_for_undecodable(self._store, request.kind, request.key)
+        if request.options.dry_run:
+            return DeleteOutcome(item, is_gone=True)
+        write = Delete(KeyRange(row.key))
+        result = await compare_and_swap(store, row, write, extra, frees_space=True)
+        return _outcome_of_write(result, item, is_gone=True)
 
     async def _persist_zero_grace_period(
         self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
@@ -143,8 +181,6 @@ class ObjectDeleter:
         Returns the new key-value pair, or None if nothing was written. The pod is removed either
         way.
         """
-        if not item["metadata"].get("deletionGracePeriodSeconds"):
-            return None
         now = rfc3339(self._clock.now())
         item["metadata"] |= {"deletionTimestamp": now, "deletionGracePeriodSeconds": 0}
         write = Put(row.key, encode_update_for_storage(kind, item, row), row.lease)
@@ -183,6 +219,16 @@ class ObjectDeleter:
         if _has_namespace_finalizers(item):
             item["status"] = {**item.get("status", {}), "phase": "Terminating"}
         return Put(row.key, encode_update_for_storage(kind, item, row), row.lease)
+
+
+def _outcome_of_write(
+    result: int | KeyValue | None, item: Object, stored_json: bytes = b"", *, is_gone: bool
+) -> DeleteOutcome | KeyValue | None:
+    """Return the outcome of a successful `compare_and_swap`, or else its result as it is."""
+    if not isinstance(result, int):
+        return result
+    item["metadata"]["resourceVersion"] = str(result)
+    return DeleteOutcome(item, is_gone, stored_json)
 
 
 def _stub_for_undecodable_object(

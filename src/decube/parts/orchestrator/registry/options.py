@@ -37,6 +37,8 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """The `force` of a server-side apply: take over fields from other managers."""
     patch_weight: int | None = None
     """The `kit.offload` weight of the update function, if it is pure and may run in a thread."""
+    body_weight: int | None = None
+    """The `kit.offload` weight of the object in a POST or PUT, which saves estimating it again."""
     is_cleanup: bool = False
     """Whether a controller deletes an object because its owner, namespace or CRD was deleted."""
     authorize_create: Callable[[], None] = lambda: None
@@ -51,6 +53,8 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """Problems in the request body, such as duplicate fields, for `fieldValidation`."""
     created_name: str = ""
     """Output: the name of the new object for the audit log, even if it is rejected."""
+    stored_json: bytes = b""
+    """Output: the returned object in its stored form, if the registry has encoded it anyway."""
 
     def add_warnings(self, warnings: Iterable[str]) -> None:
         """Add up to `WARNINGS_MAX` warnings to the API response; none for a built-in controller."""

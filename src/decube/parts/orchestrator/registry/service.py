@@ -40,7 +40,11 @@ from decube.parts.orchestrator.registry.cel_validation import validate_cel_and_r
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.creation import ObjectCreator
 from decube.parts.orchestrator.registry.decoding import decode_request_object
-from decube.parts.orchestrator.registry.deletion import ObjectDeleter, should_delete_during_update
+from decube.parts.orchestrator.registry.deletion import (
+    DeleteRequest,
+    ObjectDeleter,
+    should_delete_during_update,
+)
 from decube.parts.orchestrator.registry.field_manager import (
     is_noop_update,
 )
@@ -61,6 +65,7 @@ from decube.parts.orchestrator.registry.reservations import (
 )
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
+    encode_for_storage,
     encode_update_for_storage,
     read_stored_object,
     require_size_within_limit,
@@ -209,7 +214,8 @@ class Registry:
         After a concurrent write, `change` is called again with the latest object. The object that
         `change` returns must have the current `resourceVersion`, or none. Raises `StatusError`.
         """
-        if (cached := self._cached_object_for_put(kind, key, options)) is not None:
+        cached = self._cached_object(kind, key) if options.replaced_version else None
+        if cached is not None and str(cached.mod_revision) == options.replaced_version:
             return cast(
                 "ObjectT", await self._update_from_cached_object(kind, cached, change, options)
             )
@@ -217,16 +223,12 @@ class Registry:
         row = await read_stored_object(store, kind, *key)
         return cast("ObjectT", await self._update_with_retries(store, kind, row, change, options))
 
-    def _cached_object_for_put(
-        self, kind: ResourceKind, key: ObjectKey, options: WriteOptions
-    ) -> KeyValue | None:
-        """Return the cached object at a PUT's `resourceVersion`, if any, to save a store read."""
+    def _cached_object(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
+        """Return the cached version of an object, from which a write can start without a read."""
         # The cache lacks the conversions of custom resources, and the renewals of Leases.
-        if not options.replaced_version or kind.custom is not None or kind is LEASES:
+        if self._listers is None or kind.custom is not None or kind is LEASES:
             return None
-        if self._listers is None:
-            return None
-        return self._listers.get_cached_at_resource_version(kind, key, options.replaced_version)
+        return self._listers.get_cached_object(kind, key)
 
     async def _update_from_cached_object(
         self,
@@ -276,7 +278,10 @@ class Registry:
             if self._leases is not None and self._leases.try_renew_in_memory(
                 row, new, old, options
             ):
-                return {**old, "spec": new["spec"]}
+                renewed = {**old, "spec": new["spec"]}
+                # In the field order of later renewals, so that the client's next request matches.
+                options.stored_json = encode_for_storage(kind, renewed)
+                return renewed
             attributes = AdmissionAttributes(
                 kind=kind, operation="UPDATE", new=new, old=old, options=options
             )
@@ -310,12 +315,10 @@ class Registry:
             attributes.new = new
             outcome = await self._commit_update(store, row, write, extra, attributes)
             if isinstance(outcome, int):
-                new["metadata"]["resourceVersion"] = str(outcome)
-                return (
-                    new
-                    if should_delete_during_update(new)
-                    else await written_object_in_request_version(store, new)
-                )
+                new["metadata"]["resourceVersion"], options.stored_json = str(outcome), value
+                if isinstance(write, Delete):
+                    return new
+                return await written_object_in_request_version(store, new)
             if outcome is None:
                 raise not_found(kind, key[1])
             row = require_readable_object(kind, outcome)
@@ -389,9 +392,13 @@ class Registry:
 
         # Other controllers replace pods, which is only safe after their agents have stopped them.
         can_skip_grace = client.user is not None or client.is_cleanup
-        deleted, is_gone = await self._deleter.delete(
+        request = DeleteRequest(
             kind, (namespace, name), options, admit, prepare_removal if can_skip_grace else None
         )
+        # Webhooks and policies must not see a stale object, or the same request twice.
+        is_observed = self._admission.may_have_dynamic_admission(kind, client.user)
+        cached = None if is_observed else self._cached_object(kind, request.key)
+        deleted, is_gone, client.stored_json = await self._deleter.delete(request, cached)
         return cast("ObjectT", deleted), is_gone
 
     async def _delete_namespace_contents(self, namespace: str) -> None:
@@ -482,5 +489,5 @@ async def _compute_updated_object(
         changed = await offload(max(weight, options.patch_weight), change, live)
     if not isinstance(changed, dict):
         raise bad_request("the result of the patch is not an object")
-    weight = max(weight, await estimate_validation_cpu_cost(kind, changed))
+    weight = max(weight, await estimate_validation_cpu_cost(kind, changed, options.body_weight))
     return old, await offload(weight, decode_request_object, kind, changed, options, old), weight

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-import msgspec
-
+from decube._native import is_same_json
 from decube.kit.documents.limits import TooLarge
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema.decoder import (
@@ -20,8 +19,6 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
-
-_encode = msgspec.json.Encoder(order="deterministic").encode
 
 
 def decode_with_unknown_fields(
@@ -60,11 +57,13 @@ def decode_with_unknown_fields(
         raise StatusError("RequestEntityTooLarge", f"the object is too large: {error}") from error
     except JsonUnmarshalError as error:
         raise _undecodable_object_error(kind, str(error)) from error
+    item = {**decoded, **same, "kind": kind.kind, "apiVersion": kind.api_version}
+    if not unknown:
+        return item, []
     paths = unknown.dotted_paths
     if decode_custom is not None:
         paths.sort(key=lambda path: "" if path.startswith("metadata.") else path)
-    problems = [f'unknown field "{path}"' for path in paths]
-    return {**decoded, **same, "kind": kind.kind, "apiVersion": kind.api_version}, problems
+    return item, [f'unknown field "{path}"' for path in paths]
 
 
 def strict_decoding_error(kind: ResourceKind, problems: list[str]) -> StatusError:
@@ -83,7 +82,5 @@ def _fields_unchanged_by_update(sent: Object, stored: Object) -> Object:
     return {
         name: value
         for name, value in sent.items()
-        if isinstance(value, dict)
-        and value == stored.get(name)
-        and _encode(value) == _encode(stored[name])  # For Python, `true` equals `1`.
+        if isinstance(value, dict) and is_same_json(value, stored.get(name))
     }

@@ -1,4 +1,4 @@
-"""A PUT starts from the watch cache, and responds as if it had read the store."""
+"""A PUT or DELETE starts from the watch cache, and responds as if it had read the store."""
 
 from __future__ import annotations
 
@@ -44,3 +44,33 @@ async def test_a_put_of_a_stale_version_is_rejected(
     assert (await api.send(Request(method, f"{MAPS}/a", newer))).status == 200
     response = await api.send(Request("PUT", f"{MAPS}/a{query}", item | CHANGES[change]))
     assert response.status == status
+
+
+@pytest.mark.parametrize("query", ["", "?dryRun=All"])
+async def test_a_delete_of_an_object_that_only_the_cache_has_is_not_found(
+    frozen: tuple[OwnApi, dict[str, Any]], query: str
+) -> None:
+    api, _ = frozen
+    assert (await api.send(Request("DELETE", f"{MAPS}/a"))).status == 200
+    assert (await api.send(Request("DELETE", f"{MAPS}/a{query}"))).status == 404
+
+
+async def test_a_delete_honours_a_finalizer_that_the_cache_lacks(
+    frozen: tuple[OwnApi, dict[str, Any]],
+) -> None:
+    api, item = frozen
+    item["metadata"]["finalizers"] = ["example.com/keep"]
+    await api.send(Request("PUT", f"{MAPS}/a", item))
+    deleted = (await api.send(Request("DELETE", f"{MAPS}/a"))).item
+    assert deleted["metadata"]["deletionTimestamp"]
+    assert (await api.send(Request("GET", f"{MAPS}/a"))).item == deleted
+
+
+async def test_the_preconditions_of_a_delete_apply_to_the_stored_object(
+    frozen: tuple[OwnApi, dict[str, Any]],
+) -> None:
+    api, cached = frozen
+    stored = (await api.send(Request("PUT", f"{MAPS}/a", cached | CHANGES["change"]))).item
+    for item, status in ((cached, 409), (stored, 200)):
+        options = {"preconditions": {"resourceVersion": item["metadata"]["resourceVersion"]}}
+        assert (await api.send(Request("DELETE", f"{MAPS}/a", options))).status == status

@@ -13,6 +13,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     Response,
     json_response,
     success_status,
+    written_object_response,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import JOBS
@@ -99,7 +100,7 @@ class DeleteHandler:
         if not is_gone and options.orphan_dependents is False:
             return json_response(deleted, _ACCEPTED)
         if not is_gone or kind.group_resource in _RETURN_DELETED_OBJECT:
-            return json_response(deleted)
+            return written_object_response(kind, deleted, write_options.stored_json)
         details = {
             "name": target.name,
             "group": target.kind.group,

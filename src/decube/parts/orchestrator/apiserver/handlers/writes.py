@@ -15,6 +15,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     Response,
     json_response,
     success_status,
+    written_object_response,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
@@ -30,12 +31,13 @@ from decube.parts.orchestrator.registry.storage.node_leases import (
     LeaseRenewalCache,
     fingerprint_lease_renewal,
 )
+from decube.parts.orchestrator.registry.storage.rows import stored_object_to_response_json
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace_match_url
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Awaitable, Callable
 
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
@@ -69,17 +71,18 @@ class WriteHandler:
         self._registry = registry
         self._renewals = renewals
 
-    async def handle(
+    def handle(
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
-    ) -> Response:
+    ) -> Awaitable[Response]:
         """Serve a `create`, `update` or `patch` whose body has been read. Raises `StatusError`."""
-        if (
-            target.kind is LEASES
-            and target.verb == "update"
-            and target.namespace == NODE_LEASE_NAMESPACE
-        ):
-            return await self._update_node_lease(target, request, options)
-        return await self._decode_and_write_object(target, request, options)
+        if target.verb == "patch":
+            return self._patch(target, request, options)
+        if target.verb == "create":
+            is_binding = target.subresource == "binding" or target.kind.resource == "bindings"
+            return (self._bind_pod if is_binding else self._create)(target, request, options)
+        if target.kind is LEASES and target.namespace == NODE_LEASE_NAMESPACE:
+            return self._update_node_lease(target, request, options)
+        return self._update(target, request, options)
 
     async def _update_node_lease(
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
@@ -92,28 +95,25 @@ class WriteHandler:
         if renewal is not None and (
             lease := await self._renewals.try_renew_without_decoding(key, renewal)
         ):
-            return json_response(lease)
-        response = await self._decode_and_write_object(target, request, options)
+            return Response(
+                _OK, stored_object_to_response_json(LEASES, lease.value, lease.mod_revision)
+            )
+        response = await self._update(target, request, options)
         if renewal is not None and not options.warnings:
             self._renewals.remember_request_hash(key, renewal)
         return response
 
-    async def _decode_and_write_object(
+    async def _patch(
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response:
         content_type = request.header(b"content-type")
-        is_apply = target.verb == "patch" and content_type.partition(";")[0].strip() == APPLY_PATCH
-        if target.verb == "patch":
-            validate_patch_options(request.query, is_apply=is_apply)
+        is_apply = content_type.partition(";")[0].strip() == APPLY_PATCH
+        validate_patch_options(request.query, is_apply=is_apply)
         body = await decode_body(request.content, content_type)
         options.patch_weight = estimate_patch_cpu_cost(body)
         options.strict_errors += body.strict_errors
         if is_apply:
             return await self._server_side_apply(target, body.as_json_object(), options)
-        if target.verb == "create":
-            return await self._create_object_or_bind_pod(target, body.as_json_object(), options)
-        if target.verb == "update":
-            return await self._update_object(target, body.as_json_object(), options)
         options.is_patch = True
         patcher = patcher_for_content_type(target.kind, body.value, content_type)
 
@@ -123,25 +123,28 @@ class WriteHandler:
                 ensure_name_and_namespace_match_url(target.kind, patched, *target.key)
             return patched
 
-        return json_response(
-            await self._registry.update(target.kind, target.key, patch_object, options)
-        )
+        patched = await self._registry.update(target.kind, target.key, patch_object, options)
+        return written_object_response(target.kind, patched, options.stored_json)
 
-    async def _create_object_or_bind_pod(
-        self, target: ResourceRequest, obj: Object, options: WriteOptions
+    async def _bind_pod(
+        self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response:
-        kind = target.kind
-        if target.subresource == "binding" or kind.resource == "bindings":
-            # The legacy `bindings` resource names the pod only in the body.
-            pod = target.name or obj.get("metadata", {}).get("name", "")
-            ensure_name_and_namespace_match_url(kind, obj, target.namespace, pod)
-            options.created_name = pod
-            await self._registry.admit_eviction_or_binding(kind, obj, options)
-            await self._registry.bind_pod_to_node(
-                (target.namespace, pod), cast("Binding", obj), options
-            )
-            return json_response({**success_status(), "code": _CREATED}, _CREATED)
-        return json_response(await self.create_object(target, obj, options), _CREATED)
+        obj = await _decode_object(request, options)
+        # The legacy `bindings` resource names the pod only in the body.
+        pod = target.name or obj.get("metadata", {}).get("name", "")
+        ensure_name_and_namespace_match_url(target.kind, obj, target.namespace, pod)
+        options.created_name = pod
+        await self._registry.admit_eviction_or_binding(target.kind, obj, options)
+        await self._registry.bind_pod_to_node(
+            (target.namespace, pod), cast("Binding", obj), options
+        )
+        return json_response({**success_status(), "code": _CREATED}, _CREATED)
+
+    async def _create(
+        self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
+    ) -> Response:
+        created = await self.create_object(target, await _decode_object(request, options), options)
+        return written_object_response(target.kind, created, options.stored_json, _CREATED)
 
     async def create_object(
         self, target: ResourceRequest, obj: Object, options: WriteOptions
@@ -159,10 +162,10 @@ class WriteHandler:
         options.created_name = name_of(created)
         return created
 
-    async def _update_object(
-        self, target: ResourceRequest, obj: Object, options: WriteOptions
+    async def _update(
+        self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response:
-        kind = target.kind
+        kind, obj = target.kind, await _decode_object(request, options)
         ensure_name_and_namespace_match_url(kind, obj, *target.key)
         metadata = obj["metadata"]
         options.replaced_version = str(metadata.get("resourceVersion") or "")
@@ -172,7 +175,8 @@ class WriteHandler:
             return {**obj, "metadata": dict(metadata)}
 
         try:
-            return json_response(await self._registry.update(kind, target.key, new_object, options))
+            updated = await self._registry.update(kind, target.key, new_object, options)
+            return written_object_response(kind, updated, options.stored_json)
         except StatusError as error:
             is_missing = error.reason == "NotFound" and error.details.get("name") == target.name
             # A uid refers to a deleted object. The Lease of a deleted node must not come back.
@@ -184,7 +188,7 @@ class WriteHandler:
                 raise
         options.authorize_create()
         metadata.pop("resourceVersion", None)
-        return await self._create_object_or_bind_pod(target, obj, options)
+        return json_response(await self.create_object(target, obj, options), _CREATED)
 
     async def _server_side_apply(
         self, target: ResourceRequest, config: Object, options: WriteOptions
@@ -199,7 +203,17 @@ class WriteHandler:
         obj, is_new = await server_side_apply(
             self._registry, target.kind, target.key, config, options
         )
-        return json_response(obj, _CREATED if is_new else _OK)
+        return written_object_response(
+            target.kind, obj, options.stored_json, _CREATED if is_new else _OK
+        )
+
+
+async def _decode_object(request: ApiRequest, options: WriteOptions) -> Object:
+    """Decode the body of a POST or PUT. Raises `StatusError`."""
+    body = await decode_body(request.content, request.header(b"content-type"))
+    options.body_weight = body.weight
+    options.strict_errors += body.strict_errors
+    return body.as_json_object()
 
 
 def _check_update_preconditions(target: ResourceRequest, sent: Object, stored: Object) -> None:

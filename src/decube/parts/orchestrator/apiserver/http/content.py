@@ -31,16 +31,15 @@ Representation = Literal["object", "Table", "PartialObjectMetadata"]
 _ACCEPTED_JSON: Final = frozenset({"application/json", "application/*", "*/*", ""})
 
 
-class DecodedRequestBody:
+class DecodedRequestBody(msgspec.Struct):
     """A parsed request body (`value`), and its duplicate-field errors (`strict_errors`).
 
-    `weight` is the estimated CPU cost of applying the body as a patch; see `kit.offload`.
+    `weight` is the estimated CPU cost of processing the body; see `kit.offload`.
     """
 
-    def __init__(self, value: Any, strict_errors: list[str]) -> None:  # noqa: ANN401 - any JSON
-        self.value = value
-        self.strict_errors = strict_errors
-        self.weight = 0
+    value: Any
+    strict_errors: list[str]
+    weight: int = 0
 
     def as_json_object(self) -> Object:
         """Return the body, which must be a JSON object. Raises `StatusError`."""
@@ -57,7 +56,7 @@ async def decode_body(content: bytes, content_type: str) -> DecodedRequestBody:
     try:
         if media_type == _PROTOBUF:
             weight = len(content) // _PROTOBUF_BYTES
-            return DecodedRequestBody(await offload(weight, _decode_protobuf, content), [])
+            return await offload(weight, _decode_protobuf, content)
         if media_type in (_YAML, APPLY_PATCH):
             return await _decode_json_or_yaml_body(content)
         if media_type in _JSON or media_type.endswith("+json"):
@@ -84,13 +83,14 @@ def estimate_patch_cpu_cost(body: DecodedRequestBody) -> int:
     return body.weight + LARGE * has_copy
 
 
-def _decode_protobuf(content: bytes) -> Any:  # noqa: ANN401 - any JSON
+def _decode_protobuf(content: bytes) -> DecodedRequestBody:
     converted = protobuf.object_to_json(content)
     check_limits(converted)
     try:
-        return msgspec.json.decode(converted)  # Protobuf has no duplicate fields to look for.
+        value = msgspec.json.decode(converted)  # Protobuf has no duplicate fields to look for.
     except (msgspec.DecodeError, UnicodeDecodeError):
-        return decode_json(converted)[0]
+        value = decode_json(converted)[0]
+    return DecodedRequestBody(value, [], estimate_json_cost(converted))
 
 
 async def _decode_json_or_yaml_body(content: bytes) -> DecodedRequestBody:
@@ -125,9 +125,7 @@ def _decode_yaml(content: bytes) -> DecodedRequestBody:
 async def _decode_json_body(content: bytes) -> DecodedRequestBody:
     weight = estimate_json_cost(content)
     value, duplicates = await offload(weight, decode_json, content)
-    body = DecodedRequestBody(value, [f'duplicate field "{path}"' for path in duplicates])
-    body.weight = weight
-    return body
+    return DecodedRequestBody(value, [f'duplicate field "{path}"' for path in duplicates], weight)
 
 
 def prefers_protobuf(accept: str) -> bool:

@@ -8,11 +8,17 @@ import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema import protobuf
+from decube.parts.orchestrator.registry.cache.watch_cache import encode_watch_frame
 from decube.parts.orchestrator.registry.options import WARNINGS_MAX
+from decube.parts.orchestrator.registry.storage.rows import (
+    is_encoded_in_api_version,
+    stored_object_to_response_json,
+)
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
 
+    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
 
     Headers = list[tuple[bytes, bytes]]
@@ -66,6 +72,16 @@ def json_response(value: Any, status: int = 200) -> Response:  # noqa: ANN401 - 
     return Response(status, msgspec.json.encode(value))
 
 
+def written_object_response(
+    kind: ResourceKind, obj: Object, stored_json: bytes, status: int = 200
+) -> Response:
+    """Return the response to a write. It reuses the stored JSON if that needs no conversion."""
+    if kind.custom is not None or not is_encoded_in_api_version(kind, stored_json):
+        return json_response(obj, status)
+    revision = int(obj["metadata"]["resourceVersion"])
+    return Response(status, stored_object_to_response_json(kind, stored_json, revision))
+
+
 def error_response(error: StatusError) -> Response:
     """Return the `Status` response for an error, with `Retry-After` if the error has a delay."""
     response = json_response(error.status(), error.code)
@@ -76,8 +92,7 @@ def error_response(error: StatusError) -> Response:
 
 def encode_watch_event(event_type: str, obj: object, *, is_protobuf: bool) -> bytes:
     """Return a watch event as a JSON line or a protobuf frame."""
-    line = msgspec.json.encode({"type": event_type, "object": obj}) + b"\n"
-    return protobuf.watch_events_to_protobuf(line) if is_protobuf else line
+    return encode_watch_frame(event_type, msgspec.json.encode(obj), is_protobuf=is_protobuf)
 
 
 def encode_watch_error_event(error: StatusError, *, is_protobuf: bool = False) -> bytes:

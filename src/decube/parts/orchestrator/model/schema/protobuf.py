@@ -6,13 +6,15 @@ on JSON, and converts requests as they arrive and responses as they leave.
 
 from __future__ import annotations
 
-from functools import cache
+from functools import cache, lru_cache
 from typing import Final
 
 from decube._native import KubernetesCodec
 from decube.parts.orchestrator.model.schema.types import read_types_json
 
 MEDIA_TYPE: Final = "application/vnd.kubernetes.protobuf"
+_RECENT_OBJECTS_MAX: Final = 128
+_RECENT_OBJECT_BYTES_MAX: Final = 16 * 1024
 
 
 def object_to_json(content: bytes) -> bytes:
@@ -23,14 +25,26 @@ def object_to_json(content: bytes) -> bytes:
 def object_to_protobuf(content: bytes) -> bytes | None:
     """Convert a JSON object or list to protobuf. None if its kind has no protobuf encoding."""
     try:
-        return _protobuf_codec().object_to_protobuf(content)
+        return _convert_to_protobuf(content)
     except KeyError:
         return None
 
 
-def watch_events_to_protobuf(lines: bytes) -> bytes:
-    """Convert the JSON lines of a watch of a built-in kind to protobuf frames."""
-    return _protobuf_codec().watch_events_to_protobuf(lines)
+def watch_event_to_protobuf(event_type: str, content: bytes) -> bytes:
+    """Return the protobuf frame of a watch event, from the JSON of an object of a built-in kind."""
+    return KubernetesCodec.watch_frame(event_type, _convert_to_protobuf(content))
+
+
+def _convert_to_protobuf(content: bytes) -> bytes:
+    if len(content) > _RECENT_OBJECT_BYTES_MAX:
+        return _protobuf_codec().object_to_protobuf(content)
+    return _convert_to_protobuf_cached(content)
+
+
+@lru_cache(_RECENT_OBJECTS_MAX)
+def _convert_to_protobuf_cached(content: bytes) -> bytes:
+    """Convert an object once for the response to its write and for all its watch events."""
+    return _protobuf_codec().object_to_protobuf(content)
 
 
 @cache

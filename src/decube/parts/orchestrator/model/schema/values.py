@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from contextlib import suppress
 from datetime import UTC, datetime
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 from decube.kit.documents.go_base64 import decode_base64
@@ -16,10 +15,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)", re.ASCII)
-_TIMES_MAX: Final = 256
-_QUANTITIES_MAX: Final = 256
-_CACHED_LENGTH_MAX: Final = 128
-"""The maximum length of a timestamp or quantity, since both are cached."""
+_LENGTH_MAX: Final = 128
+"""The maximum length of a timestamp or quantity."""
 _HUGE_EXPONENT: Final = re.compile(r"[eE][+-]?[1-9][0-9]{3}")
 _BITS: Final = {"int32": 31, "int64": 63}
 
@@ -81,12 +78,8 @@ def _integer_normalizer(type_name: str) -> Callable[[Any], Any]:
 def _normalize_quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) not in (str, int, float):
         raise_wrong_type(value, "Quantity")
-    return _normalize_quantity_text(str(value))
-
-
-@lru_cache(_QUANTITIES_MAX)
-def _normalize_quantity_text(text: str) -> str:
-    if len(text) > _CACHED_LENGTH_MAX or _HUGE_EXPONENT.search(text):
+    text = str(value)
+    if len(text) > _LENGTH_MAX or _HUGE_EXPONENT.search(text):
         raise JsonUnmarshalError(
             f"the quantity {shorten_for_message(text)} has too many digits", ""
         )
@@ -97,19 +90,16 @@ def _normalize_quantity_text(text: str) -> str:
 
 
 def _timestamp_normalizer(precision: str) -> Callable[[Any], Any]:
-    # A status has many timestamps, most of them equal.
-    @lru_cache(_TIMES_MAX)
-    def normalize_string(value: str) -> str:
+    def normalize(value: Any) -> str:  # noqa: ANN401 - any JSON
+        if type(value) is not str:
+            raise_wrong_type(value, "Time")
         with suppress(ValueError, OverflowError):
-            if len(value) <= _CACHED_LENGTH_MAX and _TIME.fullmatch(value):
+            if len(value) <= _LENGTH_MAX and _TIME.fullmatch(value):
                 utc = datetime.fromisoformat(value).astimezone(UTC).replace(tzinfo=None)
                 return f"{utc.isoformat(timespec=precision)}Z"
         raise JsonUnmarshalError(
             f'parsing time "{shorten_for_message(value)}" as RFC 3339: it has another form', ""
         )
-
-    def normalize(value: Any) -> str:  # noqa: ANN401 - any JSON
-        return normalize_string(value) if type(value) is str else raise_wrong_type(value, "Time")
 
     return normalize
 

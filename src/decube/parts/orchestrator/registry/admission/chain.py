@@ -256,6 +256,10 @@ class AdmissionChain:
             await self._dynamic.mutate(attributes)
         return attributes.new or {}
 
+    def may_have_dynamic_admission(self, kind: ResourceKind, user: User | None) -> bool:
+        """Return False if it is certain that no webhook or policy sees a write."""
+        return self._dynamic is not None and self._dynamic.may_apply_to_write(kind, user)
+
     async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
         """Return whether built-in controllers' writes of a kind must pass webhooks or policies."""
         return self._dynamic is not None and await self._dynamic.applies_to_write(kind, None)

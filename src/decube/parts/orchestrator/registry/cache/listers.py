@@ -94,12 +94,11 @@ class ObjectLister:
         result = await self._store.range(RangeRequest(range=KeyRange(key)))
         return require_readable_object(kind, result.kvs[0]) if result.kvs else None
 
-    def get_cached_at_resource_version(
-        self, kind: ResourceKind, key: ObjectKey, version: str
-    ) -> KeyValue | None:
-        """Return a built-in object's cached key-value pair if it has this `resourceVersion`."""
-        entry = self._watch_caches.for_kind(kind).cache.get(kind.key(*key))
-        return entry.row if entry is not None and str(entry.row.mod_revision) == version else None
+    def get_cached_object(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
+        """Return an object's possibly stale key-value pair, if a running watch cache has it."""
+        watch_cache = self._watch_caches.find_started(kind)
+        entry = None if watch_cache is None else watch_cache.cache.get(kind.key(*key))
+        return None if entry is None else entry.row
 
     async def get_stored_object_after_own_writes(
         self, kind: ResourceKind, namespace: str, name: str

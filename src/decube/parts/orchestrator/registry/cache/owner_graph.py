@@ -45,7 +45,7 @@ class OwnerEdge(msgspec.Struct, frozen=True, rename="camel"):
     block_owner_deletion: bool = False
 
 
-class GraphNode(msgspec.Struct, frozen=True):
+class GraphNode(msgspec.Struct, frozen=True, gc=False):
     """An object's UID, owners, finalizers and deletion state, like the garbage collector's `node`.
 
     For an undecodable object, only the `namespace` is known.

@@ -82,11 +82,16 @@ class WatchEvent(msgspec.Struct, gc=False):
             entry = self.before if event_type == "DELETED" else self.after
             value = b"" if entry is None else entry.row.value
             item = stored_object_to_response_json(self.kind, value, self.revision)
-            line = b'{"type":"%b","object":%b}\n' % (event_type.encode(), item)
-            if is_protobuf:
-                line = protobuf.watch_events_to_protobuf(line)
+            line = encode_watch_frame(event_type, item, is_protobuf=is_protobuf)
             self._encoded[event_type, is_protobuf] = line
         return line
+
+
+def encode_watch_frame(event_type: str, object_json: bytes, *, is_protobuf: bool) -> bytes:
+    """Return a watch event for an encoded object, as a JSON line or a protobuf frame."""
+    if is_protobuf:
+        return protobuf.watch_event_to_protobuf(event_type, object_json)
+    return b'{"type":"%b","object":%b}\n' % (event_type.encode(), object_json)
 
 
 class CacheWatcher:

@@ -40,6 +40,10 @@ class WatchCacheManager:
         """Return the watch cache of a kind, starting it if necessary."""
         return self._by_kind.get(kind) or self._register_kind(kind)
 
+    def find_started(self, kind: ResourceKind) -> WatchCache | None:
+        """Return the watch cache of a kind if it has been started."""
+        return self._by_kind.get(kind)
+
     def _register_kind(self, kind: ResourceKind) -> WatchCache:
         key = (kind.group_resource, kind.version, kind.kind, kind.is_namespaced)
         watch_cache = self._caches.get(key)

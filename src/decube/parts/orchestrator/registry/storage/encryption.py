@@ -14,7 +14,7 @@ import msgspec
 from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
 from decube.parts.orchestrator.model.kinds import SECRETS
 from decube.store.types import Put, RangeRequest, RangeResult, Txn, TxnResult
-from decube.store.wrappers import DelegatingStore
+from decube.store.wrappers import DelegatingStore, Pending
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -47,17 +47,22 @@ class EncryptingStore(DelegatingStore):
         result = await self._store.range(request)
         return self._decrypt_range_result(result)
 
-    async def txn(self, request: Txn) -> TxnResult:
+    def txn(self, request: Txn) -> Pending[TxnResult]:
         """Run a store transaction, encrypting written Secrets and decrypting those it reads."""
         if not any(map(_may_touch_secrets, (*request.success, *request.failure))):
-            return await self._store.txn(request)
+            return self._store.txn(request)
+        return self._txn_with_secrets(request)
+
+    async def _txn_with_secrets(self, request: Txn) -> TxnResult:
         return self._decrypt_txn_result(await self._store.txn(self._encrypt_txn(request)))
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
         """Watch a range of keys in the store, decrypting the Secrets in the events."""
+        first, end = request.range.key, request.range.end
+        has_secrets = end == b"\0" or _key_range_overlaps_secrets(first, end or first)
         async with self._store.watch(request) as batches:
-            yield _DecryptingWatch(batches, self)
+            yield _DecryptingWatch(batches, self) if has_secrets else batches
 
     def _encrypt_txn(self, request: Txn) -> Txn:
         return msgspec.structs.replace(

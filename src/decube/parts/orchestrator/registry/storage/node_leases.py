@@ -26,15 +26,13 @@ from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.model.schema.values import SCALAR_NORMALIZERS, JsonUnmarshalError
-from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
-from decube.store.types import KeyRange, KeyValue, RangeRequest, RangeResult
-from decube.store.wrappers import DelegatingStore
+from decube.store.types import KeyRange, KeyValue, RangeRequest, RangeResult, Txn, TxnResult
+from decube.store.wrappers import DelegatingStore, Pending
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.api import Lease
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.store.protocol import Store
@@ -177,6 +175,10 @@ class NodeLeaseStore(DelegatingStore):
                     key, _InMemoryLeaseRenewal(renewal.revision, renewal.renew_time, now_s)
                 )
 
+    def txn(self, request: Txn) -> Pending[TxnResult]:
+        """Pass a transaction on, without the detour through `_call`."""
+        return self._store.txn(request)
+
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read a range of keys from the store, giving node Leases their in-memory `renewTime`."""
         return self.with_in_memory_renewals(await self._store.range(request))
@@ -240,17 +242,12 @@ class LeaseRenewalCache:
 
     async def try_renew_without_decoding(
         self, key: bytes, request: LeaseRenewalFingerprint
-    ) -> Lease | None:
-        """Renew a node's Lease from a recognized request. Return it, or None for a full update.
-
-        The Lease has the field order of a normal response, so the client's next request matches
-        too.
-        """
+    ) -> KeyValue | None:
+        """Renew a node's Lease from a recognized request. Return it, or None for a full update."""
         revision, digest = self._previous.get(key, (0, b""))
         if digest != request.digest:
             return None
-        row = await self._leases.renew_in_memory_at_revision(key, revision, request.renew_time)
-        return None if row is None else decode_stored_object(LEASES, row.value, row.mod_revision)
+        return await self._leases.renew_in_memory_at_revision(key, revision, request.renew_time)
 
     def remember_request_hash(self, key: bytes, request: LeaseRenewalFingerprint) -> None:
         """Remember the hash of a request that only renewed a Lease, to recognize repetitions."""

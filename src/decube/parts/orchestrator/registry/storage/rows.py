@@ -55,11 +55,8 @@ def encode_for_storage(kind: ResourceKind, item: AnyObject, old: Object | None =
         item = versions.autoscaler_v1_to_v2(item, old)
     metadata = {**item["metadata"]}
     metadata.pop("resourceVersion", None)
-    rest = {**item}
-    for name in ("kind", "apiVersion", "metadata"):
-        rest.pop(name, None)
-    tail = b"," + _ENCODER.encode(rest)[1:] if rest else b"}"
-    return _json_prefix_of_stored_objects(kind) + _ENCODER.encode(metadata)[1:] + tail
+    head = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
+    return _ENCODER.encode({**head, **item, **head})  # first its order, then its values
 
 
 def encode_update_for_storage(

@@ -6,7 +6,9 @@ namespace is active, and carries reservations and quota usage as `ExtraTxnOperat
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
 
 from decube.parts.orchestrator.model.errors import forbidden, not_found
 from decube.parts.orchestrator.model.kinds import EVENTS, NAMESPACES, ResourceKind
@@ -17,6 +19,7 @@ from decube.store.types import (
     NO_LEASE,
     Compare,
     KeyRange,
+    Operation,
     RangeRequest,
     RangeResult,
     Txn,
@@ -26,14 +29,14 @@ from decube.store.types import (
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, LeaseId, Operation
+    from decube.store.types import KeyValue, LeaseId
 
 _NAMESPACES_MAX: Final = 10_000
 _EVENT_TTL_S: Final = 3600
 _LEASE_REUSE_S: Final = 60
 
 
-class ExtraTxnOperations(NamedTuple):
+class ExtraTxnOperations(msgspec.Struct, frozen=True):
     """Conditions and writes, such as quota usage, committed atomically with an object's write."""
 
     compares: tuple[Compare, ...] = ()

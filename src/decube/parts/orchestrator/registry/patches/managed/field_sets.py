@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from decube._native import with_sorted_keys
 from decube.kit.documents.json_reader import decode_json
 from decube.kit.documents.limits import shorten_for_message
 
@@ -112,8 +113,7 @@ def _collapse_dot_only_node(node: FieldSet) -> FieldSet:
 
 def with_sorted_path_elements(fields: FieldSet) -> FieldSet:
     """Return a `FieldsV1` set with its keys in upstream's order, since clients compare the JSON."""
-    ordered: FieldSet = msgspec.to_builtins(fields, order="sorted")
-    return ordered
+    return with_sorted_keys(fields)
 
 
 def encode_json_like_go(value: object) -> str:
