@@ -235,6 +235,8 @@ def _create_core_parts(
     if settings.store.backend in ("embedded", "tikv"):
         retention_s = settings.etcd.auto_compaction_retention.seconds
         maintenance.add_compaction(backend.own, retention_s)
+        if retention_s and settings.orchestrator.enabled and settings.store.backend == "embedded":
+            maintenance.add_early_compaction(backend.own, settings.etcd.quota_backend_bytes)
     snapshots = SnapshotsPart(
         store,
         settings.snapshot,

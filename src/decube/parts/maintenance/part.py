@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING
 
-from decube.parts.maintenance.tasks.history_compaction import HistoryCompaction
+from decube.parts.maintenance.tasks.history_compaction import EarlyCompaction, HistoryCompaction
 from decube.parts.maintenance.tasks.object_counts import ObjectCounts
 from decube.parts.maintenance.tasks.store_alarms import monitor_store
 from decube.serving.part import Part, Task
@@ -46,6 +46,12 @@ class MaintenancePart(Part):
             # A standby's store rejects it: it gets the compactions of its primary from the log.
             compaction = HistoryCompaction(local_store, retention_s, metrics=self._metrics)
             self._tasks.append(Task("history-compaction", compaction.run))
+
+    def add_early_compaction(self, local_store: Store, quota_bytes: int) -> None:
+        """Shorten the history when the store nears its quota; 0 means that it has none."""
+        if quota_bytes:
+            compaction = EarlyCompaction(local_store, quota_bytes, metrics=self._metrics)
+            self._tasks.append(Task("early-compaction", compaction.run))
 
     def background_tasks(self) -> Sequence[Task]:
         """Return all tasks."""

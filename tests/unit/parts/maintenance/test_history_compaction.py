@@ -1,4 +1,4 @@
-"""Compaction by time never removes history that is younger than the retention."""
+"""Compaction removes no history that is younger than the retention, unless space runs out."""
 
 from __future__ import annotations
 
@@ -14,7 +14,12 @@ from tests.support.waiting import wait_until_asleep
 
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Compacted, Unavailable
-from decube.parts.maintenance.tasks.history_compaction import HistoryCompaction, RevisionWindow
+from decube.parts.maintenance.tasks.history_compaction import (
+    EARLY_RETENTION_S,
+    EarlyCompaction,
+    HistoryCompaction,
+    RevisionWindow,
+)
 from decube.store.types import KeyRange, Put, RangeRequest, Revision, Txn
 
 if TYPE_CHECKING:
@@ -42,8 +47,8 @@ class Scene:
             await self.clock.advance(INTERVAL_S)
         await wait_until_asleep(self.clock)
 
-    async def put(self) -> Revision:
-        put = Put(b"k", b"v")
+    async def put(self, value: bytes = b"v") -> Revision:
+        put = Put(b"k", value)
         return (await self.store.txn(Txn(success=(put,)))).revision
 
     async def is_readable(self, revision: Revision) -> bool:
@@ -58,9 +63,11 @@ class Scene:
 
 
 @asynccontextmanager
-async def compacting(store: EmbeddedStore) -> AsyncIterator[Scene]:
+async def compacting(store: EmbeddedStore, *, quota_bytes: int = 0) -> AsyncIterator[Scene]:
     scene = Scene(store)
     compaction = HistoryCompaction(store, RETENTION_S, clock=scene.clock, metrics=scene.metrics)
+    if quota_bytes:
+        compaction = EarlyCompaction(store, quota_bytes, clock=scene.clock, metrics=scene.metrics)
     task = asyncio.create_task(compaction.run())
     try:
         await wait_until_asleep(scene.clock)
@@ -169,3 +176,16 @@ def test_a_window_returns_the_latest_revision_at_a_time(
         window.add(sample[0], Revision(sample[1]))
     assert window.take_until(second) == revision
     assert len(window) == kept
+
+
+async def test_only_a_nearly_full_store_loses_history_early_and_keeps_five_minutes() -> None:
+    async with embedded() as store, compacting(store, quota_bytes=100_000) as scene:
+        old = await scene.put(bytes(80_000))
+        await scene.put()
+        await scene.advance(3 * EARLY_RETENTION_S)
+        assert await scene.is_readable(old)
+        recent = await scene.put(bytes(11_000))
+        await scene.put()
+        await scene.advance(60)
+        assert not await scene.is_readable(old)
+        assert await scene.is_readable(recent)

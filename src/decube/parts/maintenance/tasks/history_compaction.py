@@ -16,10 +16,11 @@ from typing import TYPE_CHECKING, NoReturn
 
 import structlog
 from prometheus_client import CollectorRegistry, Counter
+from typing_extensions import override
 
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Compacted, DecubeError, NotLeader, require
-from decube.store.types import Revision
+from decube.store.types import Revision, StoreStatus
 
 if TYPE_CHECKING:
     from decube.store.protocol import Store
@@ -28,6 +29,9 @@ COMPACTION_INTERVAL_S_MAX = 3600.0
 SAMPLES_PER_INTERVAL = 10
 # Prevents a busy loop with a retention of milliseconds.
 SAMPLE_INTERVAL_S_MIN = 0.1
+EARLY_RETENTION_S = 300.0
+"""As long as kube-apiserver keeps history, so Kubernetes' clients expect no more."""
+_NEARLY_FULL = 0.9
 _INITIAL_REVISION = Revision(1)
 
 _log = structlog.get_logger("decube.compaction")
@@ -62,6 +66,9 @@ class RevisionWindow:
 class HistoryCompaction:
     """Compaction of one store by time. `run` it as a task on the store's event loop."""
 
+    _METRIC = "decube_compactions"
+    _METRIC_HELP = "Compactions of the store's history by etcd.auto_compaction_retention"
+
     def __init__(
         self,
         store: Store,
@@ -83,8 +90,8 @@ class HistoryCompaction:
         self._compacted_s = clock.monotonic_s()
         self._failing = False
         runs = Counter(
-            "decube_compactions",
-            "Compactions of the store's history by etcd.auto_compaction_retention",
+            self._METRIC,
+            self._METRIC_HELP,
             ("result",),
             registry=metrics or CollectorRegistry(),
         )
@@ -110,9 +117,10 @@ class HistoryCompaction:
     async def _sample_and_compact(self) -> None:
         """Sample the revision; compact when it is time and a newer revision is old enough."""
         now_s = self._clock.monotonic_s()
-        self._window.add(now_s, (await self._store.status()).revision)
+        status = await self._store.status()
+        self._window.add(now_s, status.revision)
         due = self._window.take_until(now_s - self._retention_s)
-        if due is None or due <= self._compacted or now_s - self._compacted_s < self._interval_s:
+        if due is None or due <= self._compacted or not self._is_due(status, now_s):
             return
         try:
             await self._store.compact(due)
@@ -123,3 +131,31 @@ class HistoryCompaction:
             self._done.inc()
             _log.info("history compacted", revision=due, retention_s=self._retention_s)
         self._compacted, self._compacted_s = due, now_s
+
+    def _is_due(self, _status: StoreStatus, now_s: float, /) -> bool:
+        return now_s - self._compacted_s >= self._interval_s
+
+
+class EarlyCompaction(HistoryCompaction):
+    """Shortens the history of a nearly full store, which would soon reject all writes.
+
+    A busy orchestrator can write more than the quota within the configured retention.
+    """
+
+    _METRIC = "decube_early_compactions"
+    _METRIC_HELP = "Compactions before the end of the retention, because the store was nearly full"
+
+    def __init__(
+        self,
+        store: Store,
+        quota_bytes: int,
+        *,
+        clock: Clock = _SYSTEM_CLOCK,
+        metrics: CollectorRegistry | None = None,
+    ) -> None:
+        super().__init__(store, EARLY_RETENTION_S, clock=clock, metrics=metrics)
+        self._quota_bytes = quota_bytes
+
+    @override
+    def _is_due(self, status: StoreStatus, _now_s: float, /) -> bool:
+        return status.db_size_bytes >= _NEARLY_FULL * self._quota_bytes
