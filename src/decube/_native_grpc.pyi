@@ -2,6 +2,7 @@
 
 # ruff: noqa: PYI021 - this stub is the module's documentation; stubtest compares both
 
+from pathlib import Path
 from typing import Protocol, Self, TypeAlias, final
 
 # path, message, metadata, timeout in seconds
@@ -24,7 +25,7 @@ class GrpcError(Exception):
     args: tuple[int, str, bool]
 
 class _ConnectOptions(Protocol):
-    """See `decube.store.remote.transport.ConnectOptions`."""
+    """See `decube.kit.grpc.transport.ConnectOptions`."""
 
     @property
     def host(self) -> str: ...
@@ -64,13 +65,16 @@ class GrpcClient:
     def connect(self, ticket: int, options: _ConnectOptions) -> GrpcTask:
         """Start to connect."""
 
+    def connect_unix(self, ticket: int, path: Path, timeout_s: float) -> GrpcTask:
+        """Start to connect to a Unix socket."""
+
     def unary(self, ticket: int, channel: GrpcChannel, request: _Request) -> GrpcTask:
         """Start a unary call."""
 
     def stream(
-        self, ticket: int, channel: GrpcChannel, request: _Request
+        self, ticket: int, channel: GrpcChannel, request: _Request, is_bidirectional: bool
     ) -> tuple[GrpcTask, GrpcStream]:
-        """Start a bidirectional stream."""
+        """Start a stream. Unless it is bidirectional, the first message is the only one."""
 
     def close(self) -> None:
         """End all tasks without outcomes, close the sockets, and join the thread. Idempotent."""

@@ -23,6 +23,14 @@ class _ConnectionLimits(Protocol):
     @property
     def streamed_suffixes(self) -> tuple[bytes, ...]: ...
 
+class _GrpcLimits(Protocol):
+    @property
+    def streams_max(self) -> int: ...
+    @property
+    def ping_interval_s(self) -> float: ...
+    @property
+    def ping_timeout_s(self) -> float: ...
+
 class _ListenerOptions(Protocol):
     """See `decube.serving.rest.transport.listener.ListenerOptions`."""
 
@@ -32,6 +40,8 @@ class _ListenerOptions(Protocol):
     def keep_alive_s(self) -> float: ...
     @property
     def handshake_timeout_s(self) -> float: ...
+    @property
+    def grpc(self) -> _GrpcLimits | None: ...
 
 @final
 class HttpTls:
@@ -94,6 +104,9 @@ class HttpExchange:
 
     def write(self, body: bytes, is_last: bool) -> bool:
         """Append to the response's body, and return whether its buffer is full."""
+
+    def finish(self, body: bytes, trailers: _Headers) -> None:
+        """Complete the response with trailers, which only HTTP/2 sends. Raises `ValueError`."""
 
     def is_full(self) -> bool:
         """Return whether the response's buffer is full. If so, a change follows."""

@@ -77,12 +77,8 @@ impl Channel {
         }
     }
 
-    /// Starts a bidirectional stream.
-    pub fn stream(&self, request: Request) -> Result<(RequestStream, Call), Status> {
-        self.start(request, false)
-    }
-
-    fn start(&self, request: Request, is_last: bool) -> Result<(RequestStream, Call), Status> {
+    /// Starts a call. With `is_last`, the first message is the only one.
+    pub fn start(&self, request: Request, is_last: bool) -> Result<(RequestStream, Call), Status> {
         let headers = request_headers(request.metadata, request.timeout)?;
         let path = PathAndQuery::try_from(request.path);
         let path = path.map_err(|error| Status::internal(error.to_string()))?;

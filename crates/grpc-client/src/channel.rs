@@ -1,6 +1,6 @@
 //! One HTTP/2 connection, and the task that drives it.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::io;
 use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
@@ -9,11 +9,11 @@ use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 use bytes::Bytes;
-use decube_tls::Socket;
 use h2::client::{Builder, Connection, ResponseFuture, SendRequest};
 use h2::{Ping, PingPong, Reason, SendStream};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, Method, Uri};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
 use crate::keep_alive::{Activity, KeepAlive};
@@ -24,6 +24,10 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
 /// The largest window of HTTP/2, so that unread streams do not block the others.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
+
+pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Socket for S {}
 
 /// A connection to a gRPC server. Clones share it.
 #[derive(Clone)]
@@ -55,10 +59,10 @@ impl Channel {
     }
 
     pub(crate) async fn handshake(
-        socket: Socket,
+        socket: impl Socket,
         scheme: Scheme,
         authority: Authority,
-        keep_alive: KeepAlive,
+        keep_alive: Option<KeepAlive>,
     ) -> io::Result<Self> {
         let (requests, mut connection) = Builder::new()
             .initial_window_size(STREAM_WINDOW_BYTES)
@@ -119,7 +123,7 @@ impl Channel {
 
 /// Waits for the acknowledgement of a ping. The kernel also accepts connections for a frozen
 /// server, and with TLS 1.3 a server rejects a client's certificate after the handshake.
-async fn wait_for_server(connection: &mut Connection<Socket>) -> io::Result<PingPong> {
+async fn wait_for_server(connection: &mut Connection<impl Socket>) -> io::Result<PingPong> {
     let mut pings = connection.ping_pong().ok_or(io::ErrorKind::Unsupported)?;
     let ended = tokio::select! {
         biased;
@@ -135,9 +139,9 @@ async fn wait_for_server(connection: &mut Connection<Socket>) -> io::Result<Ping
 
 /// Reads and writes the socket until the connection ends. Dropping it then fails all open calls.
 async fn drive(
-    mut connection: Connection<Socket>,
+    mut connection: Connection<impl Socket>,
     mut requests: SendRequest<Bytes>,
-    (keep_alive, pings): (KeepAlive, PingPong),
+    (keep_alive, pings): (Option<KeepAlive>, PingPong),
     state: Arc<State>,
 ) {
     let serving = poll_fn(|context| {
@@ -148,13 +152,19 @@ async fn drive(
         }
         ended
     });
+    let silence = async {
+        match keep_alive {
+            Some(keep_alive) => keep_alive.wait_until_silent(pings, &state.activity).await,
+            None => pending().await,
+        }
+    };
     let failure = tokio::select! {
         biased;
         ended = serving => match ended {
             Ok(()) => "the server closed the connection".to_owned(),
             Err(error) => error.to_string(),
         },
-        () = keep_alive.wait_until_silent(pings, &state.activity) => {
+        () = silence => {
             "the server did not acknowledge a keepalive ping".to_owned()
         }
     };

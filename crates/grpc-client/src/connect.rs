@@ -1,15 +1,16 @@
-//! Connects to a host: name resolution, TCP, TLS and HTTP/2.
+//! Connects to a host: name resolution, TCP, TLS and HTTP/2. Or to a Unix socket.
 //!
 //! The addresses of a name are tried with a short delay between them, and the first complete
 //! handshake wins (RFC 8305). So a dead address does not use up the time of the others.
 
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use decube_tls::{Connector, Socket};
 use http::uri::{Authority, Scheme};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::{TcpStream, UnixStream, lookup_host};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -60,6 +61,16 @@ impl Channel {
             }
         }
     }
+
+    /// Connects to a Unix socket. It needs no keepalive pings, and gRPC's default policy would
+    /// disconnect a client that sends them.
+    pub async fn connect_unix(path: &Path, limit: Duration) -> io::Result<Self> {
+        let connecting = async {
+            let socket = UnixStream::connect(path).await?;
+            Self::handshake(socket, Scheme::HTTP, Authority::from_static("localhost"), None).await
+        };
+        timeout(limit, connecting).await.map_err(timed_out)?
+    }
 }
 
 async fn connect_to(address: SocketAddr, options: ConnectOptions) -> io::Result<Channel> {
@@ -75,8 +86,8 @@ async fn connect_to(address: SocketAddr, options: ConnectOptions) -> io::Result<
     };
     let host = if name.contains(':') { &format!("[{name}]") } else { name };
     let authority = Authority::try_from(format!("{host}:{}", options.port));
-    Channel::handshake(socket, scheme, authority.map_err(io::Error::other)?, options.keep_alive)
-        .await
+    let authority = authority.map_err(io::Error::other)?;
+    Channel::handshake(socket, scheme, authority, Some(options.keep_alive)).await
 }
 
 /// Prefers a failed TLS handshake to the errors of addresses without a server.

@@ -1,4 +1,4 @@
-//! A gRPC client on h2, for the calls to a remote etcd. Messages are bytes.
+//! A gRPC client on h2, for a remote etcd, container runtimes and CSI drivers. Messages are bytes.
 //!
 //! A [`Channel`] is one HTTP/2 connection. It never reconnects and never repeats a call: its owner
 //! decides about that, with [`Channel::is_ready`] and [`Status::maybe_sent`]. Dropping a [`Call`]

@@ -1,6 +1,7 @@
 //! The start of a connection: its TLS handshake, the limit on connections, and its version of HTTP.
 //!
-//! A client gets HTTP/2 only by ALPN. A failed handshake ends with an alert that has the reason.
+//! A client gets HTTP/2 by ALPN, or on a port for gRPC. A failed handshake ends with an alert that
+//! has the reason.
 
 use std::io;
 use std::net::SocketAddr;
@@ -128,6 +129,7 @@ impl Established {
 
     async fn serve(self, endpoints: Endpoints, has_tls: bool, server: Rc<Server>) {
         let Self { socket, certificate, is_http2 } = self;
+        let is_http2 = is_http2 || server.limits.grpc.is_some();
         let shared = Arc::clone(&server.shared);
         let Ok(_permit) = shared.connections.try_acquire() else {
             if !is_http2 {

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use bytes::{Bytes, BytesMut};
-use http::Response;
+use http::{HeaderMap, Response};
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -53,6 +53,7 @@ struct Inbound {
 struct Outbound {
     head: Option<Box<Response<()>>>,
     bytes: BytesMut,
+    trailers: Option<Box<HeaderMap>>,
     progress: Progress,
     /// Whether the response needs no more bytes, as for HEAD.
     is_discarded: bool,
@@ -121,6 +122,12 @@ impl Exchange {
         }
         self.wake_at_flush(&mut state);
         state.outbound.bytes.len() >= BUFFER_BYTES
+    }
+
+    /// Completes the response with trailers, which only HTTP/2 sends.
+    pub fn finish(&self, bytes: &[u8], trailers: HeaderMap) {
+        self.state.lock().outbound.trailers = Some(Box::new(trailers));
+        self.write(bytes, true);
     }
 
     /// Whether the response's buffer is full. If so, [`Event::Changed`] announces room.
@@ -227,6 +234,11 @@ impl Exchange {
         }
     }
 
+    /// Takes the trailers, after [`Chunk::Last`].
+    pub(crate) fn take_trailers(&self) -> Option<Box<HeaderMap>> {
+        self.state.lock().outbound.trailers.take()
+    }
+
     /// Drops the rest of the response's body, without telling the application.
     pub(crate) fn discard_body(&self) {
         let mut state = self.state.lock();
@@ -287,7 +299,7 @@ impl Outbound {
         let (head, body) = rejection.response().into_parts();
         let head = Some(Box::new(Response::from_parts(head, ())));
         let bytes = body.as_slice().into();
-        Self { head, bytes, progress: Progress::Complete, is_discarded: false }
+        Self { head, bytes, progress: Progress::Complete, ..Self::default() }
     }
 
     fn is_open(&self) -> bool {

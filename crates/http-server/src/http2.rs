@@ -4,7 +4,7 @@
 //! up only its own handler. An abort or a stalled reader resets only the stream. h2 responds to
 //! pings, and closes connections that flood it with resets or small frames.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -12,16 +12,18 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
+use decube_http2_frames::{Headers, PREFACE};
 use h2::server::{Builder, Connection, SendResponse};
-use h2::{Reason, RecvStream, SendStream};
+use h2::{Ping, PingPong, Reason, RecvStream, SendStream};
 use http::header::{CONNECTION, DATE, TE, TRANSFER_ENCODING, UPGRADE};
-use http::{HeaderValue, Method, Response, StatusCode};
+use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use tokio::sync::Semaphore;
 use tokio::task::{spawn_local, yield_now};
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::connection::Client;
 use crate::exchange::Chunk;
+use crate::options::{GrpcLimits, Limits};
 use crate::rejection::{Rejection, date};
 use crate::socket::{LINGER_TIME, Socket};
 use crate::timer::Timer;
@@ -30,13 +32,12 @@ use crate::transfer::{RequestBody, Transfer};
 /// Open streams of a connection, as in Go's server. client-go opens another connection for more.
 const STREAMS_MAX: u32 = 250;
 
-/// Requests of a connection that the application works on, including those that the client has reset.
-const HANDLERS_MAX: usize = 4 * STREAMS_MAX as usize;
+/// The application also works on requests that the client has reset.
+const HANDLERS_PER_STREAM_MAX: usize = 4;
 
-/// Received bytes that the application has not asked for, of a stream and of a connection.
-/// Queued requests must not use up the window that running ones need.
+/// Received bytes of a stream that the application has not asked for.
 const STREAM_WINDOW_BYTES: u32 = 128 << 10;
-const CONNECTION_WINDOW_BYTES: u32 = STREAMS_MAX * STREAM_WINDOW_BYTES;
+const WINDOW_BYTES_MAX: u32 = (1 << 31) - 1;
 
 /// Unsent bytes of a stream in h2.
 const SEND_BUFFER_BYTES: usize = 64 << 10;
@@ -44,36 +45,66 @@ const SEND_BUFFER_BYTES: usize = 64 << 10;
 /// After a GOAWAY, how long a connection without streams waits for requests that are on their way.
 const GOAWAY_TIME: Duration = Duration::from_millis(250);
 
+static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
+
 /// Serves requests until the connection must close. Returns how long it should linger.
 pub(crate) async fn serve(socket: &Socket, client: Client) -> Duration {
     let server = Rc::clone(&client.server);
+    if server.limits.grpc.is_some() {
+        socket.repair_headers(Headers::new(PREFACE.len(), Arc::clone(&server.header_room)));
+    }
     // h2's own 431 has no body, so ours comes first.
     let header_bytes_max = u32::try_from(2 * server.limits.header_bytes_max).unwrap_or(u32::MAX);
+    let streams_max = streams_max(&server.limits);
+    // Queued requests must not use up the window that running ones need.
+    let window_bytes = streams_max.saturating_mul(STREAM_WINDOW_BYTES).min(WINDOW_BYTES_MAX);
     let handshake = Builder::new()
-        .max_concurrent_streams(STREAMS_MAX)
+        .max_concurrent_streams(streams_max)
         // A client may cancel all its requests at once.
-        .max_pending_accept_reset_streams(STREAMS_MAX as usize)
-        .max_concurrent_reset_streams(STREAMS_MAX as usize)
+        .max_pending_accept_reset_streams(streams_max as usize)
+        .max_concurrent_reset_streams(streams_max as usize)
         .initial_window_size(STREAM_WINDOW_BYTES)
-        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .initial_connection_window_size(window_bytes)
         .max_send_buffer_size(SEND_BUFFER_BYTES)
         .max_header_list_size(header_bytes_max)
         .handshake(socket.clone());
-    let mut handshake = Box::pin(timeout(server.limits.timeout, handshake));
+    let mut handshake = Box::pin(timeout(server.limits.preface_timeout(), handshake));
     let handshake = poll_fn(move |context| {
         let connection = handshake.as_mut().poll(context);
         // An error appears again at the next use.
         let _ = socket.poll_send(context);
         connection
     });
-    let Some(Ok(Ok(connection))) = server.shared.draining.run_until_cancelled(handshake).await
+    let Some(Ok(Ok(mut connection))) = server.shared.draining.run_until_cancelled(handshake).await
     else {
         return Duration::ZERO;
     };
-    if let Err(error) = accept_streams(connection, socket, &client).await {
-        tracing::debug!(%error, "an HTTP/2 connection failed");
+    let pings = server.limits.grpc.and_then(|grpc| Some((connection.ping_pong()?, grpc)));
+    tokio::select! {
+        biased;
+        served = accept_streams(connection, socket, &client) => {
+            if let Err(error) = served {
+                tracing::debug!(%error, "an HTTP/2 connection failed");
+            }
+            LINGER_TIME
+        }
+        () = wait_until_silent(pings) => Duration::ZERO,
     }
-    LINGER_TIME
+}
+
+fn streams_max(limits: &Limits) -> u32 {
+    limits.grpc.map_or(STREAMS_MAX, |grpc| grpc.streams_max)
+}
+
+/// Sends pings, and returns when the client has not acknowledged one.
+async fn wait_until_silent(pings: Option<(PingPong, GrpcLimits)>) {
+    let Some((mut pings, limits)) = pings else { return pending().await };
+    loop {
+        sleep(limits.ping_interval).await;
+        if timeout(limits.ping_timeout, pings.ping(Ping::opaque())).await.is_err() {
+            return;
+        }
+    }
 }
 
 async fn accept_streams(
@@ -82,9 +113,10 @@ async fn accept_streams(
     client: &Client,
 ) -> Result<(), h2::Error> {
     let limits = &client.server.limits;
-    let handlers = Arc::new(Semaphore::new(HANDLERS_MAX));
+    let handlers = Arc::new(Semaphore::new(HANDLERS_PER_STREAM_MAX * streams_max(limits) as usize));
+    let timeout = limits.request_timeout();
     let mut draining = pin!(client.server.shared.draining.cancelled());
-    let (mut idle_until, mut timer) = (Some(Instant::now() + limits.timeout), Timer::default());
+    let (mut idle_until, mut timer) = (Some(Instant::now() + timeout), Timer::default());
     let mut is_closing = false;
     poll_fn(|context| {
         loop {
@@ -97,14 +129,14 @@ async fn accept_streams(
                 };
                 let is_head = request.method() == Method::HEAD;
                 let transfer = Transfer::new(request, client, Instant::now(), Some(permit));
-                let stream = Stream { transfer, respond, is_head, timeout: limits.timeout };
+                let stream = Stream { transfer, respond, is_head, timeout };
                 // It ends with the connection, which resets all its streams.
                 spawn_local(stream.serve());
             }
             if let Poll::Ready(Err(_)) = socket.poll_send(context) {
                 return Poll::Ready(Ok(()));
             }
-            let idle_time = if is_closing { GOAWAY_TIME } else { limits.keep_alive };
+            let idle_time = if is_closing { GOAWAY_TIME } else { limits.idle_timeout() };
             idle_until = (!connection.has_streams())
                 .then(|| idle_until.unwrap_or_else(|| Instant::now() + idle_time));
             let is_expired = idle_until.is_some_and(|until| timer.has_passed(until, context));
@@ -147,7 +179,10 @@ impl Stream {
     async fn send_response(&mut self) -> Result<(), Broken> {
         let mut body = {
             let head = poll_fn(|context| self.poll_head(context)).await?;
-            let has_no_body = self.is_head || matches!(head.status().as_u16(), 204 | 304);
+            // gRPC's "Trailers-Only" response must be a single frame.
+            let has_no_body = self.is_head
+                || matches!(head.status().as_u16(), 204 | 304)
+                || head.headers().contains_key(&GRPC_STATUS);
             let body = self.respond.send_response(for_http2(head), has_no_body)?;
             if has_no_body {
                 return Ok(());
@@ -161,7 +196,15 @@ impl Stream {
             });
             match chunk.await? {
                 Chunk::More(bytes) => send(&mut body, bytes, false, self.timeout).await?,
-                Chunk::Last(bytes) => return send(&mut body, bytes, true, self.timeout).await,
+                Chunk::Last(bytes) => {
+                    let Some(trailers) = self.transfer.exchange().take_trailers() else {
+                        return send(&mut body, bytes, true, self.timeout).await;
+                    };
+                    if !bytes.is_empty() {
+                        send(&mut body, bytes, false, self.timeout).await?;
+                    }
+                    return Ok(body.send_trailers(*trailers)?);
+                }
                 Chunk::Aborted => {
                     // A reset drops the stream's queued frames, so the connection sends them first.
                     yield_now().await;

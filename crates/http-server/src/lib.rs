@@ -26,5 +26,5 @@ mod transfer;
 pub use exchange::Exchange;
 pub use head::{Endpoints, Head, Peer};
 pub use mailbox::{Event, Request};
-pub use options::{Limits, Options};
+pub use options::{GrpcLimits, Limits, Options};
 pub use server::HttpServer;

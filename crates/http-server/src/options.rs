@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use decube_tls::ListenerTls;
 
+/// Stands for no limit, and does not overflow the runtime's timer.
+const UNLIMITED: Duration = Duration::from_secs(1 << 28);
+
 /// What a server listens on.
 pub struct Options {
     pub listener: TcpListener,
@@ -32,4 +35,31 @@ pub struct Limits {
     pub header_bytes_max: usize,
     /// Further connections get a 503. As many again may be in their handshake.
     pub connections_max: usize,
+    /// Makes it a port for gRPC.
+    pub grpc: Option<GrpcLimits>,
+}
+
+/// A port for gRPC speaks only HTTP/2, also without TLS. Its streams and connections may be idle for
+/// any time, as long as the client acknowledges pings.
+#[derive(Clone, Copy, Debug)]
+pub struct GrpcLimits {
+    /// Open streams of a connection.
+    pub streams_max: u32,
+    pub ping_interval: Duration,
+    pub ping_timeout: Duration,
+}
+
+impl Limits {
+    /// How long a client may delay its first request, the body of a request, or a response.
+    pub(crate) fn request_timeout(&self) -> Duration {
+        if self.grpc.is_some() { UNLIMITED } else { self.timeout }
+    }
+
+    pub(crate) fn idle_timeout(&self) -> Duration {
+        if self.grpc.is_some() { UNLIMITED } else { self.keep_alive }
+    }
+
+    pub(crate) fn preface_timeout(&self) -> Duration {
+        if self.grpc.is_some() { self.handshake_timeout } else { self.timeout }
+    }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use decube_http2_frames::HeaderRoom;
 use decube_tls::ListenerTls;
 use parking_lot::Mutex;
 use tokio::net::{TcpListener, UnixListener};
@@ -22,6 +23,9 @@ use crate::options::{Limits, Options};
 
 /// The pause after a failed `accept`, as when the process has no descriptors left.
 const ACCEPT_RETRY_TIME: Duration = Duration::from_secs(1);
+
+/// Connections of a port for gRPC that may be inside headers of several frames.
+const UNFINISHED_HEADERS_MAX: usize = 64;
 
 /// A running server. Dropping it closes all connections.
 pub struct HttpServer {
@@ -45,6 +49,7 @@ pub(crate) struct Server {
     pub(crate) shared: Arc<Shared>,
     pub(crate) limits: Limits,
     pub(crate) tls: Option<Arc<ListenerTls>>,
+    pub(crate) header_room: Arc<HeaderRoom>,
     exchanges: Cell<u64>,
 }
 
@@ -66,7 +71,14 @@ impl HttpServer {
             draining: CancellationToken::new(),
             closing: CancellationToken::new(),
         });
-        let server = Server { shared: Arc::clone(&shared), limits, tls, exchanges: Cell::new(0) };
+        let header_room = Arc::new(HeaderRoom::new(UNFINISHED_HEADERS_MAX, limits.timeout));
+        let server = Server {
+            shared: Arc::clone(&shared),
+            limits,
+            tls,
+            header_room,
+            exchanges: Cell::new(0),
+        };
         let thread = thread::Builder::new().name("decube-http".into()).spawn(move || {
             let shared = Arc::clone(&server.shared);
             // Dropping the set ends all tasks, and so closes their exchanges.

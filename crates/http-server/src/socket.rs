@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes, BytesMut};
+use decube_http2_frames::Headers;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::time::{Instant, timeout};
 
@@ -35,12 +36,18 @@ struct Buffered {
     stream: Box<dyn Stream>,
     unsent: BytesMut,
     unread: Bytes,
+    headers: Option<Box<Headers>>,
 }
 
 impl Socket {
     pub(crate) fn new(stream: impl Stream) -> Self {
-        let (unsent, unread) = Default::default();
-        Self(Rc::new(RefCell::new(Buffered { stream: Box::new(stream), unsent, unread })))
+        let (unsent, unread, headers) = Default::default();
+        Self(Rc::new(RefCell::new(Buffered { stream: Box::new(stream), unsent, unread, headers })))
+    }
+
+    /// Passes all further reads through `headers`.
+    pub(crate) fn repair_headers(&self, headers: Headers) {
+        self.0.borrow_mut().headers = Some(Box::new(headers));
     }
 
     /// Makes the next reads begin with these bytes.
@@ -85,7 +92,12 @@ impl AsyncRead for Socket {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let Buffered { stream, unread, .. } = &mut *self.0.borrow_mut();
+        let Buffered { stream, unread, headers, .. } = &mut *self.0.borrow_mut();
+        if let Some(headers) = headers {
+            return headers.poll_read(context, buffer, |context, buffer| {
+                Pin::new(&mut *stream).poll_read(context, buffer).map_ok(|()| true)
+            });
+        }
         if unread.is_empty() {
             return Pin::new(stream).poll_read(context, buffer);
         }

@@ -74,7 +74,7 @@ impl<B: RequestBody> Transfer<B> {
                     awaits_continue: head.expects_continue(),
                     is_streamed: limits.streamed_suffixes.iter().any(|end| path.ends_with(end)),
                     undispatched: Some((head, began + GATHER_TIME)),
-                    timeout: limits.timeout,
+                    timeout: limits.request_timeout(),
                     waiting_since: Some(began),
                     timer: Timer::default(),
                 }));

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import json
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, Literal
 
-import grpc
 import structlog
 
 from decube.containers.cgroups import SLICE
@@ -21,13 +20,7 @@ from decube.containers.messages import (
     signal_name,
 )
 from decube.containers.pause_image import import_pause_image, missing_sandbox_image
-from decube.containers.rpc import (
-    CALL_S_MAX,
-    await_rpc_response,
-    connect,
-    is_deadline_exceeded,
-    translate_rpc_error,
-)
+from decube.containers.rpc import CALL_S_MAX, SocketClient, is_deadline_exceeded
 from decube.containers.types import (
     ContainerExit,
     ContainerInstance,
@@ -38,7 +31,6 @@ from decube.containers.types import (
 )
 from decube.kit.errors import DecubeError, NotFound, Unimplemented
 from decube.pb.cri import runtime_pb2 as pb
-from decube.pb.cri.runtime_pb2_grpc import ImageServiceStub, RuntimeServiceStub
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
@@ -64,26 +56,21 @@ class ContainerRuntime:
 
     def __init__(self, socket: Path) -> None:
         self.socket = socket
-        self._channel = connect(socket)
-        self._runtime = RuntimeServiceStub(self._channel)
-        self.images = ImageClient(self._channel)
+        self._client = SocketClient(socket)
+        self.images = ImageClient(self._client)
 
     async def close(self) -> None:
         """Close the connection. Containers keep running."""
-        await self._channel.close()
+        self._client.close()
 
     async def version(self) -> str:
         """Return the name and version of the runtime."""
-        response = await await_rpc_response(
-            self._runtime.Version(pb.VersionRequest(), timeout=CALL_S_MAX)
-        )
+        response = await self._client.call(pb.VersionRequest(), pb.VersionResponse)
         return f"{response.runtime_name} {response.runtime_version}"
 
     async def failed_conditions(self) -> dict[str, str]:
         """Return the messages of false runtime conditions: `RuntimeReady` or `NetworkReady`."""
-        response = await await_rpc_response(
-            self._runtime.Status(pb.StatusRequest(), timeout=CALL_S_MAX)
-        )
+        response = await self._client.call(pb.StatusRequest(), pb.StatusResponse)
         return {
             condition.type: condition.message or condition.reason or "it gives no reason"
             for condition in response.status.conditions
@@ -99,22 +86,23 @@ class ContainerRuntime:
 
         They are never cached, because the runtime can be upgraded or configured at any time.
         """
-        runtime, verbose = self._runtime, pb.StatusRequest(verbose=True)
+        verbose = pb.StatusRequest(verbose=True)
         version, status = await asyncio.gather(
-            await_rpc_response(runtime.Version(pb.VersionRequest(), timeout=CALL_S_MAX)),
-            await_rpc_response(runtime.Status(verbose, timeout=CALL_S_MAX)),
+            self._client.call(pb.VersionRequest(), pb.VersionResponse),
+            self._client.call(verbose, pb.StatusResponse),
         )
         config = None
         if version.runtime_name != "containerd":
             with suppress(Unimplemented):
-                call = runtime.RuntimeConfig(pb.RuntimeConfigRequest(), timeout=CALL_S_MAX)
-                config = await await_rpc_response(call)
+                config = await self._client.call(
+                    pb.RuntimeConfigRequest(), pb.RuntimeConfigResponse
+                )
         return parse_features(version, status, config)
 
     async def config(self) -> dict[str, Any]:
         """Return containerd's CRI configuration from its verbose status, {} for other runtimes."""
         request = pb.StatusRequest(verbose=True)
-        response = await await_rpc_response(self._runtime.Status(request, timeout=CALL_S_MAX))
+        response = await self._client.call(request, pb.StatusResponse)
         config: dict[str, Any] = json.loads(response.info.get("config", "{}"))
         return config
 
@@ -134,17 +122,13 @@ class ContainerRuntime:
             config=await self._sandbox_message(sandbox), runtime_handler=sandbox.runtime_handler
         )
         try:
-            response = await await_rpc_response(
-                self._runtime.RunPodSandbox(request, timeout=CALL_S_MAX)
-            )
+            response = await self._client.call(request, pb.RunPodSandboxResponse)
         except DecubeError as error:
             name = missing_sandbox_image(error.message) or await self._absent_sandbox_image()
             if not name or not await import_pause_image(self.socket, name):
                 raise
             _log.info("using the built-in pause image: the pull failed", image=name)
-            response = await await_rpc_response(
-                self._runtime.RunPodSandbox(request, timeout=CALL_S_MAX)
-            )
+            response = await self._client.call(request, pb.RunPodSandboxResponse)
         return response.pod_sandbox_id
 
     async def _sandbox_message(self, sandbox: SandboxConfig) -> pb.PodSandboxConfig:
@@ -158,9 +142,7 @@ class ContainerRuntime:
     async def list_sandboxes(self, labels: Mapping[str, str]) -> list[Sandbox]:
         """Return the sandboxes with these labels, including stopped ones."""
         request = pb.ListPodSandboxRequest(filter=pb.PodSandboxFilter(label_selector=labels))
-        response = await await_rpc_response(
-            self._runtime.ListPodSandbox(request, timeout=CALL_S_MAX)
-        )
+        response = await self._client.call(request, pb.ListPodSandboxResponse)
         return [
             Sandbox(
                 id=sandbox.id,
@@ -178,9 +160,7 @@ class ContainerRuntime:
     async def sandbox_ips(self, sandbox_id: str) -> list[str]:
         """Return the IPs of a sandbox, none if it uses the host network."""
         request = pb.PodSandboxStatusRequest(pod_sandbox_id=sandbox_id)
-        response = await await_rpc_response(
-            self._runtime.PodSandboxStatus(request, timeout=CALL_S_MAX)
-        )
+        response = await self._client.call(request, pb.PodSandboxStatusResponse)
         network = response.status.network
         return [ip for ip in (network.ip, *(extra.ip for extra in network.additional_ips)) if ip]
 
@@ -188,13 +168,13 @@ class ContainerRuntime:
         """Kill the containers of a sandbox and release its IPs. Idempotent."""
         stop = pb.StopPodSandboxRequest(pod_sandbox_id=sandbox_id)
         with suppress(NotFound):  # In containerd 1.6, only the removal is idempotent.
-            await await_rpc_response(self._runtime.StopPodSandbox(stop, timeout=CALL_S_MAX))
+            await self._client.call(stop, pb.StopPodSandboxResponse)
 
     async def remove_sandbox(self, sandbox_id: str) -> None:
         """Stop and remove a sandbox with its containers, but keep their logs. Idempotent."""
         await self.stop_sandbox(sandbox_id)
         remove = pb.RemovePodSandboxRequest(pod_sandbox_id=sandbox_id)
-        await await_rpc_response(self._runtime.RemovePodSandbox(remove, timeout=CALL_S_MAX))
+        await self._client.call(remove, pb.RemovePodSandboxResponse)
 
     async def create_container(
         self, sandbox_id: str, sandbox: SandboxConfig, container: ContainerConfig
@@ -208,9 +188,7 @@ class ContainerRuntime:
             config=container_message(sandbox, container),
             sandbox_config=await self._sandbox_message(sandbox),
         )
-        created = await await_rpc_response(
-            self._runtime.CreateContainer(request, timeout=CALL_S_MAX)
-        )
+        created = await self._client.call(request, pb.CreateContainerResponse)
         if container.stop_signal:
             await self._verify_stop_signal(created.container_id)
         return created.container_id
@@ -227,7 +205,7 @@ class ContainerRuntime:
     async def start_container(self, container_id: str) -> None:
         """Start a container that was created."""
         request = pb.StartContainerRequest(container_id=container_id)
-        await await_rpc_response(self._runtime.StartContainer(request, timeout=CALL_S_MAX))
+        await self._client.call(request, pb.StartContainerResponse)
 
     async def run_container(
         self, sandbox_id: str, sandbox: SandboxConfig, container: ContainerConfig
@@ -242,28 +220,24 @@ class ContainerRuntime:
         request = pb.UpdateContainerResourcesRequest(
             container_id=container_id, linux=resize_message(old, new)
         )
-        await await_rpc_response(
-            self._runtime.UpdateContainerResources(request, timeout=CALL_S_MAX)
-        )
+        await self._client.call(request, pb.UpdateContainerResourcesResponse)
 
     async def stop_container(self, container_id: str, grace_s: float) -> None:
         """Send the stop signal, then SIGKILL after the grace period. Return once it has exited."""
         request = pb.StopContainerRequest(container_id=container_id, timeout=round(grace_s))
-        await await_rpc_response(self._runtime.StopContainer(request, timeout=grace_s + CALL_S_MAX))
+        await self._client.call(request, pb.StopContainerResponse, grace_s + CALL_S_MAX)
 
     async def remove_container(self, container_id: str) -> None:
         """Remove an exited container. Idempotent."""
         request = pb.RemoveContainerRequest(container_id=container_id)
-        await await_rpc_response(self._runtime.RemoveContainer(request, timeout=CALL_S_MAX))
+        await self._client.call(request, pb.RemoveContainerResponse)
 
     async def list_containers(
         self, labels: Mapping[str, str] | None = None
     ) -> list[ContainerInstance]:
         """Return the containers with these labels. `with_status` adds timestamps and exit codes."""
         request = pb.ListContainersRequest(filter=pb.ContainerFilter(label_selector=labels))
-        response = await await_rpc_response(
-            self._runtime.ListContainers(request, timeout=CALL_S_MAX)
-        )
+        response = await self._client.call(request, pb.ListContainersResponse)
         return [
             ContainerInstance(
                 id=container.id,
@@ -281,9 +255,7 @@ class ContainerRuntime:
 
     async def list_container_states(self) -> dict[str, str]:
         """Return only the state of each container by its id, to detect changes at little cost."""
-        response = await await_rpc_response(
-            self._runtime.ListContainers(pb.ListContainersRequest(), timeout=CALL_S_MAX)
-        )
+        response = await self._client.call(pb.ListContainersRequest(), pb.ListContainersResponse)
         return {item.id: _STATES.get(item.state, "unknown") for item in response.containers}
 
     async def with_status(self, instance: ContainerInstance) -> ContainerInstance:
@@ -314,9 +286,7 @@ class ContainerRuntime:
 
     async def _get_container_status(self, container_id: str) -> pb.ContainerStatus:
         request = pb.ContainerStatusRequest(container_id=container_id)
-        response = await await_rpc_response(
-            self._runtime.ContainerStatus(request, timeout=CALL_S_MAX)
-        )
+        response = await self._client.call(request, pb.ContainerStatusResponse)
         return response.status
 
     async def exec_sync(
@@ -326,9 +296,7 @@ class ContainerRuntime:
         seconds = max(1, round(timeout_s))
         request = pb.ExecSyncRequest(container_id=container_id, cmd=command, timeout=seconds)
         try:
-            response = await await_rpc_response(
-                self._runtime.ExecSync(request, timeout=seconds + CALL_S_MAX)
-            )
+            response = await self._client.call(request, pb.ExecSyncResponse, seconds + CALL_S_MAX)
         except DecubeError as error:
             if not is_deadline_exceeded(error):
                 raise
@@ -354,40 +322,32 @@ class ContainerRuntime:
         }
         if command is None:
             attach = pb.AttachRequest(container_id=container_id, **streams)
-            return (await await_rpc_response(self._runtime.Attach(attach, timeout=CALL_S_MAX))).url
+            return (await self._client.call(attach, pb.StreamResponse)).url
         request = pb.ExecRequest(container_id=container_id, cmd=command, **streams)
-        return (await await_rpc_response(self._runtime.Exec(request, timeout=CALL_S_MAX))).url
+        return (await self._client.call(request, pb.StreamResponse)).url
 
     async def port_forward_url(self, sandbox_id: str) -> str:
         """Return the runtime's streaming URL for port forwarding to a sandbox."""
         request = pb.PortForwardRequest(pod_sandbox_id=sandbox_id)
-        return (
-            await await_rpc_response(self._runtime.PortForward(request, timeout=CALL_S_MAX))
-        ).url
+        return (await self._client.call(request, pb.StreamResponse)).url
 
     async def reopen_log(self, container_id: str) -> None:
         """Make the runtime reopen a container's log file after it was rotated."""
         request = pb.ReopenContainerLogRequest(container_id=container_id)
-        await await_rpc_response(self._runtime.ReopenContainerLog(request, timeout=CALL_S_MAX))
+        await self._client.call(request, pb.ReopenContainerLogResponse)
 
     async def watch_exits(self) -> AsyncIterator[str]:
         """Yield the pod uid whenever a container exits. Raises `Unimplemented`."""
-        call = self._runtime.GetContainerEvents(pb.GetEventsRequest())
-        try:
-            async for event in call:
+        events = self._client.stream(pb.GetEventsRequest(), pb.ContainerEventResponse)
+        async with aclosing(events):
+            async for event in events:
                 if event.container_event_type == pb.CONTAINER_STOPPED_EVENT:
                     yield event.pod_sandbox_status.metadata.uid
-        except grpc.aio.AioRpcError as error:
-            raise translate_rpc_error(error) from error
-        finally:
-            call.cancel()
 
     async def list_stats(self) -> list[ContainerStats]:
         """Return the resource usage of all running containers."""
         request = pb.ListContainerStatsRequest()
-        response = await await_rpc_response(
-            self._runtime.ListContainerStats(request, timeout=CALL_S_MAX)
-        )
+        response = await self._client.call(request, pb.ListContainerStatsResponse)
         return [
             ContainerStats(
                 id=stats.attributes.id,
@@ -404,19 +364,19 @@ class ContainerRuntime:
 class ImageClient:
     """The CRI's image service. All methods raise `DecubeError`."""
 
-    def __init__(self, channel: grpc.aio.Channel) -> None:
-        self._stub = ImageServiceStub(channel)
+    def __init__(self, client: SocketClient) -> None:
+        self._client = client
 
     async def find(self, name: str) -> Image | None:
         """Return an image by name or id, None if it is not present."""
         request = pb.ImageStatusRequest(image=pb.ImageSpec(image=name))
-        response = await await_rpc_response(self._stub.ImageStatus(request, timeout=CALL_S_MAX))
+        response = await self._client.call(request, pb.ImageStatusResponse)
         return _image_from_cri(response.image) if response.HasField("image") else None
 
     async def stop_signal(self, name: str) -> str:
         """Return the `STOPSIGNAL` of an image, "" if it has none or is not present."""
         request = pb.ImageStatusRequest(image=pb.ImageSpec(image=name), verbose=True)
-        response = await await_rpc_response(self._stub.ImageStatus(request, timeout=CALL_S_MAX))
+        response = await self._client.call(request, pb.ImageStatusResponse)
         spec = json.loads(response.info.get("info", "{}")).get("imageSpec") or {}
         return str((spec.get("config") or {}).get("StopSignal", ""))
 
@@ -424,24 +384,22 @@ class ImageClient:
         """Pull an image. Without `auth`, the runtime uses its configured credentials."""
         credentials = None if auth is None else _to_cri_auth_config(auth)
         request = pb.PullImageRequest(image=pb.ImageSpec(image=name), auth=credentials)
-        await await_rpc_response(self._stub.PullImage(request, timeout=PULL_S_MAX))
+        await self._client.call(request, pb.PullImageResponse, PULL_S_MAX)
 
     async def all(self) -> list[Image]:
         """Return all images on this host."""
-        response = await await_rpc_response(
-            self._stub.ListImages(pb.ListImagesRequest(), timeout=CALL_S_MAX)
-        )
+        response = await self._client.call(pb.ListImagesRequest(), pb.ListImagesResponse)
         return [_image_from_cri(image) for image in response.images]
 
     async def remove(self, image_id: str) -> None:
         """Remove an image with all its tags. Idempotent."""
         request = pb.RemoveImageRequest(image=pb.ImageSpec(image=image_id))
-        await await_rpc_response(self._stub.RemoveImage(request, timeout=CALL_S_MAX))
+        await self._client.call(request, pb.RemoveImageResponse)
 
     async def directory(self) -> Path:
         """Return the mount point of the image filesystem."""
         request = pb.ImageFsInfoRequest()
-        response = await await_rpc_response(self._stub.ImageFsInfo(request, timeout=CALL_S_MAX))
+        response = await self._client.call(request, pb.ImageFsInfoResponse)
         filesystems = response.image_filesystems
         return Path(filesystems[0].fs_id.mountpoint if filesystems else "/")
 

@@ -1,63 +1,133 @@
-"""gRPC helpers for CRI and CSI sockets: channels, the call timeout, and error conversion."""
+"""gRPC calls to the Unix sockets of container runtimes and CSI drivers.
+
+A call names the types of its request and its response, which identify the method. The generated
+stubs are not used, because they import grpcio.
+"""
 
 from __future__ import annotations
 
+from functools import cache
 from typing import TYPE_CHECKING, Final, TypeVar
 
-import grpc
-
-from decube.kit.errors import DecubeError, Denied, Internal, NotFound, Unavailable, Unimplemented
+from decube.kit.errors import (
+    Closed,
+    DecubeError,
+    Denied,
+    Internal,
+    NotFound,
+    Unavailable,
+    Unimplemented,
+)
+from decube.kit.grpc.status import RpcError, StatusCode
+from decube.kit.grpc.transport import Call, Transport
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Mapping
+    from collections.abc import AsyncGenerator, Mapping
     from pathlib import Path
 
-_T = TypeVar("_T")
+    from google.protobuf.descriptor import Descriptor
+    from google.protobuf.message import Message
+
+    from decube.kit.grpc.transport import Channel
+
+Response = TypeVar("Response", bound="Message")
 CALL_S_MAX: Final = 120.0
-_ERRORS_BY_CODE: Final[Mapping[grpc.StatusCode, type[DecubeError]]] = {
-    grpc.StatusCode.NOT_FOUND: NotFound,
-    grpc.StatusCode.PERMISSION_DENIED: Denied,
-    grpc.StatusCode.UNAVAILABLE: Unavailable,
-    grpc.StatusCode.DEADLINE_EXCEEDED: Unavailable,
-    grpc.StatusCode.UNIMPLEMENTED: Unimplemented,
+_CONNECT_S_MAX: Final = 20.0
+_ERRORS_BY_CODE: Final[Mapping[int, type[DecubeError]]] = {
+    StatusCode.NOT_FOUND: NotFound,
+    StatusCode.PERMISSION_DENIED: Denied,
+    StatusCode.UNAVAILABLE: Unavailable,
+    StatusCode.DEADLINE_EXCEEDED: Unavailable,
+    StatusCode.UNIMPLEMENTED: Unimplemented,
 }
 
 
-def connect(socket: Path) -> grpc.aio.Channel:
-    """Return a channel to a Unix socket. It connects lazily, and reconnects after a restart."""
-    options = (
-        ("grpc.max_reconnect_backoff_ms", 1000),
-        ("grpc.enable_http_proxy", 0),
-        # One response lists all pods of a node, each with up to 256 KiB of annotations.
-        ("grpc.max_receive_message_length", 128 << 20),
-    )
-    return grpc.aio.insecure_channel(f"unix://{socket.absolute()}", options)
+class SocketClient:
+    """Connects at the first call, and again after a restart of the server.
 
+    Calls raise `DecubeError` with the server's message.
+    """
 
-async def await_rpc_response(call: Awaitable[_T]) -> _T:
-    """Await the response of an RPC. Raises `DecubeError` with the server's message."""
-    try:
-        return await call
-    except grpc.aio.AioRpcError as error:
-        raise translate_rpc_error(error) from error
+    def __init__(self, socket: Path) -> None:
+        self._socket = socket.absolute()
+        self._transport: Transport | None = None
+        self._channel: Channel | None = None
+        self._is_closed = False
 
+    async def call(
+        self, request: Message, response_type: type[Response], timeout_s: float = CALL_S_MAX
+    ) -> Response:
+        """Make a unary call."""
+        call = _build_call(request, response_type, timeout_s)
+        try:
+            transport, channel = await self._ensure_connected(min(timeout_s, _CONNECT_S_MAX))
+            response, _ = await transport.unary(channel, call, response_type.FromString)
+        except RpcError as error:
+            raise _translate(error) from error
+        return response
 
-def translate_rpc_error(error: grpc.aio.AioRpcError) -> DecubeError:
-    """Convert a gRPC error to the `DecubeError` for its status code."""
-    error_type = _ERRORS_BY_CODE.get(error.code(), Internal)
-    return error_type(error.details() or error.code().name.lower())
+    async def stream(
+        self, request: Message, response_type: type[Response]
+    ) -> AsyncGenerator[Response]:
+        """Yield the responses of a server stream."""
+        call, decode = _build_call(request, response_type, None), response_type.FromString
+        try:
+            transport, channel = await self._ensure_connected(_CONNECT_S_MAX)
+            with transport.stream(channel, call, decode, is_bidirectional=False) as stream:
+                while responses := await stream.read_until_end():
+                    for response in responses:
+                        yield response
+        except RpcError as error:
+            raise _translate(error) from error
+
+    def close(self) -> None:
+        """Close the connection. Running and later calls raise `Closed`."""
+        self._is_closed = True
+        if self._transport is not None:
+            self._transport.close()
+
+    async def _ensure_connected(self, timeout_s: float) -> tuple[Transport, Channel]:
+        if self._is_closed:
+            raise Closed(f"the connection to {self._socket} is closed")
+        if self._transport is None:
+            self._transport = Transport(f"the connection to {self._socket}")
+        if self._channel is None or not self._channel.is_ready:
+            # Concurrent callers each connect. A replaced connection closes after its calls.
+            try:
+                self._channel = await self._transport.connect_unix(self._socket, timeout_s)
+            except RpcError as error:
+                reason = f"cannot connect to {self._socket}: {error.message}"
+                raise RpcError(error.code, reason, maybe_sent=False) from error
+        return self._transport, self._channel
 
 
 def is_unreachable(error: DecubeError) -> bool:
     """Return whether an RPC failed with `UNAVAILABLE`, as when nothing listens on the socket."""
     cause = error.__cause__
-    return isinstance(cause, grpc.aio.AioRpcError) and cause.code() == grpc.StatusCode.UNAVAILABLE
+    return isinstance(cause, RpcError) and cause.code == StatusCode.UNAVAILABLE
 
 
 def is_deadline_exceeded(error: DecubeError) -> bool:
     """Return whether an RPC failed with `DEADLINE_EXCEEDED`."""
     cause = error.__cause__
-    return (
-        isinstance(cause, grpc.aio.AioRpcError)
-        and cause.code() == grpc.StatusCode.DEADLINE_EXCEEDED
+    return isinstance(cause, RpcError) and cause.code == StatusCode.DEADLINE_EXCEEDED
+
+
+def _build_call(request: Message, response_type: type[Message], timeout_s: float | None) -> Call:
+    path = _method_path(request.DESCRIPTOR, response_type.DESCRIPTOR)
+    return Call(path, request.SerializeToString(), (), timeout_s)
+
+
+@cache
+def _method_path(request: Descriptor, response: Descriptor) -> str:
+    (path,) = (
+        f"/{service.full_name}/{method.name}"
+        for service in request.file.services_by_name.values()
+        for method in service.methods
+        if (method.input_type, method.output_type) == (request, response)
     )
+    return path
+
+
+def _translate(error: RpcError) -> DecubeError:
+    return _ERRORS_BY_CODE.get(error.code, Internal)(error.message or error.reason.lower())

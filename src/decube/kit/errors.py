@@ -13,6 +13,9 @@ from typing import TYPE_CHECKING, ClassVar
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
+NOT_SENT = "not_sent"
+"""The `reason` of an `Unavailable` or `Closed` whose call was not sent: nothing was executed."""
+
 
 class DecubeError(Exception):
     """The base of all errors that the product raises deliberately.

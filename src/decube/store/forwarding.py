@@ -9,8 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from decube.kit.errors import Closed, Denied, NotLeader, Unavailable
-from decube.store.types import NOT_SENT
+from decube.kit.errors import NOT_SENT, Closed, Denied, NotLeader, Unavailable
 from decube.store.wrappers import WRITES, DelegatingStore
 
 if TYPE_CHECKING:

@@ -20,8 +20,6 @@ LeaseId = NewType("LeaseId", int)
 NO_LEASE = LeaseId(0)
 LATEST = Revision(0)
 
-NOT_SENT = "not_sent"
-"""The `reason` of an `Unavailable` or `Closed` whose call was not sent: nothing was executed."""
 REQUEST_BYTES_MAX = 1536 * 1024
 LEASE_TTL_S_MAX = 9_000_000_000
 QUOTA = "quota"

@@ -12,9 +12,9 @@ from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.store.backends import Scene, embedded, remote, serving, take_events
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.kit.errors import Internal, Unavailable
+from decube.kit.errors import NOT_SENT, Internal, Unavailable
 from decube.store.remote import RemoteOptions, RemoteStore
-from decube.store.types import NOT_SENT, Put, Txn
+from decube.store.types import Put, Txn
 
 WRITE = Txn(success=(Put(b"a", b"1"),))
 

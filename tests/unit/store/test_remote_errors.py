@@ -18,7 +18,8 @@ from decube.kit.errors import (
     Unavailable,
     Unimplemented,
 )
-from decube.store.remote.errors import RpcError, StatusCode, cancelled_watch_error, translate
+from decube.kit.grpc.status import RpcError, StatusCode
+from decube.store.remote.errors import cancelled_watch_error, translate
 from decube.store.types import QUOTA_HINT
 
 CODE = StatusCode

@@ -13,21 +13,18 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Buf, BytesMut};
+use decube_http2_frames::{HeaderRoom, Headers, PREFACE};
 use decube_tls::Socket;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::headers::{HeaderRoom, Headers};
-use super::pings::{PREFACE, PingWatch};
+use super::pings::PingWatch;
 
 /// Buffer limit; above it, the connection waits for the socket.
 const PENDING_BYTES_MAX: usize = 64 << 10;
 
 /// An empty buffer larger than this is freed.
 const IDLE_BYTES_MAX: usize = 8 << 10;
-
-/// Read size for the rest of held headers.
-const MISSING_BYTES_MAX: usize = 2 << 10;
 
 /// The socket, shared by the HTTP connection and the task that polls it. Both run on one thread, so
 /// the lock is never contended.
@@ -94,27 +91,6 @@ impl Inner {
         Pin::new(&mut self.stream).poll_flush(context)
     }
 
-    /// Reads, and counts pings.
-    fn poll_receive(
-        &mut self,
-        context: &mut Context<'_>,
-        buffer: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        let before = buffer.filled().len();
-        let read = Pin::new(&mut self.stream).poll_read(context, buffer);
-        if read.is_pending() {
-            self.pings.mark_processed();
-            if self.headers.poll_late(context).is_ready() {
-                return Poll::Ready(Err(io::Error::other(
-                    "the rest of the headers did not arrive in time",
-                )));
-            }
-        } else if !self.pings.receive(buffer.filled().get(before..).unwrap_or_default()) {
-            return Poll::Ready(Err(io::Error::other("the client pings too often")));
-        }
-        read
-    }
-
     fn gather(&mut self, bytes: &[u8]) {
         self.pings.send(bytes);
         self.pending.extend_from_slice(bytes);
@@ -135,31 +111,17 @@ impl AsyncRead for Coalesced {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let inner = &mut *self.0.lock();
-        loop {
-            if inner.headers.release(buffer) {
-                return Poll::Ready(Ok(()));
-            }
-            if let Some(missing) = inner.headers.missing() {
-                let mut room = [0; MISSING_BYTES_MAX];
-                let room = room.get_mut(..missing.min(MISSING_BYTES_MAX)).unwrap_or_default();
-                let mut part = ReadBuf::new(room);
-                ready!(inner.poll_receive(context, &mut part))?;
-                inner.headers.resume(part.filled());
-                continue;
-            }
+        let Inner { stream, pings, headers, .. } = &mut *self.0.lock();
+        headers.poll_read(context, buffer, |context, buffer| {
             let before = buffer.filled().len();
-            ready!(inner.poll_receive(context, buffer))?;
-            let received = buffer.filled_mut().get_mut(before..).unwrap_or_default();
-            if received.is_empty() || !inner.pings.may_be_http2() {
-                return Poll::Ready(Ok(()));
+            let read = Pin::new(&mut *stream).poll_read(context, buffer);
+            if read.is_pending() {
+                pings.mark_processed();
+            } else if !pings.receive(buffer.filled().get(before..).unwrap_or_default()) {
+                return Poll::Ready(Err(io::Error::other("the client pings too often")));
             }
-            let forwarded = inner.headers.receive(received)?;
-            buffer.set_filled(before + forwarded);
-            if forwarded > 0 {
-                return Poll::Ready(Ok(()));
-            }
-        }
+            read.map_ok(|()| pings.may_be_http2())
+        })
     }
 }
 

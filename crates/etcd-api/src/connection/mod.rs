@@ -5,8 +5,6 @@
 
 mod calls;
 mod coalesce;
-mod frames;
-mod headers;
 mod pings;
 
 use std::convert::Infallible;
@@ -19,6 +17,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
+use decube_http2_frames::HeaderRoom;
 use decube_tls::Socket;
 use http::Request;
 use hyper::body::Incoming;
@@ -36,7 +35,6 @@ use crate::router::{Handler, ResponseFuture, Shared};
 
 use self::calls::{OpenCalls, ResponseBody};
 use self::coalesce::Coalesced;
-use self::headers::HeaderRoom;
 use self::pings::PingWatch;
 
 /// Flow-control windows of a call and of a connection.

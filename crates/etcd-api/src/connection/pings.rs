@@ -10,13 +10,11 @@
 
 use std::time::Duration;
 
+use decube_http2_frames::PREFACE;
+use decube_http2_frames::frames::{ACK, DATA, FrameHead, FrameScanner, GOAWAY, HEADERS, PING};
 use tokio::time::Instant;
 
 use super::calls::OpenCalls;
-use super::frames::{ACK, DATA, FrameHead, FrameScanner, GOAWAY, HEADERS, PING};
-
-/// The first bytes of every HTTP/2 client (RFC 9113, section 3.4).
-pub(super) const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Without an open call, a client has little reason to ping.
 const INTERVAL_MIN_WITHOUT_CALLS: Duration = Duration::from_secs(2 * 60 * 60);

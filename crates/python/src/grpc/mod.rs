@@ -1,4 +1,4 @@
-//! The gRPC client of a remote store: a thread that runs its connections and calls.
+//! The gRPC client: a thread that runs its connections and calls.
 //!
 //! Python starts each task with a ticket. Results return through the inbox, with one wake-up of the
 //! event loop for all that arrived in between.
@@ -7,7 +7,9 @@ mod inbox;
 mod options;
 mod stream;
 
+use std::io;
 use std::os::fd::RawFd;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
@@ -70,10 +72,20 @@ impl PyGrpcClient {
     fn connect(&self, ticket: u64, options: &Bound<'_, PyAny>) -> PyResult<PyGrpcTask> {
         let (py, options) = (options.py(), connect_options(options)?);
         self.spawn(py, ticket, |reply| async move {
-            reply.finish(match Channel::connect(options).await {
-                Ok(channel) => Ok(Outcome::Connected(channel)),
-                Err(error) => Err(Status::not_sent(error.to_string())),
-            });
+            reply.finish(connection_outcome(Channel::connect(options).await));
+        })
+    }
+
+    fn connect_unix(
+        &self,
+        py: Python<'_>,
+        ticket: u64,
+        path: PathBuf,
+        timeout_s: f64,
+    ) -> PyResult<PyGrpcTask> {
+        self.spawn(py, ticket, |reply| async move {
+            let connected = Channel::connect_unix(&path, timeout(timeout_s)).await;
+            reply.finish(connection_outcome(connected));
         })
     }
 
@@ -96,12 +108,15 @@ impl PyGrpcClient {
         ticket: u64,
         channel: &Bound<'_, PyGrpcChannel>,
         request: RequestTuple<'_>,
+        is_bidirectional: bool,
     ) -> PyResult<(PyGrpcTask, PyGrpcStream)> {
         let (py, channel) = (channel.py(), channel.get().0.get()?.clone());
         let request = read_request(request);
         let (stream, relay) = stream::pair();
         let task = self.spawn(py, ticket, |reply| async move {
-            let ended = with_timeout(request.timeout, relay.run(channel, request, &reply)).await;
+            let limit = request.timeout;
+            let relaying = relay.run(channel, request, is_bidirectional, &reply);
+            let ended = with_timeout(limit, relaying).await;
             reply.finish(ended.map(|()| Outcome::Ended));
         })?;
         Ok((task, stream))
@@ -143,8 +158,8 @@ impl PyGrpcTask {
 }
 
 impl Client {
-    fn start() -> std::io::Result<Self> {
-        const NAME: &str = "etcd-client";
+    fn start() -> io::Result<Self> {
+        const NAME: &str = "grpc-client";
         let inbox = Arc::new(Inbox::new()?);
         let runtime = Builder::new_current_thread().enable_all().thread_name(NAME).build()?;
         let handle = runtime.handle().clone();
@@ -169,6 +184,10 @@ impl Drop for Client {
     fn drop(&mut self) {
         self.stop();
     }
+}
+
+fn connection_outcome(connected: io::Result<Channel>) -> Result<Outcome, Status> {
+    connected.map(Outcome::Connected).map_err(|error| Status::not_sent(error.to_string()))
 }
 
 fn read_request((path, message, metadata, timeout_s): RequestTuple<'_>) -> Request {

@@ -1,4 +1,4 @@
-//! Relays a bidirectional stream between Python and its call, with backpressure.
+//! Relays a stream between Python and its call, with backpressure.
 //!
 //! The task stops receiving while Python has too many unread bytes. HTTP/2's flow control then
 //! stops the server.
@@ -59,9 +59,10 @@ impl Relay {
         mut self,
         channel: Channel,
         request: Request,
+        is_bidirectional: bool,
         reply: &Reply,
     ) -> Result<(), Status> {
-        let (mut requests, mut call) = channel.stream(request)?;
+        let (mut requests, mut call) = channel.start(request, !is_bidirectional)?;
         let mut unread_bytes = self.unread_bytes.subscribe();
         loop {
             let receiving = async {

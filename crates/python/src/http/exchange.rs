@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use decube_http_server::Exchange;
-use http::{HeaderName, HeaderValue, Response, StatusCode};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
@@ -28,18 +28,18 @@ impl PyHttpExchange {
     fn start(&self, status: u16, headers: &Bound<'_, PyAny>) -> PyResult<()> {
         let mut head = Response::new(());
         *head.status_mut() = StatusCode::from_u16(status).map_err(invalid)?;
-        for field in headers.try_iter()? {
-            let (name, value): (Bound<'_, PyBytes>, Bound<'_, PyBytes>) = field?.extract()?;
-            let name = HeaderName::from_bytes(name.as_bytes()).map_err(invalid)?;
-            let value = HeaderValue::from_bytes(value.as_bytes()).map_err(invalid)?;
-            head.headers_mut().try_append(name, value).map_err(invalid)?;
-        }
+        *head.headers_mut() = header_map(headers)?;
         self.0.start(head);
         Ok(())
     }
 
     fn write(&self, body: &[u8], is_last: bool) -> bool {
         self.0.write(body, is_last)
+    }
+
+    fn finish(&self, body: &[u8], trailers: &Bound<'_, PyAny>) -> PyResult<()> {
+        self.0.finish(body, header_map(trailers)?);
+        Ok(())
     }
 
     fn is_full(&self) -> bool {
@@ -49,6 +49,17 @@ impl PyHttpExchange {
     fn abort(&self) {
         self.0.abort();
     }
+}
+
+fn header_map(fields: &Bound<'_, PyAny>) -> PyResult<HeaderMap> {
+    let mut headers = HeaderMap::new();
+    for field in fields.try_iter()? {
+        let (name, value): (Bound<'_, PyBytes>, Bound<'_, PyBytes>) = field?.extract()?;
+        let name = HeaderName::from_bytes(name.as_bytes()).map_err(invalid)?;
+        let value = HeaderValue::from_bytes(value.as_bytes()).map_err(invalid)?;
+        headers.try_append(name, value).map_err(invalid)?;
+    }
+    Ok(headers)
 }
 
 fn invalid(error: impl Display) -> PyErr {

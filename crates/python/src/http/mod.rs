@@ -35,6 +35,7 @@ struct ListenerOptions {
     limits: ConnectionLimits,
     keep_alive_s: f64,
     handshake_timeout_s: f64,
+    grpc: Option<GrpcLimits>,
 }
 
 #[derive(FromPyObject)]
@@ -43,6 +44,23 @@ struct ConnectionLimits {
     header_bytes_max: usize,
     connections_max: usize,
     streamed_suffixes: Vec<Vec<u8>>,
+}
+
+#[derive(FromPyObject)]
+struct GrpcLimits {
+    streams_max: u32,
+    ping_interval_s: f64,
+    ping_timeout_s: f64,
+}
+
+impl GrpcLimits {
+    fn into_core(self) -> PyResult<decube_http_server::GrpcLimits> {
+        Ok(decube_http_server::GrpcLimits {
+            streams_max: self.streams_max,
+            ping_interval: seconds("ping_interval_s", self.ping_interval_s)?,
+            ping_timeout: seconds("ping_timeout_s", self.ping_timeout_s)?,
+        })
+    }
 }
 
 impl ListenerOptions {
@@ -54,6 +72,7 @@ impl ListenerOptions {
             handshake_timeout: seconds("handshake_timeout_s", self.handshake_timeout_s)?,
             header_bytes_max: self.limits.header_bytes_max,
             connections_max: self.limits.connections_max,
+            grpc: self.grpc.map(GrpcLimits::into_core).transpose()?,
         })
     }
 }

@@ -16,8 +16,8 @@ from decube.cli.server_selection import open_client, read_secured_server
 from decube.client.hints import HINTS_BY_REASON
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import handshake_error
-from decube.kit.errors import Invalid, Unavailable, system_reason
-from decube.store.types import NOT_SENT, LeaseId
+from decube.kit.errors import NOT_SENT, Invalid, Unavailable, system_reason
+from decube.store.types import LeaseId
 
 if TYPE_CHECKING:
     from decube.store.remote import RemoteStore

@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import importlib
 import shutil
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -31,6 +31,9 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Exhausted, Invalid, Unavailable, system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import sync_directory
+from decube.kit.grpc.status import RpcError
+from decube.kit.grpc.transport import Call, ConnectOptions, Transport
+from decube.kit.net.addresses import parse_address
 from decube.model.recovery import TIMELINE_KEY, read_timeline
 from decube.model.reserved_keys import SECRET_HEADER, SECRETS_BY_STRENGTH
 from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
@@ -155,9 +158,7 @@ async def _forget_cluster_id(store: EmbeddedStore) -> None:
 
 async def _export_snapshot(store: EmbeddedStore, file: Path) -> None:
     """Write etcd's snapshot of the store, through a guarded port on loopback."""
-    import grpc  # noqa: PLC0415 - slow, and needed once
-
-    from decube.pb.etcd import rpc_pb2, rpc_pb2_grpc  # noqa: PLC0415
+    from decube.pb.etcd.rpc_pb2 import SnapshotResponse  # noqa: PLC0415 - needed once
 
     rows = [
         (await store.range(RangeRequest(range=KeyRange(key)))).kvs for key in SECRETS_BY_STRENGTH
@@ -166,16 +167,16 @@ async def _export_snapshot(store: EmbeddedStore, file: Path) -> None:
     listener = await store.serve_etcd(EtcdListenerOptions(address="127.0.0.1:0", is_guarded=True))
     if (user_token := store.peer_auth_token()) is not None:
         metadata.append(("token", user_token))
+    address, decode = parse_address(listener.address), SnapshotResponse.FromString
+    call = Call("/etcdserverpb.Maintenance/Snapshot", b"", tuple(metadata), None)
     try:
-        async with grpc.aio.insecure_channel(
-            listener.address, options=[("grpc.enable_http_proxy", 0)]
-        ) as channel:
-            stub = rpc_pb2_grpc.MaintenanceStub(channel)
-            with file.open("wb") as output:
-                async for piece in stub.Snapshot(rpc_pb2.SnapshotRequest(), metadata=metadata):
-                    output.write(piece.blob)
-    except grpc.aio.AioRpcError as error:
-        raise Unavailable(f"cannot export the store: {error.details()}") from error
+        with closing(Transport("the store")) as transport, file.open("wb") as output:
+            channel = await transport.connect(ConnectOptions(host=address.host, port=address.port))
+            with transport.stream(channel, call, decode, is_bidirectional=False) as stream:
+                while pieces := await stream.read_until_end():
+                    output.writelines(piece.blob for piece in pieces)
+    except RpcError as error:
+        raise Unavailable(f"cannot export the store: {error.reason}") from error
     finally:
         await listener.stop(0)
 

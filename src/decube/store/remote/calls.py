@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Unauthenticated, Unavailable
-from decube.store.remote.errors import NOT_EXECUTED, RpcError, translate
+from decube.kit.grpc.status import RpcError
+from decube.store.remote.errors import NOT_EXECUTED, translate
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

@@ -10,12 +10,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.backoff import Backoff
-from decube.kit.errors import Closed, Unavailable
+from decube.kit.errors import NOT_SENT, Closed, Unavailable
+from decube.kit.grpc.transport import Transport
 from decube.store.remote.member import Member
 from decube.store.remote.options import Endpoint, TlsOptions
 from decube.store.remote.tls import ConnectionCertificates
-from decube.store.remote.transport import Transport
-from decube.store.types import NOT_SENT
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -31,7 +30,7 @@ class Connection:
         endpoints = [Endpoint.parse(text) for text in options.endpoints]
         has_tls = options.tls is not None or any(endpoint.tls for endpoint in endpoints)
         certificates = ConnectionCertificates(options.tls or TlsOptions()) if has_tls else None
-        self._transport = Transport()
+        self._transport = Transport("the store")
         self._members = tuple(
             Member(
                 endpoint,

@@ -7,10 +7,10 @@ etcd's messages are part of its contract (clients compare them), and one code ha
 from __future__ import annotations
 
 import re
-from enum import IntEnum
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import (
+    NOT_SENT,
     AlreadyExists,
     Compacted,
     Corrupt,
@@ -25,7 +25,8 @@ from decube.kit.errors import (
     Unavailable,
     Unimplemented,
 )
-from decube.store.types import NOT_SENT, QUOTA, QUOTA_HINT, REQUEST_BYTES_MAX
+from decube.kit.grpc.status import RpcError, StatusCode
+from decube.store.types import QUOTA, QUOTA_HINT, REQUEST_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -45,38 +46,6 @@ _UNKNOWN_REVISION = 0
 # A gRPC server of etcd accepts messages that are this much larger than its request limit.
 _GRPC_OVERHEAD_BYTES: Final = 512 * 1024
 _MESSAGE_TOO_LARGE: Final = re.compile(r"message larger than max \(\d+ vs\. (\d+)\)")
-
-
-class StatusCode(IntEnum):
-    """The status codes of gRPC, except OK."""
-
-    CANCELLED = 1
-    UNKNOWN = 2
-    INVALID_ARGUMENT = 3
-    DEADLINE_EXCEEDED = 4
-    NOT_FOUND = 5
-    ALREADY_EXISTS = 6
-    PERMISSION_DENIED = 7
-    RESOURCE_EXHAUSTED = 8
-    FAILED_PRECONDITION = 9
-    ABORTED = 10
-    OUT_OF_RANGE = 11
-    UNIMPLEMENTED = 12
-    INTERNAL = 13
-    UNAVAILABLE = 14
-    DATA_LOSS = 15
-    UNAUTHENTICATED = 16
-
-
-class RpcError(Exception):
-    """A failed call. `maybe_sent` is false only if the server has certainly not processed it."""
-
-    def __init__(self, code: int, message: str, *, maybe_sent: bool = True) -> None:
-        super().__init__(message)
-        self.code = code
-        self.message = message
-        self.maybe_sent = maybe_sent
-
 
 _USERS_HINT = (
     "the store has users: `etcdctl --user NAME` asks for a password, and `decube migrate` has "

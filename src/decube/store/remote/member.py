@@ -7,11 +7,11 @@ import math
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.errors import Closed
+from decube.kit.grpc.status import RpcError, StatusCode
+from decube.kit.grpc.transport import Call, ConnectOptions
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote import methods
-from decube.store.remote.errors import RpcError, StatusCode
 from decube.store.remote.session import NO_METADATA, Session
-from decube.store.remote.transport import Call, ConnectOptions
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
     from decube import _native
     from decube.kit.clock import Clock
+    from decube.kit.grpc.transport import Stream, Transport
     from decube.store.remote.methods import Method
     from decube.store.remote.options import Endpoint, Metadata, RemoteOptions
     from decube.store.remote.tls import ConnectionCertificates
-    from decube.store.remote.transport import Stream, Transport
 
 Request = TypeVar("Request")
 Response = TypeVar("Response")

@@ -15,10 +15,10 @@ import logging
 import math
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.errors import Unavailable
+from decube.kit.errors import NOT_SENT, Unavailable
+from decube.kit.grpc.status import RpcError
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.store.remote.errors import PREFIX, RpcError, translate
-from decube.store.types import NOT_SENT
+from decube.store.remote.errors import PREFIX, translate
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

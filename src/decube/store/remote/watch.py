@@ -14,10 +14,11 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Closed, DecubeError, Denied, Internal, Unavailable
+from decube.kit.grpc.status import RpcError
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote import methods
 from decube.store.remote.calls import REQUIRE_LEADER
-from decube.store.remote.errors import RpcError, cancelled_watch_error, translate
+from decube.store.remote.errors import cancelled_watch_error, translate
 from decube.store.remote.member import sends_progress_in_order
 from decube.store.remote.session import STREAM_TOKEN_AGE_S_MAX
 from decube.store.types import Revision, WatchBatch
@@ -29,10 +30,10 @@ if TYPE_CHECKING:
 
     from decube._native import _WatchResponse
     from decube.kit.clock import Clock
+    from decube.kit.grpc.transport import Stream
     from decube.store.remote.connection import Connection
     from decube.store.remote.member import Member
     from decube.store.remote.options import RemoteOptions
-    from decube.store.remote.transport import Stream
     from decube.store.types import Event, WatchRequest
 
 _PROGRESS_REQUEST: Final = methods.WATCH.encode(

@@ -55,7 +55,7 @@ def is_disconnected(scope: Scope) -> bool:
     return exchange is not None and exchange.is_disconnected
 
 
-def on_disconnect(scope: Scope, callback: Callable[[], None] | None) -> None:
+def on_disconnect(scope: Scope, callback: Callable[[], object] | None) -> None:
     """Set the callback for the client's disconnect, or remove it with None."""
     exchange: Exchange | None = scope.get("extensions", _NO_EXTENSIONS).get(EXCHANGE)
     if exchange is not None:

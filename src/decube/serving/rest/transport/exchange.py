@@ -70,7 +70,7 @@ class Exchange:
         self._has_request = False
         self._is_full = False
         self._changed: asyncio.Event | None = None
-        self._on_disconnect: Callable[[], None] | None = None
+        self._on_disconnect: Callable[[], object] | None = None
         self.is_started = False
         self.is_complete = False
         self.is_disconnected = False
@@ -120,6 +120,11 @@ class Exchange:
         self.is_started = True
         self._complete()
 
+    def finish(self, body: bytes, trailers: Iterable[tuple[bytes, bytes]]) -> None:
+        """Complete a started response of HTTP/2 with trailers, without waiting."""
+        self._native.finish(body, trailers)
+        self._complete()
+
     async def get(self) -> bytes:
         """Return the next bytes that the client sends after a 101, and b"" at their end."""
         while not (received := self._read()[0]) and not self.is_disconnected:
@@ -132,7 +137,7 @@ class Exchange:
         self._flusher.flush_soon()
         self.notify(is_disconnected=True)
 
-    def set_on_disconnect(self, callback: Callable[[], None] | None) -> None:
+    def set_on_disconnect(self, callback: Callable[[], object] | None) -> None:
         """Set the function that is called soon after the client is gone, or remove it."""
         self._on_disconnect = callback
         self._schedule_on_disconnect()

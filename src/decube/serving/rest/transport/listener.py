@@ -59,6 +59,19 @@ class ConnectionLimits:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
+class GrpcLimits:
+    """A port for gRPC speaks only HTTP/2, also without TLS.
+
+    Its streams and connections may be idle for any time, as long as the client acknowledges pings.
+    """
+
+    streams_max: int
+    """Open streams of a connection."""
+    ping_interval_s: float
+    ping_timeout_s: float
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
 class ListenerOptions:
     """The address, limits and certificate of a listener. No certificate means no TLS.
 
@@ -72,6 +85,7 @@ class ListenerOptions:
     handshake_timeout_s: float = 15.0
     owner_socket: Path | None = None
     inherited_socket: socket.socket | None = None
+    grpc: GrpcLimits | None = None
 
 
 class HttpListener:

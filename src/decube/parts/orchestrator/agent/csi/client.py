@@ -4,9 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.containers.rpc import CALL_S_MAX, await_rpc_response, connect
+from decube.containers.rpc import CALL_S_MAX, SocketClient
 from decube.pb.csi import csi_pb2 as pb
-from decube.pb.csi.csi_pb2_grpc import NodeStub
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -21,27 +20,22 @@ class CsiDriverClient:
     """The node service of one CSI driver. All methods raise `DecubeError`."""
 
     def __init__(self, socket: Path) -> None:
-        self._channel = connect(socket)
-        self._node = NodeStub(self._channel)
+        self._client = SocketClient(socket)
         self._capabilities: frozenset[int] | None = None
 
     async def close(self) -> None:
         """Close the connection."""
-        await self._channel.close()
+        self._client.close()
 
     async def node_get_info(self, timeout_s: float = CALL_S_MAX) -> pb.NodeGetInfoResponse:
         """Call `NodeGetInfo`, which returns the driver's node id and topology."""
-        return await await_rpc_response(
-            self._node.NodeGetInfo(pb.NodeGetInfoRequest(), timeout=timeout_s)
-        )
+        return await self._client.call(pb.NodeGetInfoRequest(), pb.NodeGetInfoResponse, timeout_s)
 
     async def node_get_capabilities(self) -> frozenset[int]:
         """Return the driver's node capabilities, which are cached."""
         if self._capabilities is None:
             request = pb.NodeGetCapabilitiesRequest()
-            response = await await_rpc_response(
-                self._node.NodeGetCapabilities(request, timeout=CALL_S_MAX)
-            )
+            response = await self._client.call(request, pb.NodeGetCapabilitiesResponse)
             self._capabilities = frozenset(
                 volume_capability.rpc.type for volume_capability in response.capabilities
             )
@@ -49,22 +43,22 @@ class CsiDriverClient:
 
     async def node_stage_volume(self, request: pb.NodeStageVolumeRequest) -> None:
         """Call `NodeStageVolume`, which mounts a volume once for the whole node."""
-        await await_rpc_response(self._node.NodeStageVolume(request, timeout=CALL_S_MAX))
+        await self._client.call(request, pb.NodeStageVolumeResponse)
 
     async def node_unstage_volume(self, volume_id: str, path: Path) -> None:
         """Call `NodeUnstageVolume`."""
         request = pb.NodeUnstageVolumeRequest(volume_id=volume_id, staging_target_path=str(path))
-        await await_rpc_response(self._node.NodeUnstageVolume(request, timeout=CALL_S_MAX))
+        await self._client.call(request, pb.NodeUnstageVolumeResponse)
 
     async def node_publish_volume(self, request: pb.NodePublishVolumeRequest) -> None:
         """Call `NodePublishVolume`, which mounts a volume for one pod."""
-        await await_rpc_response(self._node.NodePublishVolume(request, timeout=CALL_S_MAX))
+        await self._client.call(request, pb.NodePublishVolumeResponse)
 
     async def node_expand_volume(self, request: pb.NodeExpandVolumeRequest) -> None:
         """Call `NodeExpandVolume`, which grows the filesystem of a volume."""
-        await await_rpc_response(self._node.NodeExpandVolume(request, timeout=CALL_S_MAX))
+        await self._client.call(request, pb.NodeExpandVolumeResponse)
 
     async def node_unpublish_volume(self, volume_id: str, path: Path) -> None:
         """Call `NodeUnpublishVolume`."""
         request = pb.NodeUnpublishVolumeRequest(volume_id=volume_id, target_path=str(path))
-        await await_rpc_response(self._node.NodeUnpublishVolume(request, timeout=CALL_S_MAX))
+        await self._client.call(request, pb.NodeUnpublishVolumeResponse)

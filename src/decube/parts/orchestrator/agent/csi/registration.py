@@ -11,14 +11,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
 
-from decube.containers.rpc import await_rpc_response, connect
+from decube.containers.rpc import SocketClient
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.agent.csi.client import CsiDriverClient
 from decube.parts.orchestrator.model.kinds import CSI_NODES, NODES
 from decube.parts.orchestrator.model.metadata import labels_of
 from decube.parts.orchestrator.model.nodes import node_owner_reference
 from decube.pb.csi import registration_pb2 as pb
-from decube.pb.csi.registration_pb2_grpc import RegistrationStub
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -128,19 +127,14 @@ def _list_registration_sockets(directory: Path) -> list[_RegistrationSocket]:
 
 async def _register_driver(socket: Path) -> _RegisteredDriver | None:
     """Register the driver behind a socket; None if it is not a CSI plugin. Raises `DecubeError`."""
-    channel = connect(socket)
-    registration = RegistrationStub(channel)
+    registration = SocketClient(socket)
 
     async def notify_registration_status(error: str = "") -> None:
         status = pb.RegistrationStatus(plugin_registered=not error, error=error)
-        await await_rpc_response(
-            registration.NotifyRegistrationStatus(status, timeout=_CALL_TIMEOUT_S)
-        )
+        await registration.call(status, pb.RegistrationStatusResponse, _CALL_TIMEOUT_S)
 
     try:
-        plugin = await await_rpc_response(
-            registration.GetInfo(pb.InfoRequest(), timeout=_CALL_TIMEOUT_S)
-        )
+        plugin = await registration.call(pb.InfoRequest(), pb.PluginInfo, _CALL_TIMEOUT_S)
         if plugin.type != "CSIPlugin":
             return None
         if not any(version.lstrip("v").startswith("1.") for version in plugin.supported_versions):
@@ -158,7 +152,7 @@ async def _register_driver(socket: Path) -> _RegisteredDriver | None:
         _log.info("a driver is registered", driver=plugin.name, node=node_info.node_id)
         return _RegisteredDriver(plugin.name, driver, node_info)
     finally:
-        await channel.close()
+        registration.close()
 
 
 class CsiNodeWriter:

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import closing
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from urllib.parse import SplitResult, quote, urljoin, urlsplit
 
 from decube.client.tls import insecure_tls_context
 from decube.kit.errors import DecubeError
+from decube.kit.grpc.status import RpcError
+from decube.kit.grpc.transport import Call, ConnectOptions, Transport
 from decube.kit.http.messages import (
     Headers,
     MalformedMessage,
@@ -160,17 +163,19 @@ async def _send_http_get(url: SplitResult, custom_headers: Headers) -> tuple[int
 
 async def _run_grpc_health_check(action: GRPCAction, target: ProbeOrHookTarget) -> str:
     """Run a `grpc` action with the gRPC health checking protocol."""
-    import grpc  # noqa: PLC0415 - few containers have gRPC probes
-    from grpc_health.v1 import health_pb2, health_pb2_grpc  # noqa: PLC0415
+    from grpc_health.v1 import health_pb2  # noqa: PLC0415 - few containers have gRPC probes
 
-    address = str(Address(target.pod_ip, action["port"]))
-    async with grpc.aio.insecure_channel(address, (("grpc.enable_http_proxy", 0),)) as channel:
-        stub = health_pb2_grpc.HealthStub(channel)
-        request = health_pb2.HealthCheckRequest(service=action.get("service") or "")
+    request = health_pb2.HealthCheckRequest(service=action.get("service") or "")
+    call = Call("/grpc.health.v1.Health/Check", request.SerializeToString(), (), None)
+    options = ConnectOptions(host=target.pod_ip, port=action["port"])
+    with closing(Transport("the probe")) as transport:
         try:
-            response = await stub.Check(request)  # type: ignore[attr-defined]
-        except grpc.aio.AioRpcError as error:
-            return error.details() or error.code().name
+            channel = await transport.connect(options)
+            response, _ = await transport.unary(
+                channel, call, health_pb2.HealthCheckResponse.FromString
+            )
+        except RpcError as error:
+            return error.reason
     is_serving = response.status == health_pb2.HealthCheckResponse.SERVING
     return "" if is_serving else "the service is not serving"
 

@@ -14,7 +14,7 @@ use http::uri::Authority;
 
 use super::block::{Search, find_authority};
 use super::huffman;
-use crate::connection::frames::{FrameHead, PADDED, WITH_PRIORITY};
+use crate::frames::{FrameHead, PADDED, WITH_PRIORITY};
 
 /// Size of the priority fields that [`WITH_PRIORITY`] announces.
 const PRIORITY_BYTES: usize = 5;

@@ -11,20 +11,23 @@ mod unfinished;
 
 use std::io;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use tokio::io::ReadBuf;
 
 use self::authority::fix_authority;
-pub(super) use self::unfinished::HeaderRoom;
+pub use self::unfinished::HeaderRoom;
 use self::unfinished::Unfinished;
 use super::frames::{CONTINUATION, FrameHead, FrameScanner, HEADERS};
 
 /// Longer frames are passed on unchanged; h2 rejects them.
 const FRAME_BYTES_MAX: u32 = 16 << 10;
 
+/// Read size for the rest of held headers.
+const MISSING_BYTES_MAX: usize = 2 << 10;
+
 /// Checks and repairs a client's header frames before h2 reads them.
-pub(super) struct Headers {
+pub struct Headers {
     scanner: FrameScanner,
     /// The first part of an incomplete header frame.
     held: Vec<u8>,
@@ -36,7 +39,8 @@ pub(super) struct Headers {
 
 impl Headers {
     /// `preface_bytes`: the number of bytes before the first frame.
-    pub(super) fn new(preface_bytes: usize, room: Arc<HeaderRoom>) -> Self {
+    #[must_use]
+    pub fn new(preface_bytes: usize, room: Arc<HeaderRoom>) -> Self {
         Self {
             scanner: FrameScanner::after(preface_bytes),
             held: Vec::new(),
@@ -46,9 +50,53 @@ impl Headers {
         }
     }
 
+    /// Reads checked bytes. `read` reads the socket, and tells whether the client may use HTTP/2.
+    pub fn poll_read(
+        &mut self,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+        mut read: impl FnMut(&mut Context<'_>, &mut ReadBuf<'_>) -> Poll<io::Result<bool>>,
+    ) -> Poll<io::Result<()>> {
+        let filled = self.poll_fill(buffer, |part| read(context, part));
+        if filled.is_pending() && self.unfinished.poll_late(context).is_ready() {
+            let late = io::Error::other("the rest of the headers did not arrive in time");
+            return Poll::Ready(Err(late));
+        }
+        filled
+    }
+
+    fn poll_fill(
+        &mut self,
+        buffer: &mut ReadBuf<'_>,
+        mut read: impl FnMut(&mut ReadBuf<'_>) -> Poll<io::Result<bool>>,
+    ) -> Poll<io::Result<()>> {
+        while !self.release(buffer) {
+            if let Some(missing) = self.missing() {
+                let mut room = [0; MISSING_BYTES_MAX];
+                let room = room.get_mut(..missing.min(MISSING_BYTES_MAX)).unwrap_or_default();
+                let mut part = ReadBuf::new(room);
+                ready!(read(&mut part))?;
+                self.resume(part.filled());
+                continue;
+            }
+            let before = buffer.filled().len();
+            let may_be_http2 = ready!(read(buffer))?;
+            let received = buffer.filled_mut().get_mut(before..).unwrap_or_default();
+            if received.is_empty() || !may_be_http2 {
+                break;
+            }
+            let forwarded = self.receive(received)?;
+            buffer.set_filled(before + forwarded);
+            if forwarded > 0 {
+                break;
+            }
+        }
+        Poll::Ready(Ok(()))
+    }
+
     /// Checks received bytes in place, and returns how many of them to pass on; the rest is held.
     /// An error ends the connection.
-    pub(super) fn receive(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
+    fn receive(&mut self, bytes: &mut [u8]) -> io::Result<usize> {
         let mut at = 0;
         while let Some(head) = self.scanner.next(bytes, &mut at) {
             if matches!(head.kind, HEADERS | CONTINUATION) {
@@ -71,18 +119,13 @@ impl Headers {
         Ok(bytes.len())
     }
 
-    /// Ready when incomplete headers have reached their time limit.
-    pub(super) fn poll_late(&mut self, context: &mut Context<'_>) -> Poll<()> {
-        self.unfinished.poll_late(context)
-    }
-
     /// Number of bytes to receive before anything is passed on; `None`: nothing is held.
-    pub(super) fn missing(&self) -> Option<usize> {
+    fn missing(&self) -> Option<usize> {
         self.head.map(|_| self.scanner.payload_left())
     }
 
     /// Takes more bytes of the held frame; no bytes: the client sends nothing more.
-    pub(super) fn resume(&mut self, bytes: &[u8]) {
+    fn resume(&mut self, bytes: &[u8]) {
         self.scanner.next(bytes, &mut 0);
         self.held.extend_from_slice(bytes);
         self.head =
@@ -90,7 +133,7 @@ impl Headers {
     }
 
     /// Passes held bytes on; false: there are none.
-    pub(super) fn release(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
+    fn release(&mut self, buffer: &mut ReadBuf<'_>) -> bool {
         if self.head.is_some() || self.held.is_empty() {
             return false;
         }
@@ -115,7 +158,7 @@ mod tests {
 
     use super::authority::tests::IMPOSSIBLE;
     use super::*;
-    use crate::connection::frames::{DATA, END_HEADERS, PADDED, WITH_PRIORITY};
+    use crate::frames::{DATA, END_HEADERS, PADDED, WITH_PRIORITY};
 
     /// `:method: POST`, `:scheme: http`.
     const BEFORE: &[u8] = b"\x83\x86";

@@ -15,19 +15,20 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Sleep, sleep};
 
-use crate::connection::frames::{END_HEADERS, FrameHead, HEADERS};
+use crate::frames::{END_HEADERS, FrameHead, HEADERS};
 
 /// Size limit for a frame of trailers.
 const TRAILER_BYTES_MAX: u32 = 256;
 
 /// The limits that all connections of a worker share.
-pub(in crate::connection) struct HeaderRoom {
+pub struct HeaderRoom {
     permits: Arc<Semaphore>,
     timeout: Duration,
 }
 
 impl HeaderRoom {
-    pub(in crate::connection) fn new(permits: usize, timeout: Duration) -> Self {
+    #[must_use]
+    pub fn new(permits: usize, timeout: Duration) -> Self {
         Self { permits: Arc::new(Semaphore::new(permits)), timeout }
     }
 }
@@ -87,7 +88,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::connection::frames::CONTINUATION;
+    use crate::frames::CONTINUATION;
 
     const PATIENCE: Duration = Duration::from_secs(60);
 

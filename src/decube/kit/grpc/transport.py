@@ -15,14 +15,14 @@ import msgspec
 from google.protobuf.message import DecodeError
 
 from decube import _native
-from decube.kit.errors import Closed, Unavailable, require
-from decube.store.remote.errors import RpcError, StatusCode
-from decube.store.remote.options import Metadata
-from decube.store.types import NOT_SENT
+from decube.kit.errors import NOT_SENT, Closed, Unavailable, require
+from decube.kit.grpc.status import RpcError, StatusCode
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
+    from pathlib import Path
 
+Channel = _native.GrpcChannel
 Response = TypeVar("Response")
 
 
@@ -31,11 +31,12 @@ class ConnectOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     host: str
     port: int
-    tls: _native.TlsConnector | None
-    server_name: str | None
-    timeout_s: float
-    keep_alive_interval_s: float
-    keep_alive_timeout_s: float
+    tls: _native.TlsConnector | None = None
+    server_name: str | None = None
+    timeout_s: float = 20.0
+    keep_alive_interval_s: float = 300.0
+    """By default, gRPC servers disconnect a client that pings more often."""
+    keep_alive_timeout_s: float = 20.0
 
 
 class Call(msgspec.Struct, frozen=True):
@@ -43,14 +44,16 @@ class Call(msgspec.Struct, frozen=True):
 
     path: str
     message: bytes
-    metadata: Metadata
+    metadata: tuple[tuple[str, str], ...]
     timeout_s: float | None
 
 
 class Transport:
-    """The connections and calls of one store. Its methods raise `RpcError` and `Closed`."""
+    """Connections and their calls. Its methods raise `RpcError` and `Closed`."""
 
-    def __init__(self) -> None:
+    def __init__(self, name: str) -> None:
+        """`name` is the subject of error messages, such as "the store"."""
+        self._name = name
         self._loop = asyncio.get_running_loop()
         self._client = _native.GrpcClient()
         self._tickets = itertools.count(1)
@@ -59,16 +62,23 @@ class Transport:
         self._is_closed = False
         self._loop.add_reader(self._client.fileno(), self._dispatch_outcomes)
 
-    async def connect(self, options: ConnectOptions) -> _native.GrpcChannel:
+    async def connect(self, options: ConnectOptions) -> Channel:
         """Return a new connection, on which the server has responded."""
         ticket = self._next_ticket()
-        channel: _native.GrpcChannel = await self._wait_for_outcome(
+        channel: Channel = await self._wait_for_outcome(
             ticket, self._client.connect(ticket, options)
         )
         return channel
 
+    async def connect_unix(self, socket: Path, timeout_s: float) -> Channel:
+        """Return a new connection to a Unix socket, on which the server has responded."""
+        ticket = self._next_ticket()
+        task = self._client.connect_unix(ticket, socket, timeout_s)
+        channel: Channel = await self._wait_for_outcome(ticket, task)
+        return channel
+
     async def unary(
-        self, channel: _native.GrpcChannel, call: Call, decode: Callable[[bytes], Response]
+        self, channel: Channel, call: Call, decode: Callable[[bytes], Response]
     ) -> tuple[Response, list[tuple[str, str]]]:
         """Make a unary call, and return the response with its initial metadata."""
         ticket = self._next_ticket()
@@ -78,11 +88,18 @@ class Transport:
 
     @contextmanager
     def stream(
-        self, channel: _native.GrpcChannel, call: Call, decode: Callable[[bytes], Response]
+        self,
+        channel: Channel,
+        call: Call,
+        decode: Callable[[bytes], Response],
+        *,
+        is_bidirectional: bool = True,
     ) -> Iterator[Stream[Response]]:
-        """Open a bidirectional stream, which is cancelled at the end of the block."""
+        """Open a stream, which is cancelled at the end of the block."""
         ticket = self._next_ticket()
-        task, controls = self._client.stream(ticket, channel, msgspec.structs.astuple(call))
+        task, controls = self._client.stream(
+            ticket, channel, msgspec.structs.astuple(call), is_bidirectional
+        )
         stream = self._streams[ticket] = Stream(controls, decode)
         try:
             yield stream
@@ -99,14 +116,14 @@ class Transport:
         self._client.close()
         self._dispatch_outcomes()
         for ticket in (*self._pending, *self._streams):
-            self._deliver(ticket, Closed("the store was closed during the call"))
+            self._deliver(ticket, Closed(f"{self._name} was closed during the call"))
 
     def _next_ticket(self) -> int:
         if self._is_closed:
-            raise Closed("the store is closed", reason=NOT_SENT)
+            raise Closed(f"{self._name} is closed", reason=NOT_SENT)
         require(
             asyncio.get_running_loop() is self._loop,
-            "the store belongs to another event loop: connect again in this one",
+            f"{self._name} belongs to another event loop: connect again in this one",
         )
         return next(self._tickets)
 
@@ -145,7 +162,8 @@ class Stream(Generic[Response]):
         self._controls = controls
         self._decode = decode
         self._unread: list[bytes] = []
-        self._end: Exception | None = None
+        self._has_ended = False
+        self._error: Exception | None = None
         self._changed = asyncio.Event()
 
     def send_unless_blocked(self, message: bytes) -> None:
@@ -154,9 +172,15 @@ class Stream(Generic[Response]):
 
     async def read(self) -> list[Response]:
         """Return all unread responses, at least one. Raises `Unavailable` after the last."""
-        while not self._unread:
-            if self._end is not None:
-                raise self._end
+        if responses := await self.read_until_end():
+            return responses
+        raise Unavailable("the server ended the stream")
+
+    async def read_until_end(self) -> list[Response]:
+        """Like `read`, for a stream that may end: there are no responses after the last."""
+        while not (self._unread or self._has_ended):
+            if self._error is not None:
+                raise self._error
             self._changed.clear()
             await self._changed.wait()
         messages, self._unread = self._unread, []
@@ -168,9 +192,9 @@ class Stream(Generic[Response]):
         if isinstance(outcome, bytes):
             self._unread.append(outcome)
         elif isinstance(outcome, Exception):
-            self._end = outcome
+            self._error = outcome
         else:
-            self._end = Unavailable("the store ended the stream")
+            self._has_ended = True
         self._changed.set()
 
 

@@ -7,25 +7,25 @@
 const HEAD_BYTES: usize = 9;
 
 /// The frame types that matter here.
-pub(super) const DATA: u8 = 0x0;
-pub(super) const HEADERS: u8 = 0x1;
-pub(super) const PING: u8 = 0x6;
-pub(super) const GOAWAY: u8 = 0x7;
-pub(super) const CONTINUATION: u8 = 0x9;
+pub const DATA: u8 = 0x0;
+pub const HEADERS: u8 = 0x1;
+pub const PING: u8 = 0x6;
+pub const GOAWAY: u8 = 0x7;
+pub const CONTINUATION: u8 = 0x9;
 
 /// The flag of a `PING` that acknowledges another one.
-pub(super) const ACK: u8 = 0x1;
+pub const ACK: u8 = 0x1;
 /// Flags of `HEADERS`; the first also of `CONTINUATION`.
-pub(super) const END_HEADERS: u8 = 0x4;
-pub(super) const PADDED: u8 = 0x8;
-pub(super) const WITH_PRIORITY: u8 = 0x20;
+pub const END_HEADERS: u8 = 0x4;
+pub const PADDED: u8 = 0x8;
+pub const WITH_PRIORITY: u8 = 0x20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct FrameHead {
-    pub(super) payload_bytes: u32,
-    pub(super) kind: u8,
-    pub(super) flags: u8,
-    pub(super) stream: u32,
+pub struct FrameHead {
+    pub payload_bytes: u32,
+    pub kind: u8,
+    pub flags: u8,
+    pub stream: u32,
 }
 
 impl FrameHead {
@@ -40,7 +40,8 @@ impl FrameHead {
         }
     }
 
-    pub(super) fn encode(self) -> [u8; HEAD_BYTES] {
+    #[must_use]
+    pub fn encode(self) -> [u8; HEAD_BYTES] {
         let [_, length_0, length_1, length_2] = self.payload_bytes.to_be_bytes();
         let [stream_0, stream_1, stream_2, stream_3] = self.stream.to_be_bytes();
         [
@@ -52,7 +53,7 @@ impl FrameHead {
 
 /// Finds frame heads in data that arrives in parts.
 #[derive(Default)]
-pub(super) struct FrameScanner {
+pub struct FrameScanner {
     /// The first bytes of a head that continues in later data.
     partial: [u8; HEAD_BYTES],
     partial_bytes: usize,
@@ -62,12 +63,13 @@ pub(super) struct FrameScanner {
 
 impl FrameScanner {
     /// A scanner for frames that start after this number of other bytes.
-    pub(super) fn after(bytes: usize) -> Self {
+    #[must_use]
+    pub fn after(bytes: usize) -> Self {
         Self { payload_left: u32::try_from(bytes).unwrap_or(u32::MAX), ..Self::default() }
     }
 
     /// Calls `see` for each head that ends in these bytes.
-    pub(super) fn scan(&mut self, bytes: &[u8], mut see: impl FnMut(FrameHead)) {
+    pub fn scan(&mut self, bytes: &[u8], mut see: impl FnMut(FrameHead)) {
         let mut at = 0;
         while let Some(head) = self.next(bytes, &mut at) {
             see(head);
@@ -76,7 +78,7 @@ impl FrameScanner {
 
     /// The next head that ends in `bytes`, starting at `at`. Afterwards `at` is the start of its
     /// payload.
-    pub(super) fn next(&mut self, bytes: &[u8], at: &mut usize) -> Option<FrameHead> {
+    pub fn next(&mut self, bytes: &[u8], at: &mut usize) -> Option<FrameHead> {
         let mut rest = bytes.get(*at..).unwrap_or_default();
         let skipped = rest.len().min(self.payload_left as usize);
         rest = rest.get(skipped..).unwrap_or_default();
@@ -110,12 +112,14 @@ impl FrameScanner {
     }
 
     /// Bytes of the current frame that are still to come.
-    pub(super) fn payload_left(&self) -> usize {
+    #[must_use]
+    pub fn payload_left(&self) -> usize {
         self.payload_left as usize
     }
 
     /// Whether the last byte ended a frame.
-    pub(super) fn at_boundary(&self) -> bool {
+    #[must_use]
+    pub fn at_boundary(&self) -> bool {
         self.payload_left == 0 && self.partial_bytes == 0
     }
 }

@@ -1,0 +1,1 @@
+"""gRPC without grpcio: status codes, and the client of the Rust core."""
