@@ -183,7 +183,7 @@ def _client_auth_errors(security: SecuritySettings, name: ListenerName) -> list[
     if client_auth != "none" and not (own.ca_file or security.ca_file):
         return [f"{prefix}.client_auth: {client_auth} needs a ca_file with the CA of the clients"]
     if client_auth == "request" and name == "grpc":
-        unknown = "the gRPC listener does not support request, because grpcio does not"
+        unknown = "the gRPC listener does not support request"
         remedy = f"set {_listener_section_path(name)}.client_auth to none or require"
         return [f"{prefix}.client_auth: {unknown}; {remedy}"]
     return []

@@ -75,7 +75,7 @@ def read_certificates(settings: Settings, now: datetime) -> Certificates:
         try:
             if tls not in shared:
                 shared[tls] = ServerCertificate(tls, now)
-            if name == "rest":
+            if name in ("rest", "grpc"):
                 shared[tls].http_tls()
             if name == "peer" or (name == "etcd" and settings.store.backend == "tikv"):
                 _validate_client_usage(shared[tls])

@@ -67,10 +67,7 @@ class ServerCertificate:
         self._http_tls: _native.HttpTls | None = None
 
     def http_tls(self) -> _native.HttpTls:
-        """Return the certificate for HTTP listeners, which follows reloads. Raises `Invalid`.
-
-        They support fewer kinds of keys than gRPC does, so only their use checks the kind.
-        """
+        """Return the certificate for HTTP and gRPC, which follows reloads. Raises `Invalid`."""
         with self._lock, self._unsupported_key_as_invalid():
             if self._http_tls is None:
                 self._http_tls = _native.HttpTls.open(self._to_der(self.material))

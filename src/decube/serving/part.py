@@ -2,7 +2,7 @@
 
 Each part has a subclass of `Part` in its `part.py`. The daemon creates the enabled parts after the
 etcd port is open. Routes are imported with the part; gRPC methods only if the gRPC API is enabled,
-because importing grpcio takes a quarter of a second.
+because their messages take time and memory.
 """
 
 from __future__ import annotations
@@ -15,14 +15,11 @@ from decube.access.users import ANONYMOUS, User
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 
-    from grpc.aio import ServicerContext
-
     from decube.access.permissions import Permission
     from decube.serving.problem_source import AnyProblemSource
     from decube.serving.rest.routing import RestRoutes, RestStreams
 
     Call = Callable[[Any], Awaitable[Any]]
-    CallWithContext = Callable[[Any, ServicerContext[Any, Any]], Awaitable[Any]]
     CallWithCaller = Callable[[Any, "Caller"], Awaitable[Any]]
     Stream = Callable[[Any, "Caller"], AsyncIterator[Any]]
     FindToken = Callable[[str, str], Awaitable[str]]
@@ -54,20 +51,18 @@ class GrpcCall:
     """The handler of a gRPC method, and the permission that the method requires.
 
     `namespace` and `name` are the request fields that identify the object, such as `pod.namespace`;
-    `name` can also be a function of the request. With `gets_context` the handler also receives the
-    gRPC context, and with `gets_caller` the `Caller`. The handler of a server-streaming method is a
-    `Stream`.
+    `name` can also be a function of the request. With `gets_caller` the handler also receives the
+    `Caller`. The handler of a server-streaming method is a `Stream`.
 
     `token` is the request field with the token of clients that send no metadata. With `find_token`,
     that field only names the client, and `find_token` returns the token for this name and IP
     address.
     """
 
-    run: Call | CallWithContext | CallWithCaller | Stream
+    run: Call | CallWithCaller | Stream
     permission: Permission
     namespace: str = ""
     name: str | Callable[[Any], str] = ""
-    gets_context: bool = False
     gets_caller: bool = False
     token: str = ""
     find_token: FindToken | None = None
@@ -94,7 +89,7 @@ class Part:
     def grpc_methods(self) -> Mapping[str, GrpcCall]:
         """Return the gRPC methods by name, such as `CreatePod`, or `Jobs/Get` in another service.
 
-        Called once, in a thread, as it may import grpcio.
+        Called once, in a thread, as it may import modules.
         """
         return {}
 

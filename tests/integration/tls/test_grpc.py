@@ -134,8 +134,7 @@ async def test_tls_1_1_is_rejected(tmp_path: Path) -> None:
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", DeprecationWarning)
             context.minimum_version = context.maximum_version = ssl.TLSVersion.TLSv1_1
-        # gRPC's core closes without an alert.
-        with pytest.raises((ssl.SSLError, ConnectionError)):
+        with pytest.raises(ssl.SSLError):
             await asyncio.open_connection("127.0.0.1", api.port, ssl=context)
 
 

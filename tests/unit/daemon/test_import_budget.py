@@ -61,8 +61,9 @@ def test_a_server_imports_no_more_modules_than_its_budget(
         DECUBE_LOGGING_OUTPUT=str(tmp_path / "log"),
         **environment,
     )
-    assert ("grpc" in modules) == (grpc == "true"), "a disabled API must not be imported"
-    assert not modules & {"rich", "obstore", "cyclopts"}
+    has_api = "decube.serving.grpc" in modules
+    assert has_api == (grpc == "true"), "a disabled API must not be imported"
+    assert not modules & {"grpc", "rich", "obstore", "cyclopts"}
     assert len(modules) <= budget
 
 
@@ -86,4 +87,4 @@ def test_an_agent_does_not_import_what_it_rarely_needs() -> None:
     package = "decube.parts.orchestrator.agent"
     imports = f"{package}.process, {package}.node_name, decube.parts.orchestrator.dns.server"
     modules = modules_of(f"import sys, {imports}; print(*sys.modules)")
-    assert not modules & {"cryptography", "dns", "litestar", "numpy"}
+    assert not modules & {"cryptography", "dns", "grpc", "litestar", "numpy"}

@@ -30,7 +30,7 @@ class LeasesPart(Part):
 
     def grpc_methods(self) -> Mapping[str, GrpcCall]:
         """Return the gRPC methods for leases, by name."""
-        from decube.parts.leases.api.grpc import LeaseCalls  # noqa: PLC0415 - grpcio
+        from decube.parts.leases.api.grpc import LeaseCalls  # noqa: PLC0415 - optional
 
         leases = LeaseCalls(self._leases)
 

@@ -33,7 +33,7 @@ class PodsPart(Part):
 
     def grpc_methods(self) -> Mapping[str, GrpcCall]:
         """Return the gRPC methods for pods, by name."""
-        from decube.parts.pods.api.grpc import PodCalls  # noqa: PLC0415 - grpcio
+        from decube.parts.pods.api.grpc import PodCalls  # noqa: PLC0415 - optional
 
         pods = PodCalls(self._pods)
 

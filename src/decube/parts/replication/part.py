@@ -47,7 +47,7 @@ class ReplicationPart(Part):
 
     def grpc_methods(self) -> Mapping[str, GrpcCall]:
         """Return the calls about replication."""
-        from decube.parts.replication.api.grpc import ReplicationCalls  # noqa: PLC0415 - grpcio
+        from decube.parts.replication.api.grpc import ReplicationCalls  # noqa: PLC0415 - optional
 
         replication = ReplicationCalls(self._service, self._node)
 
@@ -60,7 +60,7 @@ class ReplicationPart(Part):
             "DemotePrimary": call(replication.demote_primary, "update"),
             # Its sender authenticates by the token of replication, or as a peer.
             "ReplicateState": GrpcCall(
-                run=replication.replicate_state, permission=PUBLIC, gets_context=True
+                run=replication.replicate_state, permission=PUBLIC, gets_caller=True
             ),
         }
 

@@ -108,7 +108,7 @@ class SnapshotsPart(Part):
 
     def grpc_methods(self) -> Mapping[str, GrpcCall]:
         """Return the gRPC methods for snapshots, by name."""
-        from decube.parts.snapshots.api.grpc import SnapshotCalls  # noqa: PLC0415 - grpcio
+        from decube.parts.snapshots.api.grpc import SnapshotCalls  # noqa: PLC0415 - optional
 
         snapshots = SnapshotCalls(self._service)
 

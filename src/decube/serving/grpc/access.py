@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from contextlib import asynccontextmanager
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
-from urllib.parse import unquote
 
 from decube.access.guard import ABSENT, Guard, RequestCredentials
 from decube.access.guarded_mode import GuardedMode, is_open
@@ -23,9 +21,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from google.protobuf.message import Message
-    from grpc.aio import ServicerContext
 
     from decube.access.audit.policy import Stage
+    from decube.serving.grpc.context import CallContext
 
 _OK, _INTERNAL = 200, 500
 _CLOCK: Final = SystemClock()
@@ -51,7 +49,7 @@ class GrpcAccess:
 
     @asynccontextmanager
     async def authorize(
-        self, call: GrpcCall, request: Message, context: ServicerContext[Any, Any]
+        self, call: GrpcCall, request: Message, context: CallContext
     ) -> AsyncIterator[AuthorizedCall]:
         """Authenticate and authorize a call, run the block, and write the audit entry.
 
@@ -65,9 +63,9 @@ class GrpcAccess:
                 caller.authorization = await _authorization_from_request(
                     request, call, caller.address
                 )
-            # A token takes precedence over the certificate, which is slower to extract.
+            # A token takes precedence over the certificate.
             if (self._guard.is_on or mode is not None) and not caller.authorization:
-                authorized.certificate = _client_certificate(context)
+                authorized.certificate = context.certificate
             await authorized.check()
             authorized.is_allowed = True
             yield authorized
@@ -100,7 +98,7 @@ class AuthorizedCall:
         mode: GuardedMode | None,
         call: GrpcCall,
         request: Message,
-        context: ServicerContext[Any, Any],
+        context: CallContext,
     ) -> None:
         self._guard = guard
         self._mode = mode
@@ -110,7 +108,7 @@ class AuthorizedCall:
         self._context = context
         self._request_id = _IDS.request_id()
         self._started_s = _CLOCK.monotonic_s()
-        self.caller = Caller(_metadata(context, "authorization"), _peer_ip(context), self.check)
+        self.caller = Caller(context.metadata(b"authorization"), context.address, self.check)
         self.certificate: bytes | None = None
         self.is_allowed = self.is_stream = False
         self.status, self.reason = _OK, ""
@@ -159,7 +157,7 @@ class AuthorizedCall:
                 reason=self.reason or _no_op_reason(self.response),
                 duration_s=_CLOCK.monotonic_s() - self._started_s,
                 stage=stage,
-                user_agent=_metadata(self._context, "user-agent"),
+                user_agent=self._context.metadata(b"user-agent"),
                 request_body=request_body,
                 response_body=response_body,
             )
@@ -190,25 +188,6 @@ def _no_op_reason(response: Message | None) -> str:
     """Return why a successful call changed nothing, for the audit log, or ""."""
     error: str = getattr(response, "error", "")
     return error or ("" if getattr(response, "deleted", True) else ABSENT)
-
-
-def _metadata(context: ServicerContext[Any, Any], key: str) -> str:
-    for name, value in context.invocation_metadata() or ():
-        if name == key:
-            return value.decode("latin-1") if isinstance(value, bytes) else value
-    return ""
-
-
-def _client_certificate(context: ServicerContext[Any, Any]) -> bytes | None:
-    """Return the caller's certificate in DER, which the handshake has verified."""
-    certificates = context.auth_context().get("x509_pem_cert")
-    return ssl.PEM_cert_to_DER_cert(next(iter(certificates)).decode()) if certificates else None
-
-
-def _peer_ip(context: ServicerContext[Any, Any]) -> str:
-    """Return the IP address in `ipv4:127.0.0.1:54321` or `ipv6:%5B::1%5D:54321`."""
-    _, _, address = unquote(context.peer() or "").partition(":")
-    return address.rpartition(":")[0].strip("[]")
 
 
 def _encode_for_audit(message: Message, bytes_max: int) -> bytes:

@@ -23,8 +23,7 @@ if TYPE_CHECKING:
 class GrpcOptions:
     """The listen address, certificate and limits of the gRPC server.
 
-    Clients that ping more often than `ping_interval_s_min` are disconnected, and so are those that
-    do not acknowledge the server's ping within `keep_alive_timeout_s`.
+    Clients that do not acknowledge a ping within `keep_alive_timeout_s` are disconnected.
     """
 
     listen: Address
@@ -33,7 +32,6 @@ class GrpcOptions:
     streams_per_connection_max: int = 1024
     keep_alive_interval_s: float = 60.0
     keep_alive_timeout_s: float = 20.0
-    ping_interval_s_min: float = 10.0
     certificate: ServerCertificate | None = None
     handshake_timeout_s: float = 15.0
 

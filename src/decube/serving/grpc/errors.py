@@ -10,14 +10,12 @@ response has no `error` field fail in this way for every error.
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, NoReturn, TypedDict
+from typing import TYPE_CHECKING, TypedDict
 
-import grpc
 import structlog
 from google.protobuf.any_pb2 import Any as AnyMessage
 from google.protobuf.duration_pb2 import Duration
 from google.rpc import error_details_pb2, status_pb2
-from grpc_status import rpc_status
 
 from decube.kit.errors import (
     AlreadyExists,
@@ -30,10 +28,11 @@ from decube.kit.errors import (
     Unavailable,
     status_codes_for_error,
 )
+from decube.kit.grpc.status import StatusCode
+from decube.serving.grpc.wire import CallError
 
 if TYPE_CHECKING:
     from google.protobuf.message import Message
-    from grpc.aio import ServicerContext
 
 _log = structlog.get_logger("decube.api.grpc")
 
@@ -58,8 +57,10 @@ def describe(error: DecubeError) -> ErrorFields:
     return ErrorFields(error=error.message, error_code=error.code, current_resource_version=version)
 
 
-async def fail(context: ServicerContext[Message, Message], error: Exception) -> NoReturn:
-    """Abort a call with the gRPC status of an error."""
+def to_call_error(error: Exception) -> CallError:
+    """Return the gRPC status of an error, and log it if it is the server's fault."""
+    if isinstance(error, CallError):
+        return error
     if not isinstance(error, DecubeError):
         _log.error("call failed", exc_info=error)
         error = Internal("internal error: see the server's log")
@@ -67,10 +68,9 @@ async def fail(context: ServicerContext[Message, Message], error: Exception) -> 
         _log.error("call failed", exc_info=error)
     elif status_codes_for_error(error).http_status == _SERVER_ERROR:
         _log.error("call failed", error=error.message)
-    code = grpc.StatusCode[status_codes_for_error(error).grpc_code]
-    status = status_pb2.Status(code=code.value[0], message=error.message, details=_details(error))
-    rich_status = rpc_status.to_status(status)
-    await context.abort(code, error.message, rich_status.trailing_metadata)
+    code = StatusCode[status_codes_for_error(error).grpc_code]
+    status = status_pb2.Status(code=code, message=error.message, details=_details(error))
+    return CallError(code, error.message, status.SerializeToString())
 
 
 def _details(error: DecubeError) -> list[AnyMessage]:

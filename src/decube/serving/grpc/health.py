@@ -10,61 +10,79 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from grpc_health.v1 import health, health_pb2, health_pb2_grpc
+from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 
 from decube.kit.clock import Clock, SystemClock
+from decube.kit.grpc.status import StatusCode
 from decube.kit.tasks import cancel_and_wait
+from decube.serving.grpc.context import decode_request
+from decube.serving.grpc.wire import CallError
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterable
 
-    import grpc
-
+    from decube.serving.grpc.context import CallContext, Handler
     from decube.serving.node_info import NodeInfoSource
 
+HEALTH_SERVICE: Final = "grpc.health.v1.Health"
 CHECK_INTERVAL_S: Final = 1.0
 _SYSTEM_CLOCK: Final = SystemClock()
-_SERVING: Final = health_pb2.HealthCheckResponse.SERVING
-_NOT_SERVING: Final = health_pb2.HealthCheckResponse.NOT_SERVING
+_WHOLE_SERVER: Final = ""
 
 
 class ServingHealth:
     """Polls the server's health every second, and publishes changes to watchers."""
 
     def __init__(
-        self, node: NodeInfoSource, services: Sequence[str], clock: Clock = _SYSTEM_CLOCK
+        self, node: NodeInfoSource, services: Iterable[str], clock: Clock = _SYSTEM_CLOCK
     ) -> None:
         self._node = node
-        self._services = services
+        self._services = {_WHOLE_SERVER, *services}
         self._clock = clock
-        self._servicer = health.aio.HealthServicer()
         self._polling: asyncio.Task[None] | None = None
-        self._reported: bool | None = None
+        self._status: HealthCheckResponse.ServingStatus.ValueType = HealthCheckResponse.NOT_SERVING
+        self._changed = asyncio.Event()
 
-    def add_to(self, server: grpc.aio.Server) -> None:
-        """Add the service to a server."""
-        health_pb2_grpc.add_HealthServicer_to_server(self._servicer, server)
+    def handlers(self) -> dict[str, Handler]:
+        """Return the handlers by path."""
+        return {f"/{HEALTH_SERVICE}/Check": self._check, f"/{HEALTH_SERVICE}/Watch": self._watch}
 
-    async def start(self) -> None:
+    def start(self) -> None:
         """Publish the initial gRPC health status, and start polling the server's health."""
-        await self._publish_health()
+        self._publish(is_serving=not self._node.stopped())
         self._polling = asyncio.create_task(self._poll_health(), name="grpc-health")
 
     async def stop(self) -> None:
         """Stop polling the server's health, and report NOT_SERVING."""
         if self._polling is not None:
             await cancel_and_wait(self._polling)
-        await self._servicer.enter_graceful_shutdown()
+        self._publish(is_serving=False)
 
     async def _poll_health(self) -> None:
         while True:
             await self._clock.sleep(CHECK_INTERVAL_S)
-            await self._publish_health()
+            self._publish(is_serving=not self._node.stopped())
 
-    async def _publish_health(self) -> None:
-        is_serving = not self._node.stopped()
-        if is_serving == self._reported:
-            return
-        self._reported = is_serving
-        for service in self._services:
-            await self._servicer.set(service, _SERVING if is_serving else _NOT_SERVING)
+    def _publish(self, *, is_serving: bool) -> None:
+        status = HealthCheckResponse.SERVING if is_serving else HealthCheckResponse.NOT_SERVING
+        if status != self._status:
+            self._status = status
+            self._changed.set()
+            self._changed.clear()
+
+    async def _check(self, context: CallContext) -> HealthCheckResponse:
+        request = decode_request(HealthCheckRequest, await context.receive_request())
+        if request.service not in self._services:
+            raise CallError(StatusCode.NOT_FOUND, "there is no such service")
+        return HealthCheckResponse(status=self._status)
+
+    async def _watch(self, context: CallContext) -> None:
+        request = decode_request(HealthCheckRequest, await context.receive_request())
+        is_known, sent = request.service in self._services, None
+        while True:
+            status = self._status if is_known else HealthCheckResponse.SERVICE_UNKNOWN
+            if status == sent:
+                await self._changed.wait()
+            else:
+                await context.send(HealthCheckResponse(status=status))
+                sent = status

@@ -5,15 +5,14 @@ from __future__ import annotations
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-import grpc
 from prometheus_client import CollectorRegistry, Counter, Histogram
 
 from decube.kit.clock import Clock, SystemClock
+from decube.kit.grpc.status import StatusCode
+from decube.serving.grpc.wire import CallError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-
-    from grpc.aio import ServicerContext
 
 
 _BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
@@ -47,27 +46,21 @@ class MethodMetrics:
     def __init__(self, metrics: GrpcMetrics, method: str) -> None:
         self._method = method
         self._calls = metrics.calls
-        self._succeeded = metrics.calls.labels(method, grpc.StatusCode.OK.name)
+        self._succeeded = metrics.calls.labels(method, "OK")
         self._timer = metrics.durations.labels(method)
         self._monotonic_s = metrics.clock.monotonic_s
 
     @contextmanager
-    def call(self, context: ServicerContext[object, object]) -> Iterator[None]:
+    def call(self) -> Iterator[None]:
         """Count one call with its final status."""
         started_s = self._monotonic_s()
         try:
             yield
-        except BaseException:
-            self._calls.labels(self._method, _status_label(context.code())).inc()
+        except BaseException as error:
+            code = error.code if isinstance(error, CallError) else StatusCode.CANCELLED
+            self._calls.labels(self._method, code.name).inc()
             raise
         else:
             self._succeeded.inc()
         finally:
             self._timer.observe(self._monotonic_s() - started_s)
-
-
-def _status_label(code: grpc.StatusCode | int | None) -> str:
-    # A call without a status was cancelled by its client.
-    if isinstance(code, grpc.StatusCode) and code is not grpc.StatusCode.OK:
-        return code.name
-    return grpc.StatusCode.CANCELLED.name

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from decube.kit.errors import Invalid
 from decube.parts.replication.service import Roles, SentRevision, SentWrite
@@ -10,10 +10,9 @@ from decube.pb.decube import decube_pb2 as pb
 from decube.serving.grpc.errors import EXPECTED
 
 if TYPE_CHECKING:
-    from grpc.aio import ServicerContext
-
     from decube.model.replication import Peer, ReplicationState
     from decube.serving.node_info import NodeInfoSource
+    from decube.serving.part import Caller
 
 
 class ReplicationCalls:
@@ -59,13 +58,13 @@ class ReplicationCalls:
         )
 
     async def replicate_state(
-        self, request: pb.ReplicateStateRequest, context: ServicerContext[Any, Any]
+        self, request: pb.ReplicateStateRequest, caller: Caller
     ) -> pb.ReplicateStateResponse:
         """Apply revisions of a primary. The response has the reason of a rejection."""
         try:
             state = await self._replication.apply(
                 _revisions_of(request),
-                token=request.token or _bearer(context),
+                token=request.token or caller.authorization.removeprefix("Bearer ").strip(),
                 term=request.term,
             )
         except EXPECTED as error:
@@ -97,15 +96,6 @@ def _revisions_of(request: pb.ReplicateStateRequest) -> list[SentRevision]:
         write = SentWrite(entry.key.encode(), value, entry.lease)
         writes.setdefault(entry.revision, []).append(write)
     return [SentRevision(revision, tuple(sent)) for revision, sent in writes.items()]
-
-
-def _bearer(context: ServicerContext[Any, Any]) -> str:
-    """Return the token in the call's metadata, "" if there is none."""
-    for name, value in context.invocation_metadata() or ():
-        if name == "authorization":
-            text = value.decode() if isinstance(value, bytes) else value
-            return text.removeprefix("Bearer ").strip()
-    return ""
 
 
 def _message_of(peer: Peer) -> pb.PeerStatus:
