@@ -62,6 +62,9 @@ class GrpcClient:
     def take(self) -> list[tuple[int, _Outcome]]:
         """Take all outcomes with their tickets, oldest first."""
 
+    def flush(self) -> None:
+        """Start the tasks that were created since the last call. Until then, they do nothing."""
+
     def connect(self, ticket: int, options: _ConnectOptions) -> GrpcTask:
         """Start to connect."""
 

@@ -1,6 +1,7 @@
 //! The gRPC client: a thread that runs its connections and calls.
 //!
-//! Python starts each task with a ticket. Results return through the inbox, with one wake-up of the
+//! Python queues each task with a ticket, and starts them together: calls that leave in one write
+//! let etcd commit them with one sync. Results return through the inbox, with one wake-up of the
 //! event loop for all that arrived in between.
 
 mod inbox;
@@ -10,6 +11,7 @@ mod stream;
 use std::io;
 use std::os::fd::RawFd;
 use std::path::PathBuf;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
@@ -18,8 +20,7 @@ use parking_lot::Mutex;
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList};
 use tokio::runtime::{Builder, Handle};
-use tokio::sync::oneshot;
-use tokio::task::AbortHandle;
+use tokio::sync::{Notify, oneshot};
 
 pub(crate) use self::inbox::GrpcError;
 use self::inbox::{Inbox, Outcome, Reply};
@@ -36,7 +37,11 @@ pub(crate) struct PyGrpcClient(Owned<Client>);
 pub(crate) struct PyGrpcChannel(Owned<Channel>);
 
 #[pyclass(name = "GrpcTask", module = "decube._native", frozen)]
-pub(crate) struct PyGrpcTask(AbortHandle);
+pub(crate) struct PyGrpcTask {
+    cancelled: Arc<Notify>,
+}
+
+type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 /// Path, first message, metadata and timeout in seconds.
 type RequestTuple<'py> = (String, Bound<'py, PyBytes>, Metadata, Option<f64>);
@@ -44,6 +49,8 @@ type RequestTuple<'py> = (String, Bound<'py, PyBytes>, Metadata, Option<f64>);
 struct Client {
     runtime: Handle,
     inbox: Arc<Inbox>,
+    /// The tasks until the next `flush`. Locked only with the GIL held.
+    unstarted: Mutex<Vec<Task>>,
     /// The thread ends when the sender is dropped.
     thread: Mutex<Option<(oneshot::Sender<()>, JoinHandle<()>)>>,
 }
@@ -70,20 +77,14 @@ impl PyGrpcClient {
     }
 
     fn connect(&self, ticket: u64, options: &Bound<'_, PyAny>) -> PyResult<PyGrpcTask> {
-        let (py, options) = (options.py(), connect_options(options)?);
-        self.spawn(py, ticket, |reply| async move {
+        let options = connect_options(options)?;
+        self.queue(ticket, |reply| async move {
             reply.finish(connection_outcome(Channel::connect(options).await));
         })
     }
 
-    fn connect_unix(
-        &self,
-        py: Python<'_>,
-        ticket: u64,
-        path: PathBuf,
-        timeout_s: f64,
-    ) -> PyResult<PyGrpcTask> {
-        self.spawn(py, ticket, |reply| async move {
+    fn connect_unix(&self, ticket: u64, path: PathBuf, timeout_s: f64) -> PyResult<PyGrpcTask> {
+        self.queue(ticket, |reply| async move {
             let connected = Channel::connect_unix(&path, timeout(timeout_s)).await;
             reply.finish(connection_outcome(connected));
         })
@@ -95,9 +96,9 @@ impl PyGrpcClient {
         channel: &Bound<'_, PyGrpcChannel>,
         request: RequestTuple<'_>,
     ) -> PyResult<PyGrpcTask> {
-        let (py, channel) = (channel.py(), channel.get().0.get()?.clone());
+        let channel = channel.get().0.get()?.clone();
         let request = read_request(request);
-        self.spawn(py, ticket, |reply| async move {
+        self.queue(ticket, |reply| async move {
             let response = with_timeout(request.timeout, channel.unary(request)).await;
             reply.finish(response.map(|(message, metadata)| Outcome::Response(message, metadata)));
         })
@@ -110,16 +111,29 @@ impl PyGrpcClient {
         request: RequestTuple<'_>,
         is_bidirectional: bool,
     ) -> PyResult<(PyGrpcTask, PyGrpcStream)> {
-        let (py, channel) = (channel.py(), channel.get().0.get()?.clone());
+        let channel = channel.get().0.get()?.clone();
         let request = read_request(request);
         let (stream, relay) = stream::pair();
-        let task = self.spawn(py, ticket, |reply| async move {
+        let task = self.queue(ticket, |reply| async move {
             let limit = request.timeout;
             let relaying = relay.run(channel, request, is_bidirectional, &reply);
             let ended = with_timeout(limit, relaying).await;
             reply.finish(ended.map(|()| Outcome::Ended));
         })?;
         Ok((task, stream))
+    }
+
+    fn flush(&self, py: Python<'_>) -> PyResult<()> {
+        let client = self.0.get()?;
+        let tasks = std::mem::take(&mut *client.unstarted.lock());
+        // Spawned from here, the first task would run before the second is queued.
+        let start_all = async move {
+            for task in tasks {
+                tokio::spawn(task);
+            }
+        };
+        py.detach(|| drop(client.runtime.spawn(start_all)));
+        Ok(())
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<()> {
@@ -130,15 +144,23 @@ impl PyGrpcClient {
 }
 
 impl PyGrpcClient {
-    fn spawn<F: Future<Output = ()> + Send + 'static>(
+    fn queue<F: Future<Output = ()> + Send + 'static>(
         &self,
-        py: Python<'_>,
         ticket: u64,
         task: impl FnOnce(Reply) -> F,
     ) -> PyResult<PyGrpcTask> {
         let client = self.0.get()?;
         let task = task(Reply::new(Arc::clone(&client.inbox), ticket));
-        Ok(PyGrpcTask(py.detach(|| client.runtime.spawn(task).abort_handle())))
+        let cancelled = Arc::new(Notify::new());
+        let handle = PyGrpcTask { cancelled: Arc::clone(&cancelled) };
+        client.unstarted.lock().push(Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = cancelled.notified() => {}
+                () = task => {}
+            }
+        }));
+        Ok(handle)
     }
 }
 
@@ -153,7 +175,7 @@ impl PyGrpcChannel {
 #[pymethods]
 impl PyGrpcTask {
     fn cancel(&self, py: Python<'_>) {
-        py.detach(|| self.0.abort());
+        py.detach(|| self.cancelled.notify_one());
     }
 }
 
@@ -169,7 +191,12 @@ impl Client {
             // Drops all tasks, but does not wait for a name server.
             runtime.shutdown_background();
         })?;
-        Ok(Self { runtime: handle, inbox, thread: Mutex::new(Some((stop, thread))) })
+        Ok(Self {
+            runtime: handle,
+            inbox,
+            unstarted: Mutex::default(),
+            thread: Mutex::new(Some((stop, thread))),
+        })
     }
 
     fn stop(&self) {

@@ -16,6 +16,7 @@ from google.protobuf.message import DecodeError
 
 from decube import _native
 from decube.kit.errors import NOT_SENT, Closed, Unavailable, require
+from decube.kit.flusher import Flusher
 from decube.kit.grpc.status import RpcError, StatusCode
 
 if TYPE_CHECKING:
@@ -56,6 +57,7 @@ class Transport:
         self._name = name
         self._loop = asyncio.get_running_loop()
         self._client = _native.GrpcClient()
+        self._flusher = Flusher(self._client.flush)
         self._tickets = itertools.count(1)
         self._pending: dict[int, asyncio.Future[Any]] = {}
         self._streams: dict[int, Stream[Any]] = {}
@@ -119,12 +121,14 @@ class Transport:
             self._deliver(ticket, Closed(f"{self._name} was closed during the call"))
 
     def _next_ticket(self) -> int:
+        """Return the ticket for a task, which starts with the others of this loop iteration."""
         if self._is_closed:
             raise Closed(f"{self._name} is closed", reason=NOT_SENT)
         require(
             asyncio.get_running_loop() is self._loop,
             f"{self._name} belongs to another event loop: connect again in this one",
         )
+        self._flusher.flush_soon()
         return next(self._tickets)
 
     async def _wait_for_outcome(self, ticket: int, task: _native.GrpcTask) -> Any:  # noqa: ANN401 - any outcome

@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Self, TypeVarTuple
 
 from decube import _native
 from decube.kit.errors import Closed, Exhausted, NotFound
+from decube.kit.flusher import Flusher
 from decube.store.embedded.dump import EmbeddedDump, install_dump
 from decube.store.embedded.errors import translate
 from decube.store.embedded.listener import EtcdListener
@@ -61,7 +62,7 @@ class EmbeddedStore:
         self._loop = asyncio.get_running_loop()
         self._tickets = itertools.count(1)
         self._pending: dict[int, asyncio.Future[Any]] = {}
-        self._is_flush_scheduled = False
+        self._flusher = Flusher(engine.flush)
         self._watches: dict[int, EmbeddedWatch] = {}
         self._progress: asyncio.TimerHandle | None = None
         self._threads = ThreadPoolExecutor(RANGE_THREADS, thread_name_prefix="decube-range")
@@ -278,7 +279,7 @@ class EmbeddedStore:
         await asyncio.shield(self._closing)
 
     async def _close_engine(self) -> None:
-        self._flush()
+        self._engine.flush()
         await asyncio.to_thread(self._engine.close)
         self._dispatch_results()
         self._loop.remove_reader(self._engine.fileno())
@@ -315,15 +316,9 @@ class EmbeddedStore:
             submit(ticket, *arguments)
         except _native.StoreError as error:
             raise translate(error) from None
-        if not self._is_flush_scheduled:
-            self._is_flush_scheduled = True
-            self._loop.call_soon(self._flush)
+        self._flusher.flush_soon()
         result = self._pending[ticket] = self._loop.create_future()
         return result
-
-    def _flush(self) -> None:
-        self._is_flush_scheduled = False
-        self._engine.flush()
 
     def _dispatch_results(self) -> None:
         """Deliver the results of a group commit, and wake the watches that have events."""

@@ -13,37 +13,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from decube import _native
+    from decube.kit.flusher import Flusher
     from decube.serving.rest.asgi import Message
 
 _START: Final = "http.response.start"
 _BODY: Final = "http.response.body"
-
-
-class Flusher:
-    """Wakes the server's thread for what exchanges have written: a system call for many writes."""
-
-    def __init__(self, server: _native.HttpServer) -> None:
-        self._server = server
-        self._loop = asyncio.get_running_loop()
-        self._is_scheduled = False
-        self._has_flushed = False
-
-    def flush_soon(self) -> None:
-        """Flush after the callbacks that are ready to run."""
-        if not self._is_scheduled:
-            self._is_scheduled = True
-            self._loop.call_soon(self._flush)
-
-    def flush_response(self) -> None:
-        """Flush the first response of a loop iteration at once, and the others together."""
-        if not self._has_flushed:
-            self._has_flushed = True
-            self._server.flush()
-            self.flush_soon()
-
-    def _flush(self) -> None:
-        self._is_scheduled = self._has_flushed = False
-        self._server.flush()
 
 
 class Exchange:
@@ -106,10 +80,7 @@ class Exchange:
             self._flusher.flush_soon()
         elif message.get("more_body"):
             self._is_full = self._native.write(message.get("body", b""), is_last=False)
-            if self._is_full:
-                self._flusher.flush_response()
-            else:
-                self._flusher.flush_soon()
+            self._flusher.flush_soon()
         else:
             self._native.write(message.get("body", b""), is_last=True)
             self._complete()
@@ -157,7 +128,7 @@ class Exchange:
 
     def _complete(self) -> None:
         self.is_complete = True
-        self._flusher.flush_response()
+        self._flusher.flush_soon()
         if self._changed is not None:
             self.notify(is_disconnected=False)
 

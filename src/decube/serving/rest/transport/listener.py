@@ -18,11 +18,12 @@ import structlog
 
 from decube import _native
 from decube.kit.errors import system_reason
+from decube.kit.flusher import Flusher
 from decube.kit.net.addresses import Address
 from decube.kit.net.unix_sockets import bind_private_socket
 from decube.serving.listening import BACKLOG, listen_on
 from decube.serving.rest.transport.connection import EXCHANGE
-from decube.serving.rest.transport.exchange import Exchange, Flusher
+from decube.serving.rest.transport.exchange import Exchange
 
 if TYPE_CHECKING:
     import socket
@@ -149,7 +150,7 @@ class _Dispatcher:
     def __init__(self, app: Callable[..., Awaitable[None]], server: _native.HttpServer) -> None:
         self.server = server
         self._app = app
-        self._flusher = Flusher(server)
+        self._flusher = Flusher(server.flush)
         self._running: dict[int, tuple[Exchange, asyncio.Task[None]]] = {}
         self._drained = asyncio.Event()
         self._loop = asyncio.get_running_loop()
