@@ -83,7 +83,7 @@ def client_threads() -> set[Path]:
     found = set()
     for name in Path("/proc/self/task").glob("*/comm"):
         with suppress(OSError):
-            if name.read_text() == "etcd-client\n":
+            if name.read_text() == "grpc-client\n":
                 found.add(name)
     return found
 

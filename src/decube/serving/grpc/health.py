@@ -40,7 +40,7 @@ class ServingHealth:
         self._services = {_WHOLE_SERVER, *services}
         self._clock = clock
         self._polling: asyncio.Task[None] | None = None
-        self._status: HealthCheckResponse.ServingStatus.ValueType = HealthCheckResponse.NOT_SERVING
+        self._status: int = HealthCheckResponse.NOT_SERVING
         self._changed = asyncio.Event()
 
     def handlers(self) -> dict[str, Handler]:
