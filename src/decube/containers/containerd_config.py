@@ -19,6 +19,8 @@ CNI_PLUGIN_DIRECTORIES: Final = tuple(
 """The directories in which packages install the CNI plugins."""
 PAUSE_IMAGE: Final = "localhost/decube/pause:1"
 """The built-in sandbox image, so that pods start without a registry."""
+ENVIRONMENT: Final = {"GOGC": "50"}
+"""Defaults of containerd's variables. Go would let its heap grow to twice the live data."""
 _OOM_SCORE_ADJ: Final = Path("/proc/self/oom_score_adj")
 _OOM_SCORE_ADJ_MIN: Final = -1000
 REGISTRY_CONFIG_PATH: Final = "/etc/containerd/certs.d"

@@ -23,6 +23,7 @@ import structlog
 from decube.containers.client import ContainerRuntime
 from decube.containers.containerd_config import (
     CNI_PLUGIN_DIRECTORIES,
+    ENVIRONMENT,
     PAUSE_IMAGE,
     can_lower_oom_score,
     parse_version,
@@ -128,6 +129,7 @@ class ManagedContainerd:
         with self._log_file.open("ab") as output:
             return subprocess.Popen(  # noqa: S603 - it only gets our own file
                 command,
+                env={**ENVIRONMENT, **os.environ},
                 stdin=subprocess.DEVNULL,
                 stdout=output,
                 stderr=output,

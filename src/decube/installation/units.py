@@ -10,6 +10,7 @@ import os
 from importlib import resources
 from typing import TYPE_CHECKING, Final
 
+from decube.containers.containerd_config import ENVIRONMENT
 from decube.installation.layout import JOB_USER, SERVER_USER
 from decube.installation.server_list import SERVER_STATE_FILE
 
@@ -64,6 +65,7 @@ StartLimitIntervalSec=0
 [Service]
 Type=notify
 Environment={path}
+Environment={defaults}
 # HTTPS_PROXY and NO_PROXY, for registries.
 EnvironmentFile=-{environment}
 ExecStartPre=-/sbin/modprobe overlay
@@ -157,6 +159,7 @@ def render_executor_unit(layout: Layout, installation: Installation) -> str:
 def render_containerd_unit(layout: Layout, containerd: Path) -> str:
     """Return the unit of the program `containerd`, next to which are its shim and runc."""
     return HEADER + _CONTAINERD_UNIT.format(
+        defaults=" ".join(f"{name}={value}" for name, value in ENVIRONMENT.items()),
         path=_quote(f"PATH={containerd.parent}{os.pathsep}{_SYSTEM_PATH}"),
         environment=layout.environment,
         command=_command_line([containerd, "--config", layout.containerd_settings]),

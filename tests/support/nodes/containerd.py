@@ -24,6 +24,7 @@ from tools.signals import restore_signals
 
 from decube.containers.cgroups import PodCgroup, is_cgroup_v2
 from decube.containers.client import ContainerRuntime
+from decube.containers.containerd_config import ENVIRONMENT
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.mounts import unmount_all_below
 from decube.parts.orchestrator.agent.node_services.handover import stop_standby_process
@@ -118,7 +119,7 @@ class Containerd:
         with self.network.entered(), (self.directory / "log").open("ab") as log:
             self._process = subprocess.Popen(
                 ["containerd", "--config", str(self.directory / "config.toml")],
-                env={**os.environ, "PATH": path},
+                env={**ENVIRONMENT, **os.environ, "PATH": path},
                 stdout=log,
                 stderr=log,
                 preexec_fn=restore_signals,  # noqa: PLW1509 - it only calls the system
