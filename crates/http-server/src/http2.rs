@@ -82,8 +82,8 @@ pub(crate) async fn serve(socket: &Socket, client: Client) -> Duration {
     let pings = server.limits.grpc.and_then(|grpc| Some((connection.ping_pong()?, grpc)));
     tokio::select! {
         biased;
-        served = accept_streams(connection, socket, &client) => {
-            if let Err(error) = served {
+        ended = accept_streams(connection, socket, &client) => {
+            if let Err(error) = ended {
                 tracing::debug!(%error, "an HTTP/2 connection failed");
             }
             LINGER_TIME
