@@ -5,8 +5,8 @@
 from pathlib import Path
 from typing import Protocol, Self, TypeAlias, final
 
-# path, message, metadata, timeout in seconds
-_Request: TypeAlias = tuple[str, bytes, tuple[tuple[str, str], ...], float | None]
+# path, message, metadata, timeout in seconds, size limit of a response
+_Request: TypeAlias = tuple[str, bytes, tuple[tuple[str, str], ...], float | None, int]
 _Outcome: TypeAlias = (
     # of `connect`
     GrpcChannel

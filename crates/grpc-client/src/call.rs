@@ -15,9 +15,6 @@ use crate::status::Status;
 /// The flag for compression, and the length.
 const PREFIX_BYTES: usize = 5;
 
-/// The limit of protobuf, and of etcd's responses.
-const MESSAGE_BYTES_MAX: usize = i32::MAX as usize;
-
 /// `grpc-timeout` has at most eight digits.
 const TIMEOUT_UNITS_MAX: u128 = 99_999_999;
 
@@ -33,6 +30,8 @@ pub struct Request {
     pub timeout: Option<Duration>,
     /// The first message.
     pub message: Vec<u8>,
+    /// A larger response ends the call before it is buffered.
+    pub response_bytes_max: usize,
 }
 
 /// The responses of an open call.
@@ -41,6 +40,7 @@ pub struct Call {
     state: ResponseState,
     metadata: Metadata,
     received: BytesMut,
+    response_bytes_max: usize,
 }
 
 enum ResponseState {
@@ -89,6 +89,7 @@ impl Channel {
             state: ResponseState::Headers(response),
             metadata: Metadata::new(),
             received: BytesMut::new(),
+            response_bytes_max: request.response_bytes_max,
         };
         let mut requests = RequestStream(body);
         requests.write(&request.message, is_last)?;
@@ -160,7 +161,7 @@ impl Call {
     fn take_message(&mut self) -> Result<Option<Bytes>, Status> {
         let Some(mut prefix) = self.received.get(..PREFIX_BYTES) else { return Ok(None) };
         let (is_compressed, length) = (prefix.get_u8() != 0, prefix.get_u32() as usize);
-        if is_compressed || length > MESSAGE_BYTES_MAX {
+        if is_compressed || length > self.response_bytes_max {
             return Err(Status::internal("a message is compressed or too large"));
         }
         if self.received.len() < PREFIX_BYTES + length {

@@ -40,6 +40,7 @@ _ERRORS_BY_CODE: Final[Mapping[int, type[DecubeError]]] = {
     StatusCode.DEADLINE_EXCEEDED: Unavailable,
     StatusCode.UNIMPLEMENTED: Unimplemented,
 }
+_RESPONSE_BYTES_MAX: Final = 128 * 1024 * 1024
 
 
 class SocketClient:
@@ -115,7 +116,7 @@ def is_deadline_exceeded(error: DecubeError) -> bool:
 
 def _build_call(request: Message, response_type: type[Message], timeout_s: float | None) -> Call:
     path = _method_path(request.DESCRIPTOR, response_type.DESCRIPTOR)
-    return Call(path, request.SerializeToString(), (), timeout_s)
+    return Call(path, request.SerializeToString(), (), timeout_s, _RESPONSE_BYTES_MAX)
 
 
 @cache

@@ -43,8 +43,8 @@ pub(crate) struct PyGrpcTask {
 
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
-/// Path, first message, metadata and timeout in seconds.
-type RequestTuple<'py> = (String, Bound<'py, PyBytes>, Metadata, Option<f64>);
+/// Path, first message, metadata, timeout in seconds, and the size limit of a response.
+type RequestTuple<'py> = (String, Bound<'py, PyBytes>, Metadata, Option<f64>, usize);
 
 struct Client {
     runtime: Handle,
@@ -217,7 +217,8 @@ fn connection_outcome(connected: io::Result<Channel>) -> Result<Outcome, Status>
     connected.map(Outcome::Connected).map_err(|error| Status::not_sent(error.to_string()))
 }
 
-fn read_request((path, message, metadata, timeout_s): RequestTuple<'_>) -> Request {
+fn read_request(request: RequestTuple<'_>) -> Request {
+    let (path, message, metadata, timeout_s, response_bytes_max) = request;
     let message = message.as_bytes().to_vec();
-    Request { path, metadata, timeout: timeout_s.map(timeout), message }
+    Request { path, metadata, timeout: timeout_s.map(timeout), message, response_bytes_max }
 }

@@ -47,6 +47,8 @@ class Call(msgspec.Struct, frozen=True):
     message: bytes
     metadata: tuple[tuple[str, str], ...]
     timeout_s: float | None
+    response_bytes_max: int = 2**31 - 1
+    """By default the limit of protobuf, which etcd's responses may reach."""
 
 
 class Transport:

@@ -145,9 +145,10 @@ async def _register_driver(socket: Path) -> _RegisteredDriver | None:
         try:
             node_info = await driver.node_get_info(_CALL_TIMEOUT_S)
             await notify_registration_status()
-        except DecubeError as error:
+        except BaseException as error:
             await driver.close()
-            await notify_registration_status(error.message)
+            if isinstance(error, DecubeError):
+                await notify_registration_status(error.message)
             raise
         _log.info("a driver is registered", driver=plugin.name, node=node_info.node_id)
         return _RegisteredDriver(plugin.name, driver, node_info)

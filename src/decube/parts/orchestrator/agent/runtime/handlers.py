@@ -40,6 +40,8 @@ _REDIRECTS_MAX: Final = 10
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _DEFAULT_HEADERS: Final = (("user-agent", "kube-probe/1.37"), ("accept", "*/*"))
 _URL_CHARACTERS: Final = "/?&=%:@+,;!$'()*~#[]"
+_GRPC_RESPONSE_BYTES_MAX: Final = 4 * 1024 * 1024
+"""gRPC's default. The response takes the memory of the agent, not of its pod."""
 _OUTPUT_MAX: Final = 1024
 _HOOK_S_MAX: Final = 3600.0
 
@@ -166,7 +168,13 @@ async def _run_grpc_health_check(action: GRPCAction, target: ProbeOrHookTarget) 
     from grpc_health.v1 import health_pb2  # noqa: PLC0415 - few containers have gRPC probes
 
     request = health_pb2.HealthCheckRequest(service=action.get("service") or "")
-    call = Call("/grpc.health.v1.Health/Check", request.SerializeToString(), (), None)
+    call = Call(
+        "/grpc.health.v1.Health/Check",
+        request.SerializeToString(),
+        (),
+        None,
+        _GRPC_RESPONSE_BYTES_MAX,
+    )
     options = ConnectOptions(host=target.pod_ip, port=action["port"])
     with closing(Transport("the probe")) as transport:
         try:
@@ -175,7 +183,7 @@ async def _run_grpc_health_check(action: GRPCAction, target: ProbeOrHookTarget) 
                 channel, call, health_pb2.HealthCheckResponse.FromString
             )
         except RpcError as error:
-            return error.reason
+            return error.reason[:_OUTPUT_MAX]
     is_serving = response.status == health_pb2.HealthCheckResponse.SERVING
     return "" if is_serving else "the service is not serving"
 
