@@ -87,7 +87,7 @@ async def prepare_conversion(plan: MemberPlan, directory: Path) -> tuple[EtcdBin
     if problem := etcd_problem(str(binary.version)):
         raise Invalid(problem)
     await CertificateRenewer(plan.options.ca, _CLOCK).prepare()
-    await asyncio.to_thread(importlib.import_module, "decube.pb.etcd.rpc_pb2_grpc")
+    await asyncio.to_thread(importlib.import_module, "decube.pb.etcd.rpc_pb2")
     return binary, await asyncio.to_thread(RestoreTool.find, binary.path)
 
 

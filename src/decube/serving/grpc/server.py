@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import socket
 import sys
 from contextlib import suppress
@@ -64,11 +65,16 @@ class GrpcServer:
 
     async def start(self) -> Address:
         """Listen and serve. Raises `OSError` if the address is not available."""
-        first, *others = await _hosts_to_bind(self._address)
-        port = (await self._listen(Address(first, self._address.port))).port
-        for host in others:
-            with suppress(OSError):  # such as ::1 on a machine without IPv6
-                await self._listen(Address(host, port))
+        hosts, port = await _hosts_to_bind(self._address), self._address.port
+        for host in hosts:
+            try:
+                port = (await self._listen(Address(host, port))).port
+            except OSError as error:
+                # A name can have addresses that this machine lacks, such as ::1 without IPv6.
+                has_alternative = self._listeners or host != hosts[-1]
+                if error.errno == errno.EADDRINUSE or not has_alternative:
+                    await asyncio.gather(*(listener.stop(0) for listener in self._listeners))
+                    raise
         self._address = Address(self._address.host, port)
         self._health.start()
         self._revalidation = asyncio.create_task(self._streams.run(), name="grpc-open-streams")
@@ -84,8 +90,9 @@ class GrpcServer:
 
     async def _listen(self, address: Address) -> Address:
         listener = HttpListener(self._application, _listener_options(address, self._options))
+        bound = await listener.start()
         self._listeners.append(listener)
-        return await listener.start()
+        return bound
 
 
 async def _hosts_to_bind(address: Address) -> list[str]:
