@@ -189,3 +189,11 @@ async def test_only_a_nearly_full_store_loses_history_early_and_keeps_five_minut
         await scene.advance(60)
         assert not await scene.is_readable(old)
         assert await scene.is_readable(recent)
+
+
+async def test_a_store_that_is_nearly_full_at_the_start_is_compacted_at_once() -> None:
+    async with embedded() as store:
+        old = await Scene(store).put(bytes(95_000))
+        await Scene(store).put()
+        async with compacting(store, quota_bytes=100_000) as scene:
+            assert not await scene.is_readable(old)

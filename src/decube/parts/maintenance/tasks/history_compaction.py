@@ -32,6 +32,7 @@ SAMPLE_INTERVAL_S_MIN = 0.1
 EARLY_RETENTION_S = 300.0
 """As long as kube-apiserver keeps history, so Kubernetes' clients expect no more."""
 _NEARLY_FULL = 0.9
+_SIZE_CHECK_INTERVAL_S = 5.0
 _INITIAL_REVISION = Revision(1)
 
 _log = structlog.get_logger("decube.compaction")
@@ -50,6 +51,11 @@ class RevisionWindow:
 
     def __len__(self) -> int:
         return len(self._samples)
+
+    @property
+    def oldest(self) -> Revision:
+        """The revision of the first sample, which must exist."""
+        return self._samples[0][1]
 
     def add(self, time_s: float, revision: Revision) -> None:
         """Add a sample that is later than all others."""
@@ -119,8 +125,8 @@ class HistoryCompaction:
         now_s = self._clock.monotonic_s()
         status = await self._store.status()
         self._window.add(now_s, status.revision)
-        due = self._window.take_until(now_s - self._retention_s)
-        if due is None or due <= self._compacted or not self._is_due(status, now_s):
+        due = self._due_revision(status, now_s)
+        if due is None or due <= self._compacted:
             return
         try:
             await self._store.compact(due)
@@ -132,8 +138,9 @@ class HistoryCompaction:
             _log.info("history compacted", revision=due, retention_s=self._retention_s)
         self._compacted, self._compacted_s = due, now_s
 
-    def _is_due(self, _status: StoreStatus, now_s: float, /) -> bool:
-        return now_s - self._compacted_s >= self._interval_s
+    def _due_revision(self, _status: StoreStatus, now_s: float, /) -> Revision | None:
+        expired = self._window.take_until(now_s - self._retention_s)
+        return expired if now_s - self._compacted_s >= self._interval_s else None
 
 
 class EarlyCompaction(HistoryCompaction):
@@ -155,7 +162,10 @@ class EarlyCompaction(HistoryCompaction):
     ) -> None:
         super().__init__(store, EARLY_RETENTION_S, clock=clock, metrics=metrics)
         self._quota_bytes = quota_bytes
+        self._sample_interval_s = _SIZE_CHECK_INTERVAL_S
 
     @override
-    def _is_due(self, status: StoreStatus, _now_s: float, /) -> bool:
-        return status.db_size_bytes >= _NEARLY_FULL * self._quota_bytes
+    def _due_revision(self, status: StoreStatus, now_s: float, /) -> Revision | None:
+        # Soon after a start no sample is old enough, but the store cannot wait for one.
+        expired = self._window.take_until(now_s - self._retention_s) or self._window.oldest
+        return expired if status.db_size_bytes >= _NEARLY_FULL * self._quota_bytes else None
