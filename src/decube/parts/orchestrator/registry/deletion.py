@@ -104,13 +104,16 @@ class ObjectDeleter:
         """
         kind = request.kind
         store = store_with_version_conversion(self._store, kind, self._converter)
+        row = None
         if cached is not None and not request.options.dry_run:
             with suppress(StatusError, Exhausted):
                 speculative = msgspec.structs.replace(request, prepare_removal=None)
                 outcome = await self._delete_readable(store, speculative, cached)
-                if isinstance(outcome, DeleteOutcome) and (outcome.is_gone or outcome.stored_json):
+                if not isinstance(outcome, DeleteOutcome):
+                    row = outcome
+                elif outcome.is_gone or outcome.stored_json:
                     return outcome
-        row = await read_stored_object_unchecked(store, kind, *request.key)
+        row = row or await read_stored_object_unchecked(store, kind, *request.key)
         for _ in range(_ATTEMPTS_MAX):
             if reason := unreadable_reason(row):
                 outcome = await self._remove_unreadable(store, request, row, reason)

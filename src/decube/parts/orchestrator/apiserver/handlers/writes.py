@@ -203,9 +203,7 @@ class WriteHandler:
         obj, is_new = await server_side_apply(
             self._registry, target.kind, target.key, config, options
         )
-        return written_object_response(
-            target.kind, obj, options.stored_json, _CREATED if is_new else _OK
-        )
+        return json_response(obj, _CREATED if is_new else _OK)
 
 
 async def _decode_object(request: ApiRequest, options: WriteOptions) -> Object:
