@@ -87,7 +87,7 @@ impl JsonWriter<'_> {
             }
             Type::List(item) => self.list(item, values, depth)?,
             Type::WrappedList(item) => {
-                self.list(item, Fields::read(&[last])?.repeated(1), depth)?
+                self.list(item, Fields::read(&[last])?.repeated(1), depth)?;
             }
             Type::Map(value) => self.map(value, values, depth)?,
             Type::SchemaOrBool(id) => match last.first_fields()? {

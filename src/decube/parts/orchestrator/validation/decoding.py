@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube._native import is_same_json
 from decube.kit.documents.limits import TooLarge
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
+    fields_unchanged_by_update,
     normalize_json_as_go_struct,
 )
 from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
@@ -43,7 +43,7 @@ def decode_with_unknown_fields(
     same = (
         {}
         if stored is None or kind.custom is not None
-        else _fields_unchanged_by_update(sent, stored)
+        else fields_unchanged_by_update(sent, stored)
     )
     changed = {name: value for name, value in sent.items() if name not in same} if same else sent
     try:
@@ -75,12 +75,3 @@ def _undecodable_object_error(kind: ResourceKind, detail: str) -> StatusError:
     return bad_request(
         f'{kind.kind} in version "{kind.version}" cannot be handled as a {kind.kind}: {detail}'
     )
-
-
-def _fields_unchanged_by_update(sent: Object, stored: Object) -> Object:
-    """Return the top-level fields that an update leaves unchanged."""
-    return {
-        name: value
-        for name, value in sent.items()
-        if isinstance(value, dict) and is_same_json(value, stored.get(name))
-    }

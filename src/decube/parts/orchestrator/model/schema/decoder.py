@@ -10,7 +10,7 @@ from __future__ import annotations
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final
 
-from decube._native import Normalizer
+from decube._native import Normalizer, is_same_json
 from decube.kit.documents.limits import shorten_for_message
 from decube.parts.orchestrator.model.schema.types import json_fields_of_struct
 from decube.parts.orchestrator.model.schema.values import (
@@ -60,6 +60,15 @@ def normalize_json_as_go_struct(
     """Normalize JSON as a round trip through a Go API struct would. Raises `JsonUnmarshalError`."""
     result: dict[str, Any] = _normalizer_for_type(struct).normalize(value, unknown)
     return result
+
+
+def fields_unchanged_by_update(sent: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
+    """Return the top-level maps that an update leaves unchanged, which are normalized already."""
+    return {
+        name: value
+        for name, value in sent.items()
+        if isinstance(value, dict) and is_same_json(value, stored.get(name))
+    }
 
 
 @cache

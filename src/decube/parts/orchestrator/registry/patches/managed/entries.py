@@ -17,10 +17,10 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     recursive_difference,
     union,
     union_all,
-    with_sorted_path_elements,
 )
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     diff_fields,
+    with_sorted_path_elements,
     without_unmanaged_fields,
 )
 

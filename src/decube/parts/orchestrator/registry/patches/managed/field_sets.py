@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube._native import with_sorted_keys
 from decube.kit.documents.json_reader import decode_json
 from decube.kit.documents.limits import shorten_for_message
 
@@ -109,11 +108,6 @@ def is_node_in_set(node: FieldSet) -> bool:
 
 def _collapse_dot_only_node(node: FieldSet) -> FieldSet:
     return MEMBER if node == _EXPLICIT_MEMBER else node
-
-
-def with_sorted_path_elements(fields: FieldSet) -> FieldSet:
-    """Return a `FieldsV1` set with its keys in upstream's order, since clients compare the JSON."""
-    return with_sorted_keys(fields)
 
 
 def encode_json_like_go(value: object) -> str:

@@ -89,6 +89,11 @@ def diff_fields(old_map: Object, new_map: Object, shape: MergeSchema) -> FieldDi
     return FieldDiff(*_native.diff_fields(old_map, new_map, shape))
 
 
+def with_sorted_path_elements(fields: FieldSet) -> FieldSet:
+    """Return a `FieldsV1` set with its keys in upstream's order, since clients compare the JSON."""
+    return _native.with_sorted_keys(fields)
+
+
 class AppliedFieldCollector:
     """Builds the `FieldsV1` set of an apply configuration, and collects its schema violations.
 
