@@ -1,7 +1,8 @@
 """The access control of one server: watches whether it is on, and runs what it then needs.
 
 While it is off, there are neither caches nor an audit log, and their modules are not imported. When
-it is turned on, requests are rejected until this server has loaded the tokens and roles.
+it is turned on, and after a start, requests with credentials wait a few seconds for the tokens and
+roles. Until these are loaded, no request is allowed.
 """
 
 from __future__ import annotations
@@ -37,6 +38,7 @@ from decube.kit.errors import (
     Unauthenticated,
     Unavailable,
 )
+from decube.kit.tasks import wait_at_most
 from decube.model.timestamps import rfc3339
 from decube.store.types import KeyRange, Revision, WatchRequest
 
@@ -55,6 +57,7 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _READY_S_MAX: Final = 10.0
+_INITIAL_SYNC_S_MAX: Final = 3.0
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.access")
 _RECHECK_S: Final = 10.0
@@ -89,6 +92,7 @@ class AccessControl:
         self._watcher = _AccessStateWatcher(own, self._apply)
         self._is_kept = False
         self._changed = asyncio.Event()
+        self._initial_sync_ended = asyncio.Event()
         self.state = AccessState()
         self.is_on = False
         self.audit: AuditLog | None = None
@@ -159,6 +163,11 @@ class AccessControl:
         if self.authenticator is not None and self.authorizer is not None:
             await self.authenticator.wait_until_ready()
             await self.authorizer.wait_until_ready()
+
+    async def wait_for_initial_sync(self) -> None:
+        """Wait until the tokens and roles are loaded, or the time for that is over."""
+        if self.authenticator is not None:
+            await wait_at_most(self._initial_sync_ended.wait(), _INITIAL_SYNC_S_MAX)
 
     @asynccontextmanager
     async def authorization(self) -> AsyncIterator[Authorizer]:
@@ -233,6 +242,7 @@ class AccessControl:
             trusts_all_tokens=lambda: self.is_on or self._settings.insecure_open_routes,
         )
         self.authorizer = self._make_authorizer()
+        self._initial_sync_ended.clear()
 
     def _make_authorizer(self) -> Authorizer:
         from decube.access.authorization.authorizer import Authorizer  # noqa: PLC0415 - see above
@@ -266,6 +276,8 @@ class AccessControl:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(authenticator.run(), name="authentication")
             tasks.create_task(authorizer.run(), name="authorization")
+            await wait_at_most(self.wait_until_ready(), _INITIAL_SYNC_S_MAX)
+            self._initial_sync_ended.set()
 
     def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
         """Return the user of a request; see `Authenticator.authenticate`."""
@@ -273,14 +285,16 @@ class AccessControl:
             raise Unavailable("access control cannot start yet: the log of this server says why")
         if self._watcher.is_paused:
             raise Unavailable("a snapshot is being restored: try again in a moment")
-        if self.is_standby() and (credentials.authorization or credentials.certificate):
+        needs_sync = self.is_standby() or not self._initial_sync_ended.is_set()
+        if needs_sync and (credentials.authorization or credentials.certificate):
             return self._sync_and_authenticate(self.authenticator, credentials)
         return self.authenticator.authenticate(credentials)
 
     async def _sync_and_authenticate(
         self, authenticator: Authenticator, credentials: RequestCredentials
     ) -> User:
-        """Catch up with the primary's tokens and roles, then authenticate."""
+        """Catch up with the stored tokens and roles, then authenticate."""
+        await self.wait_for_initial_sync()
         syncs = [authenticator.compare()]
         if self.authorizer is not None:
             syncs.append(self.authorizer.compare())

@@ -45,6 +45,11 @@ class AccessPart(Part):
         self._backend = backend
         self._exposure = exposure
 
+    async def wait_until_ready(self) -> None:
+        """Wait for the tokens and roles, except on a standby, which may start before its primary."""
+        if not self._control.is_standby():
+            await self._control.wait_for_initial_sync()
+
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes below `/api/v1/access`."""
         control = self._control
