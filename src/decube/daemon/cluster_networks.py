@@ -10,7 +10,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.model.cluster_networks import ClusterNetworks
-from decube.parts.orchestrator.agent.network.overlaps import read_local_networks
+from decube.parts.orchestrator.agent.network.overlaps import read_host_subnets
 from decube.parts.orchestrator.registry.networks import (
     load_or_initialize_cluster_networks,
     read_cluster_networks,
@@ -39,7 +39,7 @@ async def open_networks(node: NodeState, store: Store, *, is_standby: bool) -> C
     return await load_or_initialize_cluster_networks(
         store,
         {name: value for name, value in values.items() if value},
-        [local.cidr for local in await asyncio.to_thread(read_local_networks)],
+        [local.cidr for local in await asyncio.to_thread(read_host_subnets)],
         is_standby=is_standby,
         report_repair=lambda message: node.part_problems.append(lambda: message),
     )

@@ -42,7 +42,7 @@ class ServerAddressTracker:
     @property
     def host(self) -> str:
         """The current IP, or the first one if no interface has one that a node would choose."""
-        host = self._tracker.primary
+        host = self._tracker.primary_ip
         return self._first_host if Address(host, 0).is_loopback else host
 
     async def changes(self) -> AsyncIterator[str]:

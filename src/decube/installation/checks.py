@@ -31,9 +31,9 @@ from decube.kit.net.local_addresses import is_own_host
 from decube.kit.release import running_release
 from decube.parts.orchestrator.agent import preflight
 from decube.parts.orchestrator.agent.network.overlaps import (
-    LocalNetwork,
+    HostSubnet,
     find_cidr_overlaps,
-    read_local_networks,
+    read_host_subnets,
 )
 
 if TYPE_CHECKING:
@@ -93,7 +93,7 @@ def check_machine(
         yield from _check_runtime(installation)
         if not (layout.units / UNITS["node"]).exists():
             yield from check_port(Address(ALL_INTERFACES, _AGENT_PORT), "the agent", "")
-            yield from check_networks(networks, read_local_networks()) if networks else ()
+            yield from check_networks(networks, read_host_subnets()) if networks else ()
 
 
 def check_foreign_units(layout: Layout) -> Iterator[Finding]:
@@ -127,7 +127,7 @@ def check_port(address: Address, user: str, setting: str) -> Iterator[Finding]:
 
 
 def check_networks(
-    networks: ClusterNetworks, local_networks: Iterable[LocalNetwork]
+    networks: ClusterNetworks, local_networks: Iterable[HostSubnet]
 ) -> Iterator[Finding]:
     """Compare the cluster's networks with those of the machine."""
     for local, overlap in find_cidr_overlaps(networks, local_networks).items():

@@ -25,7 +25,7 @@ from decube.kit.net.addresses import ALL_INTERFACES
 from decube.kit.net.ip_families import IPV6, ip_family_of
 from decube.kit.text import read_text
 from decube.model.free_networks import choose_free_networks
-from decube.parts.orchestrator.agent.network.overlaps import read_local_networks
+from decube.parts.orchestrator.agent.network.overlaps import read_host_subnets
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -80,7 +80,7 @@ class ServerSettings:
         values = {"pod_network": pods, "service_network": services}
         return choose_free_networks(
             {name: value for name, value in values.items() if value},
-            [local.cidr for local in read_local_networks()],
+            [local.cidr for local in read_host_subnets()],
         )
 
     def listeners(self) -> dict[str, Address]:

@@ -92,9 +92,7 @@ def estimate(rule: Json, field: str = "rule") -> int | None:
     """Return the estimated cost of an expression for `SPEC`, or None if it does not compile."""
     schema = CelSchemaNode(SPEC)
     try:
-        return compile_expression(rule, field, schema)[0].estimate_cost(
-            schema.size_range_at_field_path
-        )
+        return compile_expression(rule, field, schema)[0].estimate_cost(schema.estimate_field_size)
     except InvalidExpression:
         return None
 

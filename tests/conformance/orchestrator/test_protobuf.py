@@ -15,8 +15,8 @@ from decube.parts.orchestrator.model.schema.decoder import (
 )
 from decube.parts.orchestrator.model.schema.protobuf import (
     MEDIA_TYPE,
-    object_to_json,
     object_to_protobuf,
+    protobuf_to_json,
 )
 from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
 
@@ -60,7 +60,7 @@ def compare(real: RealApiServer, kind: ResourceKind, item: dict[str, Any]) -> bo
         return False
     body = object_to_protobuf(json.dumps(item).encode())
     response = real.exchange(Request("POST", path, body, MEDIA_TYPE, accept=MEDIA_TYPE))
-    found = json.loads(object_to_json(response.content))
+    found = json.loads(protobuf_to_json(response.content))
     assert normalized(found) == normalized(json.loads(expected.content))
     return True
 

@@ -19,7 +19,7 @@ from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
 from decube.parts.orchestrator.agent.network.firewall.controller import read_host_firewall_state
-from decube.parts.orchestrator.agent.network.firewall.ports import Port, find_closed_ports
+from decube.parts.orchestrator.agent.network.firewall.ports import Port, find_blocked_ports
 from decube.parts.orchestrator.model.kinds import NODES, SERVICES
 
 if TYPE_CHECKING:
@@ -81,7 +81,7 @@ def verify_remedy_for_a_closed_port(agent: Agent, firewall: str) -> None:
     def find() -> dict[str, str]:
         with agent.containerd.network.entered():
             filters = asyncio.run(read_host_firewall_state())
-            found = asyncio.run(find_closed_ports(filters, [Port(10256)], "IPv4"))
+            found = asyncio.run(find_blocked_ports(filters, [Port(10256)], "IPv4"))
         return {closed.firewall: closed.command for closed in found}
 
     assert not accepts(agent.machine.address, 10256)

@@ -108,7 +108,7 @@ def test_a_certificate_is_refreshed_with_a_new_key(cluster: Cluster) -> None:
             await asyncio.to_thread(issue, cluster)
             await is_issued.wait()
             is_issued.clear()
-            found.append(issuer.files(Path())["key"])
+            found.append(issuer.credential_files(Path())["key"])
         await cancel_and_wait(task)
         api.close()
         return found

@@ -24,9 +24,9 @@ from decube.parts.orchestrator.agent.network.firewall.controller import (
     sync_firewalls,
 )
 from decube.parts.orchestrator.agent.network.firewall.ports import (
-    ClosedPorts,
+    BlockedPorts,
     Port,
-    find_closed_ports,
+    find_blocked_ports,
 )
 from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 
@@ -165,10 +165,10 @@ def test_the_remedy_for_a_hand_written_chain_opens_it(rules: str, *, is_closed: 
     ids=itertools.count(),
 )
 def test_a_port_is_closed_if_no_rule_can_accept_it(script: str, expected: str) -> None:
-    def find() -> list[ClosedPorts]:
+    def find() -> list[BlockedPorts]:
         ports = [Port(6443), Port(7980, "udp"), Port(8080)]
         return asyncio.run(
-            find_closed_ports(asyncio.run(read_host_firewall_state()), ports, "IPv4")
+            find_blocked_ports(asyncio.run(read_host_firewall_state()), ports, "IPv4")
         )
 
     shell(script)

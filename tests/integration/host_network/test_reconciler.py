@@ -35,7 +35,7 @@ from decube.parts.orchestrator.node_state.problems import (
 )
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
 from decube.parts.orchestrator.service_proxy.nftables_monitor import (
-    mark_nftables_transaction_as_own,
+    suppress_nftables_monitor,
     watch_nftables_tables,
 )
 
@@ -96,7 +96,9 @@ async def until(condition: Callable[[], object]) -> None:
 async def running(desired: DesiredNetwork) -> AsyncIterator[NodeProblemTracker]:
     problems = NodeProblemTracker()
     reconciler = HostNetworkReconciler(problems, SystemClock())
-    reconciler.add(DesiredNetworkProvider(PROBLEM, "no paths", lambda _: desired))
+    reconciler.add_desired_state_provider(
+        DesiredNetworkProvider(PROBLEM, "no paths", lambda _: desired)
+    )
     await reconciler.reconcile()
     task = asyncio.create_task(reconciler.run())
     try:
@@ -197,7 +199,7 @@ def test_only_changes_of_other_programs_to_a_watched_table_are_noticed() -> None
             shell("nft add element ip ours ips '{ 10.0.0.1 }'")
             await until(ours.is_set)
             ours.clear()
-            with mark_nftables_transaction_as_own():
+            with suppress_nftables_monitor():
                 shell("nft add chain ip ours own; nft flush ruleset")
             await until(ours.is_set)
 

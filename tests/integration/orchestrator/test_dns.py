@@ -19,7 +19,7 @@ from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.dns.server import ClusterDnsServer
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
+from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
@@ -93,7 +93,7 @@ async def upstream() -> AsyncIterator[UpstreamDns]:
 async def cluster_dns(server: Orchestrator, upstream: UpstreamDns) -> AsyncIterator[None]:
     """Answer on port 53 until the end of the block."""
     api = KubernetesClient(load_client_config(server.kubeconfig))
-    objects = SharedServiceInformerSet(api)
+    objects = ServiceAndEndpointInformers(api)
     running = ClusterDnsServer(
         objects,
         "127.0.0.1",

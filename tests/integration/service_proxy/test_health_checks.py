@@ -19,7 +19,7 @@ from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
+from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy
 from decube.parts.orchestrator.service_proxy.proxy_health import HEALTH_PORT, STATUS_PORT
 
@@ -55,7 +55,7 @@ async def check(api: KubernetesClient, data: Path) -> None:
     ending = {**endpoint("10.244.1.3", "one"), "conditions": {"ready": False, "terminating": True}}
     part = slice_of("web", endpoint("10.244.2.2", "two"), ending)
     await api.call("POST", ENDPOINT_SLICES.path("default"), part)
-    objects, nodes = SharedServiceInformerSet(api), SharedInformer(Informer(api, NODES))
+    objects, nodes = ServiceAndEndpointInformers(api), SharedInformer(Informer(api, NODES))
     problems, other_program = NodeProblemTracker(), socket.create_server(("127.0.0.1", STATUS_PORT))
     running = ServiceProxy(nodes, objects, "one", problems, SystemClock(), data_directory=data)
     proxy = asyncio.gather(nodes.run(), objects.run(), running.run())

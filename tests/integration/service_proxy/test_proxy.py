@@ -20,7 +20,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
+from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 from decube.parts.orchestrator.service_proxy.nft import remove_service_proxy_rules
 from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy
 
@@ -71,7 +71,7 @@ async def check(access: ClientConfig, machine: str, pods: list[Pod], data: Path)
     await api.call("POST", SERVICES.path("default"), service())
     part = slice_of("web", endpoint(pods[0].address, "one"))
     await api.call("POST", ENDPOINT_SLICES.path("default"), part)
-    objects = SharedServiceInformerSet(api)
+    objects = ServiceAndEndpointInformers(api)
     nodes = SharedInformer(Informer(api, NODES))
     running = ServiceProxy(
         nodes, objects, "one", NodeProblemTracker(), SystemClock(), data_directory=data

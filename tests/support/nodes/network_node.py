@@ -27,7 +27,7 @@ from decube.parts.orchestrator.agent.network.firewall.controller import Firewall
 from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.agent.network.paths.controller import (
     InterNodeRouteController,
-    NodeTopologySnapshot,
+    InterNodeRoutingInputs,
 )
 from decube.parts.orchestrator.agent.network.paths.membership import PeerNodeTracker
 from decube.parts.orchestrator.agent.network.paths.peers import PeerNode
@@ -152,7 +152,7 @@ class NetworkNode:
         membership: PeerNodeTracker | None = None
 
         def update(mode: TunnelMode | None, peers: dict[str, PeerNode]) -> None:
-            paths.update(NodeTopologySnapshot(own.addresses, own.pod_cidrs, mode, peers))
+            paths.update(InterNodeRoutingInputs(own.addresses, own.pod_cidrs, mode, peers))
             ips = tuple(ip for peer in peers.values() for ip in peer.addresses)
             firewall.update(AllowedPodTraffic(networks.pod_cidrs, ips, tunnel_port(mode or "auto")))
 
@@ -168,7 +168,9 @@ class NetworkNode:
             networks, reconciler, problems, clock, on_wireguard_key=publish
         )
         bridge_failed = NodeProblem(NETWORK_UNAVAILABLE, "PodNetworkFailed")
-        reconciler.add(DesiredNetworkProvider(bridge_failed, "no bridge", plan_bridge))
+        reconciler.add_desired_state_provider(
+            DesiredNetworkProvider(bridge_failed, "no bridge", plan_bridge)
+        )
         if isinstance(peers, list):
             update(mode, {peer.name: peer for peer in peers if peer.name != own.name})
             await run_all(reconciler.run(), paths.run(), firewall.run())

@@ -19,7 +19,7 @@ from decube.installation.upgrade.record import Release, Upgrade, write_upgrade
 from decube.kit.errors import Conflict
 from decube.kit.net.addresses import Address
 from decube.model.cluster_networks import DEFAULT_NETWORKS
-from decube.parts.orchestrator.agent.network.overlaps import LocalNetwork
+from decube.parts.orchestrator.agent.network.overlaps import HostSubnet
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 
 def test_only_an_attached_network_that_overlaps_is_a_problem() -> None:
     local_networks = [
-        LocalNetwork("192.168.1.0/24", "eth0"),
-        LocalNetwork("10.99.0.0/24", "eth1"),
-        LocalNetwork("10.250.0.0/16", "tun0", is_attached=False),
+        HostSubnet("192.168.1.0/24", "eth0"),
+        HostSubnet("10.99.0.0/24", "eth1"),
+        HostSubnet("10.250.0.0/16", "tun0", is_attached=False),
     ]
     attached, routed = check_networks(DEFAULT_NETWORKS, local_networks)
     assert attached.problem == "10.99.0.0/24 on eth1 overlaps the Service network 10.96.0.0/12"

@@ -121,8 +121,8 @@ def agent(
     import_structlog()
     from decube.client.kubernetes.kubeconfig import load_client_config
     from decube.parts.orchestrator.agent.health import (
+        health_status_overrides_from_env,
         legacy_heartbeat_interval_s,
-        status_overrides_from_env,
     )
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.agent.process import run
@@ -151,7 +151,7 @@ def agent(
         health=_parse_health_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
         heartbeats=os.environ.get("MUBE_API_SERVER", ""),
         heartbeat_s=legacy_heartbeat_interval_s(os.environ),
-        reported=status_overrides_from_env(os.environ),
+        reported=health_status_overrides_from_env(os.environ),
         kubeconfig=file,
         has_joined=file == data_dir / "kubeconfig",
     )
@@ -167,12 +167,12 @@ def _establish_identity(
 ) -> tuple[str, Path]:
     """Return the node's name and kubeconfig. `join` has the values of `--server` and `--token`."""
     from decube.parts.orchestrator.agent.node_name import (
-        find_node_name,
+        determine_node_name,
         verify_certificate_matches_node,
     )
 
     file, own_file = kubeconfig or data_dir / "kubeconfig", data_dir / "kubeconfig"
-    name = name or os.environ.get("MUBELET_NODE_NAME", "") or find_node_name(file, data_dir)
+    name = name or os.environ.get("MUBELET_NODE_NAME", "") or determine_node_name(file, data_dir)
     _update_kubeconfig(file, *join, name, is_own=file == own_file)
     if not (kubeconfig or file.exists()):
         file = _find_local_kubeconfig(connection, data_dir)

@@ -7,8 +7,8 @@ from decube.kit.errors import Invalid, NotFound
 from decube.parts.orchestrator.model.api import PersistentVolume
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
-    LocalVolumeMetadata,
     VolumeDirectoryState,
+    VolumeOwnershipRecord,
     is_data_deletion_requested,
     is_local_path_volume,
     local_volume_path_and_affinity,
@@ -29,7 +29,7 @@ class LocalVolume(NamedTuple):
 
     name: str
     node: str
-    record: LocalVolumeMetadata
+    record: VolumeOwnershipRecord
     volume: PersistentVolume | None
 
     @property

@@ -28,9 +28,9 @@ from decube.parts.orchestrator.agent.network.firewall.controller import (
     find_chains_blocking_pods,
     read_host_firewall_state,
 )
-from decube.parts.orchestrator.agent.network.firewall.ports import Port, find_closed_ports
+from decube.parts.orchestrator.agent.network.firewall.ports import Port, find_blocked_ports
 from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
-from decube.parts.orchestrator.agent.network.overlaps import read_local_networks
+from decube.parts.orchestrator.agent.network.overlaps import read_host_subnets
 from decube.parts.orchestrator.agent.network.pod_network import find_disabled_required_sysctls
 
 if TYPE_CHECKING:
@@ -127,7 +127,7 @@ def check_overlaps(target: Target) -> Iterator[Result]:
     networks = _networks_of(target)
     problems = (
         Result("warning", finding.problem, finding.remedy)
-        for finding in check_networks(networks, read_local_networks())
+        for finding in check_networks(networks, read_host_subnets())
     )
     fine = f"no local network overlaps {networks.pod_network} or {networks.service_network}"
     yield from ok_unless(problems, fine)
@@ -193,7 +193,7 @@ def check_own_ports(target: Target) -> Iterator[Result]:
             f"{closed.firewall} closes " + ", ".join(f"{at} ({ports[at]})" for at in closed.ports),
             f"if other machines need them, run `{closed.command}`",
         )
-        for closed in asyncio.run(find_closed_ports(filters, list(ports), ip_family_of(host)))
+        for closed in asyncio.run(find_blocked_ports(filters, list(ports), ip_family_of(host)))
     )
     yield from ok_unless(problems, f"no firewall here closes {', '.join(map(str, ports))}")
 

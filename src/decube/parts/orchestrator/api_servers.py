@@ -101,7 +101,7 @@ class ApiServerDiscovery:
         while True:
             if self.own is not None and self._own_info is not None:
                 try:
-                    await self._publish(
+                    await self._publish_own_address(
                         self.own, _ServerAddressesAndRole(self._own_info, self._is_leader())
                     )
                     await self._read_servers()
@@ -109,7 +109,9 @@ class ApiServerDiscovery:
                     _log.debug("other servers cannot be found now", error=error.message)
             await self._clock.sleep(_RENEWAL_S)
 
-    async def _publish(self, own: ServerAddress, record: _ServerAddressesAndRole) -> None:
+    async def _publish_own_address(
+        self, own: ServerAddress, record: _ServerAddressesAndRole
+    ) -> None:
         """Renew this server's lease, and write its keys if they are missing or outdated."""
         try:
             if self._published is not None and self._published.info != record.info:

@@ -188,7 +188,7 @@ class KubernetesControlPlanePart(Part):
         """Return the finder of unhealthy Kubernetes objects, for `GET /api/v1/problems`."""
         source = PerUserProblemSource(
             name="kubernetes",
-            find=self._diagnosis.problems,
+            find=self._diagnosis.list_problems,
             policy_version=lambda: self._guard.policy_version,
         )
         return (source,)

@@ -19,7 +19,7 @@ import structlog
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Closed, DecubeError
-from decube.parts.orchestrator.registry.storage.node_leases import ForwardedRenewal
+from decube.parts.orchestrator.registry.storage.node_leases import PeerLeaseRenewal
 from decube.store.types import KeyRange, Put, Txn, WatchRequest, format_lease_id
 
 if TYPE_CHECKING:
@@ -37,12 +37,12 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class _LeaseRenewalBatch(msgspec.Struct, frozen=True):
-    """The renewals that a server sends in one write.
+    """The node Lease renewals that a server forwards to the other servers in one write.
 
     Not a bare list, because the garbage collector decodes each value of this prefix as an object.
     """
 
-    renewals: list[ForwardedRenewal]
+    renewals: list[PeerLeaseRenewal]
 
 
 class LeaseRenewalForwarder:
@@ -57,7 +57,7 @@ class LeaseRenewalForwarder:
         self._clock = clock
 
     @property
-    def _store_key_for_own_renewals(self) -> bytes:
+    def _local_server_store_key(self) -> bytes:
         return _KEY_PREFIX + format_lease_id(self._servers.lease).encode()
 
     async def run_sender(self) -> None:
@@ -66,19 +66,19 @@ class LeaseRenewalForwarder:
             await self._clock.sleep(_INTERVAL_S)
             if self._servers.can_forward_lease_renewals():
                 try:
-                    await self._write_renewal_batches(self._leases.renewals_to_forward())
+                    await self._write_renewal_batches(self._leases.renewals_to_forward_to_peers())
                 except DecubeError as error:
                     _log.debug("renewals of node leases cannot be sent now", error=error.message)
 
-    async def _write_renewal_batches(self, renewals: list[ForwardedRenewal]) -> None:
-        key, lease = self._store_key_for_own_renewals, self._servers.lease
+    async def _write_renewal_batches(self, renewals: list[PeerLeaseRenewal]) -> None:
+        key, lease = self._local_server_store_key, self._servers.lease
         for start in range(0, len(renewals), _BATCH_RENEWALS_MAX):
             batch = _LeaseRenewalBatch(renewals[start : start + _BATCH_RENEWALS_MAX])
             await self._store.txn(Txn(success=(Put(key, msgspec.json.encode(batch), lease),)))
             self._leases.mark_renewals_forwarded(batch.renewals)
 
     async def run_receiver(self) -> None:
-        """Merge the batches that other servers send from now on, until cancelled."""
+        """Merge the node Lease renewals that other servers forward, until cancelled."""
         backoff = Backoff(clock=self._clock)
         request = WatchRequest(range=KeyRange.prefix(_KEY_PREFIX))
         while True:
@@ -87,10 +87,7 @@ class LeaseRenewalForwarder:
                     async for change in changes:
                         backoff.reset()
                         for event in change.events:
-                            if (
-                                not event.deleted
-                                and event.kv.key != self._store_key_for_own_renewals
-                            ):
+                            if not event.deleted and event.kv.key != self._local_server_store_key:
                                 self._merge_received_batch(event.kv)
             except Closed:
                 return
@@ -104,4 +101,4 @@ class LeaseRenewalForwarder:
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             _log.warning("an unreadable batch of node lease renewals is skipped", error=str(error))
         else:
-            self._leases.merge_forwarded_renewals(batch.renewals)
+            self._leases.merge_renewals_from_peer(batch.renewals)

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     FieldSet,
     difference,
     intersection,
-    is_node_in_set,
+    is_trie_node_member,
     recursive_difference,
     union,
 )
@@ -44,7 +44,9 @@ def closed(node: FieldSet) -> FieldSet:
 def listed(fields: FieldSet, start: Path = ()) -> frozenset[Path]:
     """Return the paths of a set."""
     found = {
-        (*start, step) for step, node in fields.items() if step != SELF and is_node_in_set(node)
+        (*start, step)
+        for step, node in fields.items()
+        if step != SELF and is_trie_node_member(node)
     }
     for step, node in fields.items():
         found |= listed(node, (*start, step))

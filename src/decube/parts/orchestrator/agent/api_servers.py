@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.parts.orchestrator.model.api import EndpointSlice
-    from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
+    from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
 _SLICE_KEY: Final = ("default", "kubernetes")
 _DEFAULT_PORT: Final = 443
@@ -40,7 +40,7 @@ class ApiServerAddressTracker:
             destination=destination._replace(failover=self.addresses)
         )
 
-    async def run(self, informers: SharedServiceInformerSet) -> None:
+    async def run(self, informers: ServiceAndEndpointInformers) -> None:
         """Copy API server addresses from their EndpointSlice to memory and disk until cancelled."""
         async for changes in informers.slices.changes():
             for key, endpoint_slice in changes:

@@ -32,7 +32,7 @@ _START_S_MAX: Final = 5.0
 _log = structlog.get_logger("decube.agent")
 
 
-class ClusterNetworksTracker:
+class ClusterNetworkConfigLoader:
     """Fetches the pod CIDR, Service CIDR and cluster domain, and saves them for offline starts."""
 
     def __init__(self, api: KubernetesClient, data_directory: Path) -> None:
@@ -48,7 +48,7 @@ class ClusterNetworksTracker:
                 self.networks = await self._fetch_and_save_networks()
 
     @property
-    def is_known(self) -> bool:
+    def has_config_from_api_server(self) -> bool:
         """Whether the CIDRs and domain came from an API server, instead of being the defaults."""
         return self._is_confirmed or self._file.exists()
 

@@ -128,7 +128,7 @@ async def _evict_pod_to_relieve_pressure(
     if pod is not None:
         message = f"The node was low on resource: {_RESOURCE_NAMES[condition]}."
         manager.kill_pod(pod, _EVICTION._replace(message=message, is_disruption=True))
-        node.metrics.count("evictions", eviction_signal=_SIGNALS[condition])
+        node.metrics.increment_counter("evictions", eviction_signal=_SIGNALS[condition])
 
 
 def first_pod_to_evict(

@@ -49,7 +49,7 @@ class KubeletMetrics:
         self._counters: defaultdict[str, Counter[_Labels]] = defaultdict(Counter)
         self._histograms: defaultdict[str, dict[_Labels, Histogram]] = defaultdict(dict)
 
-    def count(self, name: str, **labels: str) -> None:
+    def increment_counter(self, name: str, **labels: str) -> None:
         """Increment a counter."""
         self._counters[name][tuple(labels.items())] += 1
 
@@ -66,7 +66,7 @@ class KubeletMetrics:
     def track_runtime_operation(self, operation: str) -> Iterator[None]:
         """Count and time a call to the runtime, such as `create_container`."""
         with (
-            self._track_operation_counters("runtime_operations", operation_type=operation),
+            self._count_attempts_and_errors("runtime_operations", operation_type=operation),
             self.measure_duration("runtime_operations_duration_seconds", operation_type=operation),
         ):
             yield
@@ -74,11 +74,11 @@ class KubeletMetrics:
     @contextmanager
     def track_sandbox_start(self, pod: Pod) -> Iterator[None]:
         """Count an attempt to start a pod's sandbox, and its failure."""
-        with self._track_operation_counters("started_pods"):
+        with self._count_attempts_and_errors("started_pods"):
             if pod["spec"].get("hostUsers", True):
                 yield
             else:
-                with self._track_operation_counters("started_user_namespaced_pods"):
+                with self._count_attempts_and_errors("started_user_namespaced_pods"):
                     yield
 
     def record_status_change(self, pod: Pod, status: PodStatus, first_seen_s: float) -> None:
@@ -89,14 +89,14 @@ class KubeletMetrics:
             known = _terminated_states_by_container_id(pod.get("status", {}), field)
             for container_id, state in _terminated_states_by_container_id(status, field).items():
                 if container_id not in known:
-                    self.count(
+                    self.increment_counter(
                         "terminated_containers_total",
                         container_type=container_type,
                         exit_code=str(state.get("exitCode", 0)),
                         reason=state.get("reason", ""),
                     )
 
-    def add_to(self, page: MetricsPage) -> None:
+    def add_to_metrics_page(self, page: MetricsPage) -> None:
         """Add all recorded counters and histograms to a Prometheus metrics page."""
         for name, counts in self._counters.items():
             samples = ((dict(labels), count) for labels, count in counts.items())
@@ -106,14 +106,14 @@ class KubeletMetrics:
             page.add_histograms(f"kubelet_{name}", _HELP_TEXTS[name], series)
 
     @contextmanager
-    def _track_operation_counters(self, name: str, **labels: str) -> Iterator[None]:
-        self.count(f"{name}_total", **labels)
+    def _count_attempts_and_errors(self, name: str, **labels: str) -> Iterator[None]:
+        self.increment_counter(f"{name}_total", **labels)
         # `rate` misses the first error of a series that did not exist before it.
         self._counters[f"{name}_errors_total"][tuple(labels.items())] += 0
         try:
             yield
         except Exception:
-            self.count(f"{name}_errors_total", **labels)
+            self.increment_counter(f"{name}_errors_total", **labels)
             raise
 
     def _observe_duration(self, name: str, labels: _Labels, started_s: float) -> None:

@@ -111,7 +111,7 @@ class NodeAddressTracker:
         self.refresh()
 
     @property
-    def primary(self) -> str:
+    def primary_ip(self) -> str:
         """The first `InternalIP` of the Node, and the `hostIP` of its pods."""
         return self.addresses[0]
 

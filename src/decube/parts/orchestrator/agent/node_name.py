@@ -24,7 +24,7 @@ def default_node_name() -> str:
     return socket.gethostname().lower().replace("_", "-")
 
 
-def find_node_name(kubeconfig: Path, data_directory: Path) -> str:
+def determine_node_name(kubeconfig: Path, data_directory: Path) -> str:
     """Return the name in a node's certificate, else that of the last start, else the host name."""
     return (
         _node_name_from_certificate(kubeconfig)

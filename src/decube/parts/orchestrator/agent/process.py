@@ -27,7 +27,7 @@ from decube.kit.process.signals import run_until_signal
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
 from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
-from decube.parts.orchestrator.agent.cluster_networks import ClusterNetworksTracker
+from decube.parts.orchestrator.agent.cluster_networks import ClusterNetworkConfigLoader
 from decube.parts.orchestrator.agent.csi.mounter import CsiVolumePlugin
 from decube.parts.orchestrator.agent.eviction import (
     enforce_storage_limits,
@@ -52,10 +52,10 @@ from decube.parts.orchestrator.agent.network.policy_controller import NetworkPol
 from decube.parts.orchestrator.agent.node_addresses import NodeAddressConfig, NodeAddressTracker
 from decube.parts.orchestrator.agent.node_name import save_node_name
 from decube.parts.orchestrator.agent.node_services.handover import (
-    SocketHandover,
+    InheritedListeningSockets,
     request_sockets_from_standby,
 )
-from decube.parts.orchestrator.agent.node_services.manager import NodeServiceManager
+from decube.parts.orchestrator.agent.node_services.manager import DnsAndApiProxyManager
 from decube.parts.orchestrator.agent.node_shutdown import NodeShutdownManager
 from decube.parts.orchestrator.agent.node_status import (
     PODS_MAX,
@@ -76,7 +76,7 @@ from decube.parts.orchestrator.agent.volumes.local import LocalPersistentVolumeM
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
+from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -124,12 +124,16 @@ async def _run_agent_components(
     api, runtime = KubernetesClient(client_config), ContainerRuntime(options.containerd)
     await api.select_ready_server()
     version = await _read_runtime_version(runtime, options)
-    cluster = ClusterNetworksTracker(api, options.data)
+    cluster = ClusterNetworkConfigLoader(api, options.data)
     identity = options.name if options.has_joined else ""
     certificates = ClientCertificateManager(client_config, options.kubeconfig, clock, node=identity)
     certificates.fall_back_to_previous_certificate()
     await cluster.fetch_networks_at_startup()
-    if not (cluster.is_known or certificates.has_expired or _has_static_pods(options, clock)):
+    if not (
+        cluster.has_config_from_api_server
+        or certificates.has_expired
+        or _has_static_pods(options, clock)
+    ):
         await cluster.fetch_networks_with_retry(clock)
     components = _NodeAgent(
         options, servers, api, runtime, version=version, networks=cluster.networks, clock=clock
@@ -182,7 +186,7 @@ class _NodeAgent:
         )
         dns, runtime_name = (networks.dns_address,), version.partition("://")[0]
         config = NodeConfig(options.logs, host.memory_bytes, dns, networks, runtime_name)
-        self._services = SharedServiceInformerSet(api)
+        self._services = ServiceAndEndpointInformers(api)
         self.manifests = StaticPodManifestReader(options.static_pods, options.name, clock)
         self._create_network_components(runtime, networks)
         references = PodReferencedObjectReader(
@@ -256,12 +260,12 @@ class _NodeAgent:
         }
 
     def background_tasks(
-        self, ready: Callable[[str], None], handover: SocketHandover | None
+        self, ready: Callable[[str], None], handover: InheritedListeningSockets | None
     ) -> dict[str, Loop]:
         """Return the tasks that every agent runs, by name."""
         options, servers, services = self._options, self._servers, self._services
         node, images = self.node, self._image_sources
-        node_services = NodeServiceManager(
+        node_services = DnsAndApiProxyManager(
             node.config.networks,
             servers,
             options.data,
@@ -270,7 +274,7 @@ class _NodeAgent:
             handover=handover,
         )
         return {
-            "node-status": partial(self.node_status.run, lambda: ready(self.addresses.primary)),
+            "node-status": partial(self.node_status.run, lambda: ready(self.addresses.primary_ip)),
             "addresses": self.addresses.run,
             "own-node": self._nodes.run,
             "services": services.run,

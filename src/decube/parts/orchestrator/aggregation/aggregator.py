@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import APIService
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.webhooks.service_resolver import (
-        ListerWithPodTunnels,
+        ServiceResolverBackend,
     )
 
 
@@ -42,7 +42,7 @@ class Aggregator:
     def __init__(
         self,
         caches: WatchCacheManager,
-        backend: ListerWithPodTunnels,
+        backend: ServiceResolverBackend,
         secret: str,
         clock: Clock,
     ) -> None:
@@ -177,6 +177,6 @@ class Aggregator:
             server = extension_server.ExtensionServer(api_service, new_client, self._clock)
             if self._is_closed:
                 new_client.close()
-        server.update(api_service)
+        server.update_from_api_service(api_service)
         self._has_had_server.set()
         return server

@@ -38,8 +38,8 @@ from decube.parts.orchestrator.identity.front_proxy import (
 )
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
-    ListerWithPodTunnels,
     ResolvedEndpoint,
+    ServiceResolverBackend,
     open_tunnel_to_endpoint,
     resolve_service,
 )
@@ -110,7 +110,7 @@ class ExtensionServerClient:
     def __init__(
         self,
         target: ApiServiceBackend,
-        backend: ListerWithPodTunnels,
+        backend: ServiceResolverBackend,
         secret: str,
         clock: Clock,
     ) -> None:

@@ -125,7 +125,7 @@ class ExtensionServer:
         """Whether the server is available, and the last attempt to list its resources succeeded."""
         return self.is_available and not self._has_discovery_failed
 
-    def update(self, api_service: APIService) -> None:
+    def update_from_api_service(self, api_service: APIService) -> None:
         """Update the priority and availability from a changed APIService."""
         spec, conditions = api_service["spec"], api_service.get("status", {}).get("conditions")
         self.priority = ApiPriority(
@@ -136,7 +136,7 @@ class ExtensionServer:
         if self.is_available and not was_available:
             self._became_available.set()
 
-    def kinds_with_verbs(self, *verbs: str) -> list[ResourceKind]:
+    def kinds_supporting_verbs(self, *verbs: str) -> list[ResourceKind]:
         """Return the last discovered kinds that support all of these verbs."""
         return [
             ResourceKind(
@@ -152,7 +152,7 @@ class ExtensionServer:
             if "/" not in resource.name and resource.verbs and set(verbs) <= set(resource.verbs)
         ]
 
-    def path(self, *segments: str, **query: str) -> str:
+    def group_version_path(self, *segments: str, **query: str) -> str:
         """Return the URL path `/apis/GROUP/VERSION/SEGMENTS?QUERY`, leaving out empty values."""
         # Users choose these names, and Go reads `%2F` as the start of a subresource.
         if any(segment in (".", "..") or "/" in segment for segment in segments):
@@ -164,9 +164,11 @@ class ExtensionServer:
 
     def object_path(self, resource: str, namespace: str, *rest: str, **query: str) -> str:
         """Return the URL path of a collection or an object. The namespace "" means all."""
-        return self.path("namespaces" if namespace else "", namespace, resource, *rest, **query)
+        return self.group_version_path(
+            "namespaces" if namespace else "", namespace, resource, *rest, **query
+        )
 
-    async def call(
+    async def request_json(
         self, method: str, path: str, result: type[T], body: object = None, *, accept: str = _JSON
     ) -> T:
         """Send a request as `system:kube-controller-manager`, and decode the JSON response.
@@ -178,7 +180,7 @@ class ExtensionServer:
         content = b"" if body is None else msgspec.json.encode(body)
         request = ExtensionServerRequest(_CONTROLLERS, method, path, headers, content)
         async with (
-            self._send_request_as_controller(request) as response,
+            self._request_as_controller_manager(request) as response,
             asyncio.timeout(_REQUEST_S_MAX),
         ):
             return msgspec.json.decode(await response.read_body(_BODY_BYTES_MAX), type=result)
@@ -186,14 +188,14 @@ class ExtensionServer:
     def watch(self, path: str, accept: str) -> AbstractAsyncContextManager[Connection]:
         """Open a watch as `system:kube-controller-manager`. Failures raise `StatusError`."""
         headers = [("accept", accept)]
-        return self._send_request_as_controller(
+        return self._request_as_controller_manager(
             ExtensionServerRequest(_CONTROLLERS, "GET", path, headers, is_long_running=True)
         )
 
     async def refresh_discovery(self) -> None:
         """Read the server's list of resources. Raises `Unavailable`."""
         try:
-            status, _, body = await self._fetch_json_document(self.path())
+            status, _, body = await self._fetch_json_document(self.group_version_path())
             if not is_success(status):
                 raise Unavailable(f"bad status from {self.url}: {status}")  # noqa: TRY301
             self.resources = _decode_json_response(body, _ApiResourceList).resources or ()
@@ -240,7 +242,10 @@ class ExtensionServer:
         if status == HTTPStatus.NOT_FOUND:
             self.openapi_v2, self._openapi_v2_etag = b"", ""
         elif is_success(status):
-            document, prefix = _decode_json_response(body, _OpenApiV2Document), f"{self.path()}/"
+            document, prefix = (
+                _decode_json_response(body, _OpenApiV2Document),
+                f"{self.group_version_path()}/",
+            )
             document.paths = {
                 path: item for path, item in document.paths.items() if path.startswith(prefix)
             }
@@ -262,7 +267,7 @@ class ExtensionServer:
             self.client.release(response)
 
     @asynccontextmanager
-    async def _send_request_as_controller(
+    async def _request_as_controller_manager(
         self, request: ExtensionServerRequest
     ) -> AsyncGenerator[Connection]:
         if not self.is_available:

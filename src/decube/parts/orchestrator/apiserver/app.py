@@ -115,7 +115,7 @@ class KubernetesApi:
             if len(body) > _SLICE_BYTES or not respond_in_one_write(
                 cast("RestScope", scope), status, headers, body
             ):
-                await _send_in_slices(status, headers, body, send)
+                await _send_body_with_backpressure(status, headers, body, send)
             if request.target is not None:
                 self._metrics.record_request(request.target, status, started_s)
         finally:
@@ -131,7 +131,7 @@ class KubernetesApi:
         send: Send,
         started_s: float,
     ) -> None:
-        """Send a response that is not complete yet, for as long as its user has access."""
+        """Stream a chunked or hijacked response, and end it if the user's access is revoked."""
         is_long_running = isinstance(response, HijackedResponse) or response.is_endless
         if is_long_running:
             request.release_seat()  # Only a list works while it is sent.
@@ -186,7 +186,9 @@ def _failure_response(request: ApiRequest, error: Exception) -> Response:
     return error_response(failure)
 
 
-async def _send_in_slices(status: int, headers: Headers, body: bytes, send: Send) -> None:
+async def _send_body_with_backpressure(
+    status: int, headers: Headers, body: bytes, send: Send
+) -> None:
     await send({"type": _START, "status": status, "headers": headers})
     # `send` waits for a slow client, so the request counts against its user's limits until then.
     for start in range(0, len(body), _SLICE_BYTES):

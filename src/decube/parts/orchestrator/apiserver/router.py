@@ -237,7 +237,7 @@ class Router:
     async def _route_health_version_or_decube_path(
         self, request: ApiRequest
     ) -> Response | ChunkedResponse | HijackedResponse:
-        """Route a probe, `/version`, or a path that kube-apiserver lacks."""
+        """Route a health check, `/version`, or a DeCube-specific endpoint."""
         if request.path.startswith(PROBE_PATHS):
             return health_endpoint_response(request.path, request.query, self._readiness)
         if request.path.rstrip("/") == "/version":

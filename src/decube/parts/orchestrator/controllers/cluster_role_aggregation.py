@@ -23,11 +23,11 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
 
 
-class _ClusterRoleFieldSubset(msgspec.Struct, rename="camel"):
+class _PartialClusterRole(msgspec.Struct, rename="camel"):
     aggregation_rule: msgspec.Raw = msgspec.Raw(b"")
 
 
-_AGGREGATION_RULE: Final = new_partial_object_decoder(_ClusterRoleFieldSubset, memoize=True)
+_AGGREGATION_RULE: Final = new_partial_object_decoder(_PartialClusterRole, memoize=True)
 
 
 def _map_to_aggregated_cluster_roles(_: CachedObject, snapshot: CacheSnapshot) -> list[ObjectKey]:

@@ -71,7 +71,7 @@ class CronJobController(Controller[CronJob]):
         status = _new_cron_job_status(cron_job, jobs)
         if status != cron_job.get("status", {}):
             # The status must record the times of Jobs before those Jobs can be pruned.
-            events = list(_no_longer_active_job_events(cron_job, status, jobs))
+            events = list(_finished_or_missing_job_events(cron_job, status, jobs))
             return ReconcilePlan([plan_status_update(cron_job, status)], 0.0, events)
         if is_terminating(cron_job):
             return ReconcilePlan()
@@ -126,7 +126,7 @@ def _new_cron_job_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
     return omit_empty_fields(status)
 
 
-def _no_longer_active_job_events(
+def _finished_or_missing_job_events(
     cron_job: CronJob, status: CronJobStatus, jobs: list[Job]
 ) -> Iterator[EventToRecord]:
     """Yield an event for each Job in `status.active` that has finished or was deleted by others."""

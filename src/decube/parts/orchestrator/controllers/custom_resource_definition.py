@@ -57,16 +57,16 @@ _NAME_FIELD_GROUPS: Final = (("plural", "singular", "shortNames"), ("kind", "lis
 _NAME_FIELDS: Final = tuple(chain(*_NAME_FIELD_GROUPS))
 
 
-class _CrdStatusFieldSubset(TypedDict):
+class _PartialCrdStatus(TypedDict):
     acceptedNames: dict[str, object]
     conditions: NotRequired[list[Object] | None]
 
 
-class _CrdFieldSubset(TypedDict):
-    status: _CrdStatusFieldSubset
+class _PartialCrd(TypedDict):
+    status: _PartialCrdStatus
 
 
-_decode_status: Final = new_partial_object_decoder(_CrdFieldSubset)
+_decode_status: Final = new_partial_object_decoder(_PartialCrd)
 
 
 def _map_to_affected_crds(changed: CachedObject, snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
@@ -86,7 +86,7 @@ def _map_to_affected_crds(changed: CachedObject, snapshot: CacheSnapshot) -> Ite
 
 def _other_crd_statuses_in_group(
     name: str, snapshot: CacheSnapshot
-) -> dict[ObjectKey, _CrdStatusFieldSubset]:
+) -> dict[ObjectKey, _PartialCrdStatus]:
     """Return the statuses of the other CRDs in a CRD's API group.
 
     They are selected by name, because the schemas of all CRDs can have tens of megabytes.
@@ -168,7 +168,7 @@ def _status_with_accepted_names(
         taken = _names_claimed_by_crds((sibling["acceptedNames"] for sibling in siblings), fields)
         for field in fields:
             if conflicts := [
-                name for name in _crd_names_field_as_list(requested, field) if name in taken
+                name for name in _crd_names_in_field(requested, field) if name in taken
             ]:
                 reason = f"{field[0].upper()}{field[1:]}Conflict"
                 message = ", ".join(f'"{name}" is already in use' for name in conflicts)
@@ -206,11 +206,11 @@ def _names_claimed_by_crds(
         name
         for names in names_of_crds
         for field in fields
-        for name in _crd_names_field_as_list(names, field)
+        for name in _crd_names_in_field(names, field)
     }
 
 
-def _crd_names_field_as_list(names: Mapping[str, object], field: str) -> list[object]:
+def _crd_names_in_field(names: Mapping[str, object], field: str) -> list[object]:
     value = names.get(field) or []
     return value if isinstance(value, list) else [value]
 

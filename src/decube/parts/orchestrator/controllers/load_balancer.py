@@ -44,24 +44,24 @@ if TYPE_CHECKING:
 _EXCLUDE_NODE_LABEL: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 
-class _ServiceSpecFieldSubset(msgspec.Struct):
+class _PartialServiceSpec(msgspec.Struct):
     type: str = ""
 
 
-class _ServiceFieldSubset(msgspec.Struct):
-    spec: _ServiceSpecFieldSubset = msgspec.field(default_factory=_ServiceSpecFieldSubset)
+class _PartialService(msgspec.Struct):
+    spec: _PartialServiceSpec = msgspec.field(default_factory=_PartialServiceSpec)
 
 
-class _NodeStatusFieldSubset(msgspec.Struct):
+class _PartialNodeStatus(msgspec.Struct):
     addresses: list[dict[str, str]] | None = None
 
 
-class _NodeFieldSubset(msgspec.Struct):
-    status: _NodeStatusFieldSubset = msgspec.field(default_factory=_NodeStatusFieldSubset)
+class _PartialNode(msgspec.Struct):
+    status: _PartialNodeStatus = msgspec.field(default_factory=_PartialNodeStatus)
 
 
-_SERVICE_TYPE: Final = new_partial_object_decoder(_ServiceFieldSubset, memoize=True)
-_NODE_ADDRESSES: Final = new_partial_object_decoder(_NodeFieldSubset)
+_SERVICE_TYPE: Final = new_partial_object_decoder(_PartialService, memoize=True)
+_NODE_ADDRESSES: Final = new_partial_object_decoder(_PartialNode)
 
 
 def _node_config_or_addresses_changed(old: CachedObject | None, new: CachedObject | None) -> bool:

@@ -34,15 +34,15 @@ _RESCAN_S: Final = 60.0
 """The minimum interval between scans of all nodes for free CIDRs."""
 
 
-class _NodeSpecFieldSubset(msgspec.Struct):
+class _PartialNodeSpec(msgspec.Struct):
     pod_cidrs: tuple[str, ...] = msgspec.field(default=(), name="podCIDRs")
 
 
-class _NodeFieldSubset(msgspec.Struct):
-    spec: _NodeSpecFieldSubset = msgspec.field(default_factory=_NodeSpecFieldSubset)
+class _PartialNode(msgspec.Struct):
+    spec: _PartialNodeSpec = msgspec.field(default_factory=_PartialNodeSpec)
 
 
-_NODE_CIDRS: Final = new_partial_object_decoder(_NodeFieldSubset)
+_NODE_CIDRS: Final = new_partial_object_decoder(_PartialNode)
 
 
 class NodeIpamController(Controller[Node]):

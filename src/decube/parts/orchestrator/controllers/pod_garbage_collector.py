@@ -36,32 +36,32 @@ _BATCH_SIZE: Final = 500
 _DELETIONS_PER_PASS_MAX: Final = 1000
 
 
-class _PodMetadataFieldSubset(msgspec.Struct, frozen=True, rename="camel"):
+class _PartialPodMetadata(msgspec.Struct, frozen=True, rename="camel"):
     uid: str = ""
     creation_timestamp: str = ""
     deletion_timestamp: str = ""
 
 
-class _ContainerFieldSubset(msgspec.Struct, frozen=True):
+class _PartialContainer(msgspec.Struct, frozen=True):
     pass
 
 
-class _PodSpecFieldSubset(msgspec.Struct, frozen=True):
-    containers: tuple[_ContainerFieldSubset, ...] | None = ()
+class _PartialPodSpec(msgspec.Struct, frozen=True):
+    containers: tuple[_PartialContainer, ...] | None = ()
 
 
-class _PodStatusFieldSubset(msgspec.Struct, frozen=True):
+class _PartialPodStatus(msgspec.Struct, frozen=True):
     phase: str = ""
     reason: str = ""
 
 
-class _PodFieldSubset(msgspec.Struct, frozen=True):
-    metadata: _PodMetadataFieldSubset = _PodMetadataFieldSubset()
-    spec: _PodSpecFieldSubset = _PodSpecFieldSubset()
-    status: _PodStatusFieldSubset = _PodStatusFieldSubset()
+class _PartialPod(msgspec.Struct, frozen=True):
+    metadata: _PartialPodMetadata = _PartialPodMetadata()
+    spec: _PartialPodSpec = _PartialPodSpec()
+    status: _PartialPodStatus = _PartialPodStatus()
 
 
-_DECODE: Final = new_partial_object_decoder(_PodFieldSubset)
+_DECODE: Final = new_partial_object_decoder(_PartialPod)
 
 
 class PodGarbageCollectorController(CustomQueueController[str]):
@@ -86,7 +86,7 @@ class PodGarbageCollectorController(CustomQueueController[str]):
         if (changes := cache.changes) == self._scanned_changes:
             return _PERIOD_S
         may_exceed = 0 < self._terminal_pods_max < len(cache)
-        terminal: list[tuple[CachedObject[Pod], _PodFieldSubset]] = []
+        terminal: list[tuple[CachedObject[Pod], _PartialPod]] = []
         steps: list[Step] = []
         async for batch in cooperative_batches(snapshot.list_undecoded_objects(PODS), _BATCH_SIZE):
             for cached in batch:
@@ -106,7 +106,7 @@ class PodGarbageCollectorController(CustomQueueController[str]):
         return 0.0 if len(deletions) == _DELETIONS_PER_PASS_MAX else _PERIOD_S
 
     def _plan_oldest_terminal_pod_deletes(
-        self, terminal: list[tuple[CachedObject[Pod], _PodFieldSubset]]
+        self, terminal: list[tuple[CachedObject[Pod], _PartialPod]]
     ) -> list[Step]:
         """Plan deleting excess terminal pods, evicted then oldest first, like `gcTerminated`."""
         excess = min(len(terminal) - self._terminal_pods_max, _DELETIONS_PER_PASS_MAX)

@@ -57,22 +57,22 @@ class ReplicaSetController(Controller[ReplicaSet]):
     watches = (watch_orphans_for_adoption(PODS, REPLICA_SETS),)
 
     def __init__(self) -> None:
-        self._summaries = _PartialPodCache()
+        self._summaries = _DecodedPodCache()
 
     @override
     def plan(self, replica_set: ReplicaSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         return _plan_replica_set_sync(replica_set, self._summaries, snapshot)
 
 
-class _ReplicationControllerSpecFieldSubset(msgspec.Struct):
+class _PartialReplicationControllerSpec(msgspec.Struct):
     selector: dict[str, str] = {}
 
 
-class _ReplicationControllerFieldSubset(msgspec.Struct):
-    spec: _ReplicationControllerSpecFieldSubset
+class _PartialReplicationController(msgspec.Struct):
+    spec: _PartialReplicationControllerSpec
 
 
-_MAP_SELECTOR: Final = new_partial_object_decoder(_ReplicationControllerFieldSubset)
+_MAP_SELECTOR: Final = new_partial_object_decoder(_PartialReplicationController)
 
 
 def _replication_controller_selector(replication_controller: CachedObject) -> Selector:
@@ -93,7 +93,7 @@ class ReplicationControllerController(Controller[ReplicationController]):
     )
 
     def __init__(self) -> None:
-        self._summaries = _PartialPodCache()
+        self._summaries = _DecodedPodCache()
 
     @override
     def plan(self, controller: ReplicationController, snapshot: CacheSnapshot) -> ReconcilePlan:
@@ -103,7 +103,7 @@ class ReplicationControllerController(Controller[ReplicationController]):
 
 
 def _plan_replica_set_sync(
-    replica_set: ReplicaSet, summaries: _PartialPodCache, snapshot: CacheSnapshot
+    replica_set: ReplicaSet, summaries: _DecodedPodCache, snapshot: CacheSnapshot
 ) -> ReconcilePlan:
     """Plan scaling a ReplicaSet's pods and updating its status, like `syncReplicaSet`."""
     spec = replica_set["spec"]
@@ -136,16 +136,14 @@ def _plan_replica_set_sync(
         status["terminatingReplicas"] = sum(
             is_terminating(pod) and not is_terminal(pod) for pod in pods
         )
-    if status != replica_set.get("status") and not _is_about_to_create_first_pods(
+    if status != replica_set.get("status") and not _is_initial_scale_up(
         replica_set, pods, snapshot
     ):
         steps.append(plan_status_update(replica_set, status))
     return ReconcilePlan(steps, shortest_requeue_delay_s(filter(None, delays_s)))
 
 
-def _is_about_to_create_first_pods(
-    replica_set: ReplicaSet, pods: list[Pod], snapshot: CacheSnapshot
-) -> bool:
+def _is_initial_scale_up(replica_set: ReplicaSet, pods: list[Pod], snapshot: CacheSnapshot) -> bool:
     """Return whether a new ReplicaSet is about to create its first pods.
 
     A status of zeros would only delay them. Their creation or rejection triggers the next plan.
@@ -189,7 +187,7 @@ def _replica_set_conditions(
     return [*without_condition(conditions, REPLICA_FAILURE), failure]
 
 
-class _PodMetadataFieldSubset(TypedDict, total=False):
+class _PartialPodMetadata(TypedDict, total=False):
     name: object
     namespace: object
     uid: object
@@ -199,38 +197,38 @@ class _PodMetadataFieldSubset(TypedDict, total=False):
     deletionTimestamp: object
 
 
-class _PodSpecFieldSubset(TypedDict, total=False):
+class _PartialPodSpec(TypedDict, total=False):
     nodeName: object
 
 
-class _PodConditionFieldSubset(TypedDict, total=False):
+class _PartialPodCondition(TypedDict, total=False):
     type: object
     status: object
     lastTransitionTime: object
 
 
-class _ContainerStatusFieldSubset(TypedDict, total=False):
+class _PartialContainerStatus(TypedDict, total=False):
     restartCount: object
 
 
-class _PodStatusFieldSubset(TypedDict, total=False):
+class _PartialPodStatus(TypedDict, total=False):
     phase: object
-    conditions: list[_PodConditionFieldSubset] | None
-    containerStatuses: list[_ContainerStatusFieldSubset] | None
+    conditions: list[_PartialPodCondition] | None
+    containerStatuses: list[_PartialContainerStatus] | None
 
 
-class _PodFieldSubset(TypedDict, total=False):
+class _PartialPod(TypedDict, total=False):
     """The fields of a pod that a ReplicaSet's status and the order of scale-down depend on."""
 
-    metadata: _PodMetadataFieldSubset
-    spec: _PodSpecFieldSubset
-    status: _PodStatusFieldSubset
+    metadata: _PartialPodMetadata
+    spec: _PartialPodSpec
+    status: _PartialPodStatus
 
 
-_POD_SUMMARY: Final = new_partial_object_decoder(_PodFieldSubset)
+_POD_SUMMARY: Final = new_partial_object_decoder(_PartialPod)
 
 
-class _PartialPodCache:
+class _DecodedPodCache:
     """Caches partially decoded pods for the ReplicaSets whose pods are still starting.
 
     Repeated reconciliations of a large ReplicaSet then decode only the changed pods.

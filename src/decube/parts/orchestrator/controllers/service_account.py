@@ -62,7 +62,7 @@ _ACCOUNT_CACHE_GRACE: Final = timedelta(seconds=10)
 _ACCOUNT_POLL_S: Final = 1.0
 
 
-def _map_named_object_to_its_namespace(name: str) -> MapFunc:
+def _map_to_namespace_if_named(name: str) -> MapFunc:
     """Return a watch handler that enqueues the Namespace of each changed object with this name."""
     return lambda changed, _: [("", changed.namespace)] if changed.name == name else []
 
@@ -72,9 +72,7 @@ class ServiceAccountController(Controller[Namespace]):
 
     name = "serviceaccount-controller"
     kind = NAMESPACES
-    watches = (
-        Watch(SERVICE_ACCOUNTS, _map_named_object_to_its_namespace(_DEFAULT_SERVICE_ACCOUNT)),
-    )
+    watches = (Watch(SERVICE_ACCOUNTS, _map_to_namespace_if_named(_DEFAULT_SERVICE_ACCOUNT)),)
 
     @override
     def plan(self, namespace: Namespace, snapshot: CacheSnapshot) -> ReconcilePlan:
@@ -94,7 +92,7 @@ class RootCaPublisherController(Controller[Namespace]):
 
     name = "root-ca-certificate-publisher-controller"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _map_named_object_to_its_namespace(ROOT_CA_CONFIG_MAP)),)
+    watches = (Watch(CONFIG_MAPS, _map_to_namespace_if_named(ROOT_CA_CONFIG_MAP)),)
 
     def __init__(self, ca_bundle: str) -> None:
         self._data = {"ca.crt": ca_bundle}
@@ -120,11 +118,11 @@ class RootCaPublisherController(Controller[Namespace]):
         return {**config_map, "data": self._data}
 
 
-class _SecretFieldSubset(msgspec.Struct):
+class _PartialSecret(msgspec.Struct):
     type: str = ""
 
 
-_SECRET_TYPE: Final = new_partial_object_decoder(_SecretFieldSubset)
+_SECRET_TYPE: Final = new_partial_object_decoder(_PartialSecret)
 
 
 def _map_token_secret_to_own_key(

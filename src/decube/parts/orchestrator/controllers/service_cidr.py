@@ -41,15 +41,15 @@ _IN_USE: Final = (
 )
 
 
-class _ServiceSpecFieldSubset(msgspec.Struct, frozen=True):
+class _PartialServiceSpec(msgspec.Struct, frozen=True):
     cluster_ips: tuple[str, ...] = msgspec.field(default=(), name="clusterIPs")
 
 
-class _ServiceFieldSubset(msgspec.Struct):
-    spec: _ServiceSpecFieldSubset = _ServiceSpecFieldSubset()
+class _PartialService(msgspec.Struct):
+    spec: _PartialServiceSpec = _PartialServiceSpec()
 
 
-_CLUSTER_IPS: Final = new_partial_object_decoder(_ServiceFieldSubset)
+_CLUSTER_IPS: Final = new_partial_object_decoder(_PartialService)
 
 
 class ServiceCIDRController(ObjectController[ServiceCIDR]):

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.diagnosis.findings import (
 )
 from decube.parts.orchestrator.diagnosis.rules import RULES, diagnose
 from decube.parts.orchestrator.diagnosis.services import INGRESSES, SELECTABLE_WORKLOADS
-from decube.parts.orchestrator.diagnosis.view import UserScopedLister, decode
+from decube.parts.orchestrator.diagnosis.view import UserScopedLister, decode_cache_entry
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 
@@ -64,9 +64,11 @@ class HealthEvaluator:
         view = await self._new_user_scoped_lister([kind], may_read, namespace)
         try:
             if (obj := view.get(kind, namespace, name)) is not None:
-                return Diagnosis.of(diagnose(view, kind, obj))
-            if unreadable := view.unreadable(DiagnosedObjectRef(kind, namespace, name)):
-                return Diagnosis.of(unreadable)
+                return Diagnosis.from_finding(diagnose(view, kind, obj))
+            if diagnose_unreadable_object := view.diagnose_unreadable_object(
+                DiagnosedObjectRef(kind, namespace, name)
+            ):
+                return Diagnosis.from_finding(diagnose_unreadable_object)
             raise not_found(kind, name)
         except ReadForbidden as error:
             return Diagnosis(stopped=str(error))
@@ -171,7 +173,7 @@ def _diagnose_cache_entry(
     if not can_fail or not view.may_read(kind, entry.view.metadata.namespace, ""):
         return None
     try:
-        finding = diagnose(view, kind, decode(kind, entry))
+        finding = diagnose(view, kind, decode_cache_entry(kind, entry))
     except ReadForbidden:
         return None
     except (KeyError, TypeError, ValueError):  # One malformed object must not hide all problems.

@@ -103,7 +103,7 @@ class Finding:
             problem,
             reason=cause.reason,
             message=f"{problem.message}, because {cause.kind} {cause.name} {cause.message}",
-            next_step=Diagnosis.of(self).next_step,
+            next_step=Diagnosis.from_finding(self).next_step,
         )
 
 
@@ -115,7 +115,7 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
     stopped: str = ""
 
     @classmethod
-    def of(cls, finding: Finding | None) -> Diagnosis:
+    def from_finding(cls, finding: Finding | None) -> Diagnosis:
         """Build the response from a finding's causes, with the fix closest to the root cause."""
         if finding is None:
             return cls()

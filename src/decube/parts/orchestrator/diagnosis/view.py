@@ -43,24 +43,24 @@ STARTUP_S: Final = 60
 """How long an object may be unready without an error, before that is a problem."""
 
 
-class _PodConditionFieldSubset(msgspec.Struct, gc=False):
+class _PartialPodCondition(msgspec.Struct, gc=False):
     type: str = ""
     status: str = ""
 
 
-class _PodStatusFieldSubset(msgspec.Struct, frozen=True, gc=False):
+class _PartialPodStatus(msgspec.Struct, frozen=True, gc=False):
     phase: str = ""
-    conditions: tuple[_PodConditionFieldSubset, ...] | None = None
+    conditions: tuple[_PartialPodCondition, ...] | None = None
 
 
-class _PodFieldSubset(msgspec.Struct, gc=False):
+class _PartialPod(msgspec.Struct, gc=False):
     """A pod's phase and conditions, decoded alone to filter thousands of pods quickly."""
 
-    status: _PodStatusFieldSubset = _PodStatusFieldSubset()
+    status: _PartialPodStatus = _PartialPodStatus()
 
 
-_POD_STATE: Final = msgspec.json.Decoder(_PodFieldSubset)
-_READY: Final = _PodConditionFieldSubset("Ready", "True")
+_POD_STATE: Final = msgspec.json.Decoder(_PartialPod)
+_READY: Final = _PartialPodCondition("Ready", "True")
 
 
 class UserScopedLister:
@@ -90,9 +90,9 @@ class UserScopedLister:
         """Return an object, or None if it does not exist or is corrupt."""
         self._require_read_permission(kind, namespace, name)
         entry = self._cache_of(kind).get(kind.key(namespace, name))
-        return None if entry is None else decode(kind, entry)
+        return None if entry is None else decode_cache_entry(kind, entry)
 
-    def unreadable(self, subject: DiagnosedObjectRef) -> Finding | None:
+    def diagnose_unreadable_object(self, subject: DiagnosedObjectRef) -> Finding | None:
         """Return a finding if an object is stored, but cannot be decoded."""
         kind, namespace, name = subject
         self._require_read_permission(kind, namespace, name)
@@ -102,13 +102,13 @@ class UserScopedLister:
 
     def diagnose_missing_object(self, subject: DiagnosedObjectRef, hint: str = "") -> Finding:
         """Return a finding that an object absent from the cache is corrupt or does not exist."""
-        return self.unreadable(subject) or missing_object_finding(subject, hint)
+        return self.diagnose_unreadable_object(subject) or missing_object_finding(subject, hint)
 
     def list_owned_objects(
         self, kind: ResourceKind[AnyObjectT], owner: AnyObject
     ) -> Iterator[AnyObjectT]:
         """Return the objects of a kind that `owner` owns."""
-        return (decode(kind, entry) for entry in self._owned_cache_entries(kind, owner))
+        return (decode_cache_entry(kind, entry) for entry in self._owned_cache_entries(kind, owner))
 
     def unready_pods(self, owner: AnyObject) -> Iterator[Pod]:
         """Return an owner's active pods that are not ready."""
@@ -127,7 +127,7 @@ class UserScopedLister:
     ) -> Iterator[AnyObjectT]:
         """Return the workloads whose pod template matches a selector."""
         return (
-            decode(kind, entry)
+            decode_cache_entry(kind, entry)
             for entry in self._cache_entries_by_selector(kind, namespace, selector)
         )
 
@@ -167,7 +167,7 @@ class UserScopedLister:
             raise ReadForbidden(f"you may not {verb} {kind.group_resource}{scope}")
 
 
-def decode(kind: ResourceKind[AnyObjectT], entry: Entry[IndexedFields]) -> AnyObjectT:
+def decode_cache_entry(kind: ResourceKind[AnyObjectT], entry: Entry[IndexedFields]) -> AnyObjectT:
     """Decode a cached object."""
     return decode_stored_object(kind, entry.row.value, entry.row.mod_revision)
 
@@ -178,6 +178,6 @@ def _active_pods(entries: Iterable[Entry[IndexedFields]], *, is_ready: bool) -> 
         if status.phase not in TERMINAL_PHASES and is_ready == (
             _READY in (status.conditions or ())
         ):
-            pod = decode(PODS, entry)
+            pod = decode_cache_entry(PODS, entry)
             if is_active(pod):
                 yield pod

@@ -35,7 +35,7 @@ from decube.parts.orchestrator.node_state.problems import (
 )
 from decube.parts.orchestrator.node_state.services import (
     EndpointSliceIndex,
-    SharedServiceInformerSet,
+    ServiceAndEndpointInformers,
 )
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ class ClusterDnsServer:
 
     def __init__(  # noqa: PLR0913 - its dependencies
         self,
-        informers: SharedServiceInformerSet,
+        informers: ServiceAndEndpointInformers,
         address: str,
         port: int,
         upstreams: Callable[[], Sequence[NameServer]],
@@ -136,7 +136,7 @@ class _ZoneUpdater:
 
     def __init__(
         self,
-        informers: SharedServiceInformerSet,
+        informers: ServiceAndEndpointInformers,
         zone: ClusterDnsZone,
         problems: NodeProblemTracker,
         journal: ZoneJournal | None,
@@ -188,7 +188,7 @@ class _ZoneUpdater:
             changed: list[ObjectKey] = []
             async for batch in cooperative_batches(dirty, _BATCH_SIZE):
                 changed += filter(self._update_service_records, batch)
-            self._problems.report_failing_objects_in_condition(_INVALID_SERVICE, self._errors)
+            self._problems.report_affected_objects(_INVALID_SERVICE, self._errors)
             if changed or not (is_saved and self.has_synced.is_set()):
                 self._zone.has_synced = True
                 is_saved = await self._save_zone_to_file(changed)

@@ -89,10 +89,10 @@ class ClusterDnsZone:
             if remaining:
                 self._records[name] = remaining
             else:
-                self._count_name_in_parent_domains(name, -1)
+                self._update_subdomain_counts(name, -1)
         for name, records in new.items():
             if name not in self._records:
-                self._count_name_in_parent_domains(name, 1)
+                self._update_subdomain_counts(name, 1)
             self._records[name] = self._records.get(name, ()) + records
         if new:
             self.records_by_service[service] = new
@@ -117,7 +117,7 @@ class ClusterDnsZone:
         )
         return DnsResponse(NOERROR, answers, () if answers else self._soa, is_authoritative=True)
 
-    def _count_name_in_parent_domains(self, name: bytes, delta: int) -> None:
+    def _update_subdomain_counts(self, name: bytes, delta: int) -> None:
         """Update the number of DNS names below each parent domain of an added or removed name."""
         counts = self._descendant_counts
         while name.endswith(self.domain) and name != self.domain:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.history.attribution import infer_write_attribution
 from decube.parts.orchestrator.history.changes import field_changes, fields_to_diff
-from decube.parts.orchestrator.history.types import Entry
+from decube.parts.orchestrator.history.types import TimelineEntry
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.metadata import controller_of, is_terminating, labels_of
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
@@ -40,7 +40,7 @@ class TimelineFilter(NamedTuple):
 
 def watch_event_to_history_entry(
     kind: ResourceKind, event: Event, shown: TimelineFilter
-) -> Entry | None:
+) -> TimelineEntry | None:
     """Return the history entry for a watch event; None if filtered out or nothing changed."""
     rows = (event.previous, None if event.deleted else event.kv)
     error = next((reason for row in rows if row and (reason := unreadable_reason(row))), "")
@@ -59,7 +59,7 @@ def watch_event_to_history_entry(
     changes, omitted_changes = field_changes(kind, old, new)
     manager, time = infer_write_attribution(kind, before, after)
     namespace, name = kind.parse_key(event.kv.key)
-    return Entry(
+    return TimelineEntry(
         revision=event.kv.mod_revision,
         type=_classify_change(kind, event, before, after),
         api_version=kind.api_version,

@@ -68,7 +68,7 @@ class ObjectReverter:
 
     async def is_deleted(self) -> bool:
         """Return whether the object does not exist now, so that the revert must create it."""
-        request = RangeRequest(range=self._source.keys, count_only=True)
+        request = RangeRequest(range=self._source.storage_key_range, count_only=True)
         return not (await self._store.range(request)).count
 
     async def update(self, options: WriteOptions) -> RevertResult:
@@ -83,7 +83,7 @@ class ObjectReverter:
             if version and not (expected and _is_equal_ignoring_status(kind, current, expected)):
                 raise self._conflict_error()
             replaced = deepcopy(current)
-            return _with_reverted_user_fields(kind, current, deepcopy(earlier))
+            return _with_reverted_spec_and_metadata(kind, current, deepcopy(earlier))
 
         key = (self._source.namespace, self._source.name)
         updated = await self._registry.update(kind, key, revert, options)
@@ -134,7 +134,7 @@ class ObjectReverter:
             return None
         # A compaction keeps the last version before it.
         readable = max(revision, await oldest_readable_revision(self._store, current))
-        request = RangeRequest(range=self._source.keys, revision=Revision(readable))
+        request = RangeRequest(range=self._source.storage_key_range, revision=Revision(readable))
         try:
             rows = (await self._store.range(request)).kvs
         except Compacted:
@@ -151,11 +151,13 @@ def _is_equal_ignoring_status(kind: ResourceKind, left: Object, right: Object) -
     return is_same_object and fields_to_diff(kind, left) == fields_to_diff(kind, right)
 
 
-def _with_reverted_user_fields(kind: ResourceKind, current: Object, earlier: Object) -> Object:
+def _with_reverted_spec_and_metadata(
+    kind: ResourceKind, current: Object, earlier: Object
+) -> Object:
     """Return `current` with the spec, data, labels and user annotations of `earlier`."""
-    annotations = _filter_annotations_by_origin(
+    annotations = _user_or_status_annotations(
         earlier, of_status=False
-    ) | _filter_annotations_by_origin(current, of_status=True)
+    ) | _user_or_status_annotations(current, of_status=True)
     metadata = {**current["metadata"], "labels": labels_of(earlier), "annotations": annotations}
     reverted = {**earlier, "metadata": metadata}
     reverted.pop("status", None)
@@ -169,7 +171,7 @@ def _with_reverted_user_fields(kind: ResourceKind, current: Object, earlier: Obj
 
 def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
     """Return a deleted object prepared for re-creation: without status, uid and owners."""
-    annotations = _filter_annotations_by_origin(earlier, of_status=False)
+    annotations = _user_or_status_annotations(earlier, of_status=False)
     # A claim that says that it is bound would be lost for good.
     annotations.pop(BIND_COMPLETED, None)
     annotations.pop(BOUND_BY_CONTROLLER, None)
@@ -186,6 +188,6 @@ def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
     return obj
 
 
-def _filter_annotations_by_origin(obj: Object, *, of_status: bool) -> dict[str, str]:
+def _user_or_status_annotations(obj: Object, *, of_status: bool) -> dict[str, str]:
     annotations = annotations_of(obj).items()
     return {name: value for name, value in annotations if is_status_annotation(name) == of_status}

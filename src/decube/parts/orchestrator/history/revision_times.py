@@ -43,10 +43,10 @@ class RevisionTimeEstimator:
         """Sample the store's current revision periodically, until cancelled."""
         while True:
             with suppress(DecubeError):  # A missing sample only widens the bounds.
-                await self.sample()
+                await self.sample_current_revision()
             await self._clock.sleep(_INTERVAL_S)
 
-    async def sample(self) -> int:
+    async def sample_current_revision(self) -> int:
         """Read, record and return the store's current revision."""
         asked = self._clock.now()
         revision = await self._read_revision()

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.history import replay
 from decube.parts.orchestrator.history.changes import differ_only_in_status
 from decube.parts.orchestrator.history.entries import TimelineFilter, watch_event_to_history_entry
 from decube.parts.orchestrator.history.replay import RevisionRange, WatchHistoryReader
-from decube.parts.orchestrator.history.types import Entry, Timeline
+from decube.parts.orchestrator.history.types import Timeline, TimelineEntry
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.store.types import Event, KeyRange, RangeRequest, Revision
 
@@ -42,7 +42,7 @@ class HistoryObjectSelector(NamedTuple):
     name: str = ""
 
     @property
-    def keys(self) -> KeyRange:
+    def storage_key_range(self) -> KeyRange:
         """The range of etcd keys of the selected objects."""
         key = self.kind.key(self.namespace, self.name)
         return KeyRange(key) if self.name else KeyRange.prefix(key)
@@ -78,12 +78,12 @@ class _TimelinePageReader:
         self._store = store
         self._times = times
         self._query = query
-        self._sources = sorted(query.sources, key=lambda source: source.keys.key)
-        self._entries: list[Entry] = []
+        self._sources = sorted(query.sources, key=lambda source: source.storage_key_range.key)
+        self._entries: list[TimelineEntry] = []
         self._size_bytes = 0
 
     async def read(self) -> Timeline:
-        current = await self._times.sample()
+        current = await self._times.sample_current_revision()
         window = _parse_continue_token(self._query.continue_token, current)
         oldest = await replay.oldest_readable_revision(self._store, current)
         window = await self._collect_entries_backwards(window, oldest)
@@ -105,7 +105,7 @@ class _TimelinePageReader:
         """Add entries from `window` backwards. Return the range of revisions for the next page."""
         reader = WatchHistoryReader(
             self._store,
-            [source.keys for source in self._sources],
+            [source.storage_key_range for source in self._sources],
             self._passes_status_filter,
             reports_progress=(await self._store.status()).reports_progress,
         )
@@ -132,7 +132,7 @@ class _TimelinePageReader:
         for source in self._sources:
             if not source.name:
                 continue
-            request = RangeRequest(range=source.keys, revision=Revision(oldest))
+            request = RangeRequest(range=source.storage_key_range, revision=Revision(oldest))
             for row in (await self._store.range(request)).kvs:
                 if self._is_page_full():
                     return False
@@ -140,7 +140,9 @@ class _TimelinePageReader:
                     self._entries.append(replace(entry, type="Oldest"))
         return True
 
-    async def _to_timeline_entry(self, source: HistoryObjectSelector, event: Event) -> Entry | None:
+    async def _to_timeline_entry(
+        self, source: HistoryObjectSelector, event: Event
+    ) -> TimelineEntry | None:
         await asyncio.sleep(0)  # A window can have thousands of events.
         value = max(event.kv.value, event.previous.value if event.previous else b"", key=len)
         entry = await offload(

@@ -24,7 +24,7 @@ class FieldChange(_HistoryApiStruct, frozen=True):
     is_hidden: bool = False
 
 
-class Entry(_HistoryApiStruct, frozen=True, kw_only=True):
+class TimelineEntry(_HistoryApiStruct, frozen=True, kw_only=True):
     """One write in an object's change history: its revision, field manager and changed fields."""
 
     revision: int
@@ -50,7 +50,7 @@ class Entry(_HistoryApiStruct, frozen=True, kw_only=True):
 class Timeline(_HistoryApiStruct, frozen=True, kw_only=True):
     """A page of change history, newest first. It can be empty and still have a continue token."""
 
-    items: list[Entry]
+    items: list[TimelineEntry]
     continue_token: str = msgspec.field(default="", name="continue")
     compacted_revision: int = 0
     """The store has discarded the changes up to this revision."""

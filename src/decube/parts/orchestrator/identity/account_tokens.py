@@ -67,7 +67,7 @@ _DECODER: Final = msgspec.json.Decoder(_ObjectWithUid)
 
 
 class _TokenBoundObject:
-    """An object without which a token is invalid."""
+    """An object that a token is bound to. Deleting it invalidates the token."""
 
     def __init__(self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any]) -> None:
         self.kind = kind
@@ -79,7 +79,7 @@ class _TokenBoundObject:
 
 
 class _VerifiedToken:
-    """A token with a valid signature, and what follows from its claims alone."""
+    """A token with a valid signature, and the user and bound objects that its claims name."""
 
     def __init__(self, jwt: Jwt, default_audiences: Sequence[str]) -> None:
         self.jwt = jwt
@@ -99,7 +99,7 @@ class _VerifiedToken:
 
     @cached_property
     def user(self) -> User:
-        """The user for as long as the token is valid. Not for legacy tokens."""
+        """The user that the token authenticates. Not for legacy tokens."""
         claims = self.jwt.claims
         private_claims = claims["kubernetes.io"]
         extra = {"credential-id": f"JTI={claims['jti']}"}

@@ -62,7 +62,7 @@ class _ServiceAccountTokenSecretData(msgspec.Struct):
     token: str = ""
 
 
-class _TokenBoundObjectFieldSubset(msgspec.Struct):
+class _PartialTokenBoundObject(msgspec.Struct):
     metadata: _MetadataWithUid = msgspec.field(default_factory=_MetadataWithUid)
     spec: _PodSpecWithNodeName | None = None
     type: str = ""
@@ -79,7 +79,7 @@ class _CredentialFingerprint(msgspec.Struct, array_like=True):
     is_readable: bool = True
 
 
-_OBJECTS: Final = msgspec.json.Decoder(_TokenBoundObjectFieldSubset)
+_OBJECTS: Final = msgspec.json.Decoder(_PartialTokenBoundObject)
 _SUMMARIES: Final = msgspec.json.Decoder(_CredentialFingerprint)
 
 
@@ -90,7 +90,7 @@ def encode_credential_fingerprint(key: bytes, value: bytes, encryption: Encrypti
         if stored.encrypted and encryption is not None:
             stored = _OBJECTS.decode(encryption.decrypt(stored.encrypted, "secret", key))
     except (msgspec.DecodeError, UnicodeDecodeError, UnknownSecret, UnreadableValue):
-        stored = _TokenBoundObjectFieldSubset()
+        stored = _PartialTokenBoundObject()
     identity, is_token = stored.metadata.uid, stored.type == TOKEN_SECRET_TYPE
     if is_token and stored.data is not None:
         identity += hashlib.sha256(stored.data.token.encode()).hexdigest()
@@ -108,7 +108,7 @@ def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> No
     is_related = SYSTEM_NAMESPACE in later and later[SYSTEM_NAMESPACE] == restored.get(
         SYSTEM_NAMESPACE
     )
-    _keep_revocations_of_past_restores(rollback, plan)
+    _keep_earlier_token_revocations(rollback, plan)
     for key in rows_with_prefix(_JOIN_TOKENS, restored):
         if not (is_related and rollback.is_complete and key in later):
             plan.writes[key] = None
@@ -135,7 +135,7 @@ def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> No
 def plan_revoking_all_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Add the revocation of all service account tokens to the plan of a backup restore."""
     for key in rows_with_prefix(_ACCOUNTS, rollback.restored):
-        _plan_revoking_tokens_of_object(key, rollback, plan)
+        _plan_revoking_bound_tokens(key, rollback, plan)
     plan.consequences = [
         consequence
         for consequence in plan.consequences
@@ -143,7 +143,7 @@ def plan_revoking_all_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
     ]
 
 
-def _keep_revocations_of_past_restores(rollback: Rollback, plan: RecoveryPlan) -> None:
+def _keep_earlier_token_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Keep the token revocations of earlier backup restores for objects that still exist."""
     records = rows_with_prefix(REVOCATIONS, rollback.restored) | rows_with_prefix(
         REVOCATIONS, rollback.later
@@ -182,7 +182,7 @@ def _revoke_tokens_revived_by_restore(
             is_same = key in later and _SUMMARIES.decode(later[key]).identity == restored.identity
             if is_same or key in plan.writes:
                 continue
-            _plan_revoking_tokens_of_object(key, rollback, plan)
+            _plan_revoking_bound_tokens(key, rollback, plan)
             if prefix == _ACCOUNTS:
                 message = "is back, but its earlier tokens stay revoked"
                 plan.report("serviceaccount", key_suffix(key, prefix), "revoked", message)
@@ -191,7 +191,7 @@ def _revoke_tokens_revived_by_restore(
                 plan.report("secret", key_suffix(key, prefix), "revoked", message)
 
 
-def _plan_revoking_tokens_of_object(key: bytes, rollback: Rollback, plan: RecoveryPlan) -> None:
+def _plan_revoking_bound_tokens(key: bytes, rollback: Rollback, plan: RecoveryPlan) -> None:
     # The `iat` claim has a resolution of one second.
     plan.not_before_s = math.floor(rollback.now.timestamp()) + 1
     plan.writes[token_revocation_storage_key(key)] = b"%d" % plan.not_before_s

@@ -39,7 +39,7 @@ DELETED_CLAIM: Final = "volumes.decube.io/deleted-claim"
 """The annotation that holds the uid of a volume's claim once a user has deleted the claim."""
 FINALIZER: Final = "volumes.decube.io/files"
 ORPHANS: Final = "volumes.decube.io/orphans"
-"""A Node annotation: a `LocalVolumeMetadata` by name for each directory without a volume."""
+"""A Node annotation: a `VolumeOwnershipRecord` by name for each directory without a volume."""
 
 
 class VolumeDirectoryState(StrEnum):
@@ -54,7 +54,7 @@ class VolumeDirectoryState(StrEnum):
     """The deletion request is outdated, so the directory becomes an orphan."""
 
 
-class LocalVolumeMetadata(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class VolumeOwnershipRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """What a node stores about a local volume's directory: its last claim, size and policy.
 
     `claim` is `NAMESPACE/NAME`, and `policy` is the reclaim policy.
@@ -96,11 +96,11 @@ def local_volume_generation(volume: PersistentVolume) -> int:
     return int(generation) if generation.isdecimal() else 0
 
 
-def ownership_record_of_volume(volume: PersistentVolume) -> LocalVolumeMetadata:
+def ownership_record_of_volume(volume: PersistentVolume) -> VolumeOwnershipRecord:
     """Return a local PV's claim, size and reclaim policy, as its node stores them on disk."""
     spec = volume["spec"]
     reference = spec.get("claimRef") or {}
-    return LocalVolumeMetadata(
+    return VolumeOwnershipRecord(
         generation=local_volume_generation(volume),
         policy=spec["persistentVolumeReclaimPolicy"],
         claim=f"{reference.get('namespace')}/{reference.get('name')}" if reference else "",
@@ -141,7 +141,7 @@ def local_volume_path_and_affinity(node: str, name: str) -> PersistentVolumeSpec
 def new_local_volume_metadata(
     node: str, name: str, state: VolumeDirectoryState, generation: int = 0
 ) -> ObjectMeta:
-    """Return the metadata of a new local volume."""
+    """Return the `ObjectMeta` of a new local PersistentVolume."""
     return {
         "name": name,
         "labels": {NODE_LABEL: node},
@@ -154,11 +154,11 @@ def new_local_volume_metadata(
     }
 
 
-def orphaned_volume_directories(node: Node) -> dict[str, LocalVolumeMetadata]:
+def orphaned_volume_directories(node: Node) -> dict[str, VolumeOwnershipRecord]:
     """Return the directories without a PersistentVolume that a node's agent has reported."""
     try:
         return msgspec.json.decode(
-            annotations_of(node).get(ORPHANS, "{}"), type=dict[str, LocalVolumeMetadata]
+            annotations_of(node).get(ORPHANS, "{}"), type=dict[str, VolumeOwnershipRecord]
         )
     except msgspec.DecodeError:
         return {}

@@ -25,12 +25,12 @@ class NftablesIpFamilySyntax(NamedTuple):
     """
 
     @property
-    def destination(self) -> str:
+    def destination_expression(self) -> str:
         """The expression for a packet's destination IP, protocol and port."""
         return f"{self.ip} daddr . {self.protocol} . th dport"
 
     @property
-    def destination_type(self) -> str:
+    def destination_set_type(self) -> str:
         """The type of a set of destination IPs with protocols and ports."""
         return f"{self.address_type} . inet_proto . inet_service"
 

@@ -100,8 +100,8 @@ def find_resource_shortages(
 ) -> list[ResourceShortage]:
     """Return a pod's requests that do not fit. Resources unknown to the node are ignored."""
     requests, in_use = (
-        pod_requests_including_pod_slot(pod),
-        list(map(pod_requests_including_pod_slot, active_pods)),
+        pod_requests_with_pod_count(pod),
+        list(map(pod_requests_with_pod_count, active_pods)),
     )
     capacities = resource_list_to_integers(parse_resources(allocatable))
     candidates = (
@@ -113,7 +113,7 @@ def find_resource_shortages(
     return [shortage for shortage in candidates if shortage.requested and shortage.missing > 0]
 
 
-def pod_requests_including_pod_slot(pod: Pod) -> dict[str, int]:
+def pod_requests_with_pod_count(pod: Pod) -> dict[str, int]:
     """Return a pod's resource requests as integers, plus 1 of the node's `pods` resource."""
     return {**resource_list_to_integers(pod_requests(pod["spec"])), POD_COUNT: 1}
 

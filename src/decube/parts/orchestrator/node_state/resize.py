@@ -22,7 +22,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 )
 from decube.parts.orchestrator.node_state.admission import (
     ResourceShortage,
-    pod_requests_including_pod_slot,
+    pod_requests_with_pod_count,
 )
 
 if TYPE_CHECKING:
@@ -69,7 +69,7 @@ def resize_deferral_reason(
     for allocation in allocations:
         used.update(allocation.requests)
     for candidate, allocated in sorted(allocations, key=_pending_resize_sort_key):
-        desired = pod_requests_including_pod_slot(candidate)
+        desired = pod_requests_with_pod_count(candidate)
         growth = Counter({name: desired.get(name, 0) for name in RESIZABLE_RESOURCES})
         growth -= Counter(allocated)
         shortages = (

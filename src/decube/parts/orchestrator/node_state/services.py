@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 ObjectT = TypeVar("ObjectT", bound="TypedObject")
 
 
-class SharedServiceInformerSet:
+class ServiceAndEndpointInformers:
     """Runs the Service and EndpointSlice informers that the proxy, DNS and the agent share."""
 
     def __init__(self, api: KubernetesClient) -> None:

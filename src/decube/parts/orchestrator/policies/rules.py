@@ -95,7 +95,7 @@ def _build_allow_rule(
         destination = selected if direction == "Ingress" else peer_group or _ALL_PODS
         port_group = destination._replace(port=port_name, protocol=port.get("protocol", "TCP"))
         groups.append(port_group)
-        matches.append(f"{syntax.destination} @{port_group.nftables_set_name}")
+        matches.append(f"{syntax.destination_expression} @{port_group.nftables_set_name}")
         if direction == "Egress":
             peer_group = None
     elif port is not None:

@@ -28,7 +28,7 @@ class _ServiceCidrSpec(msgspec.Struct):
     cidrs: list[str]
 
 
-class _ServiceCidrFieldSubset(msgspec.Struct):
+class _PartialServiceCidr(msgspec.Struct):
     metadata: _ServiceCidrMetadata
     spec: _ServiceCidrSpec
 
@@ -40,11 +40,11 @@ class ClusterIpRanges:
         self._conditions: dict[str, Compare | None] = dict.fromkeys(networks.service_cidrs)
         """For each CIDR, the condition that its ServiceCIDR is unchanged."""
 
-    async def read_service_cidrs(self, store: Store) -> None:
+    async def load_service_cidrs(self, store: Store) -> None:
         """Read the ServiceCIDRs from the store, and add the ranges of those not being deleted."""
         async for row in read_all(store, KeyRange.prefix(SERVICE_CIDRS.key_prefix.encode())):
             with suppress(ValueError):  # An unreadable row offers no addresses.
-                item = msgspec.json.decode(row.value, type=_ServiceCidrFieldSubset)
+                item = msgspec.json.decode(row.value, type=_PartialServiceCidr)
                 for cidr in () if item.metadata.deletion_timestamp else item.spec.cidrs:
                     if cluster_ip_range(cidr).size > 0:
                         unchanged = has_revision(row.key, row.mod_revision)

@@ -36,13 +36,13 @@ from decube.parts.orchestrator.registry.storage.rows import (
 from decube.parts.orchestrator.registry.storage.transactions import (
     ExtraTxnOperations,
     NamespaceLifecycle,
-    key_value_from_failed_txn,
+    conflicting_key_value,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.parts.orchestrator.registry.storage.versioned_store import (
-    dry_run_object_in_request_version,
+    convert_dry_run_object_for_response,
+    convert_written_object_for_response,
     store_with_version_conversion,
-    written_object_in_request_version,
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.validation.metadata import generate_name, init_system_metadata
@@ -120,7 +120,7 @@ class ObjectCreator:
                     pass
                 if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
                     raise _name_in_use_error(kind, rows[0])
-                unwritten = await dry_run_object_in_request_version(store, allocated)
+                unwritten = await convert_dry_run_object_for_response(store, allocated)
                 return with_crd_status_defaults(kind, unwritten)
             conditions = ExtraTxnOperations((is_absent(key), *namespace_conditions))
             value = require_size_within_limit(encode_for_storage(kind, allocated))
@@ -131,9 +131,9 @@ class ObjectCreator:
             if result.succeeded:
                 options.stored_json = value
                 metadata["resourceVersion"] = str(result.revision)
-                written = await written_object_in_request_version(store, allocated)
+                written = await convert_written_object_for_response(store, allocated)
                 return with_crd_status_defaults(kind, written)
-            if not (existing := key_value_from_failed_txn(result.results)):
+            if not (existing := conflicting_key_value(result.results)):
                 self._handle_create_txn_conflict(kind, allocated)
                 is_taken = False
             elif is_generated:

@@ -26,12 +26,12 @@ from decube.parts.orchestrator.registry.full_store import is_store_full_error
 from decube.parts.orchestrator.registry.options import DeleteOptions
 from decube.parts.orchestrator.registry.reservations import (
     operations_to_release_ips_and_ports,
-    release_operations_for_undecodable,
+    plan_ip_and_port_release_by_key,
 )
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     encode_update_for_storage,
-    read_stored_object_unchecked,
+    read_raw_stored_object,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
     compare_and_swap,
@@ -108,17 +108,17 @@ class ObjectDeleter:
         if cached is not None and not request.options.dry_run:
             with suppress(StatusError, Exhausted):
                 speculative = msgspec.structs.replace(request, prepare_removal=None)
-                outcome = await self._delete_readable(store, speculative, cached)
+                outcome = await self._try_delete_readable_object(store, speculative, cached)
                 if not isinstance(outcome, DeleteOutcome):
                     row = outcome
                 elif outcome.is_gone or outcome.stored_json:
                     return outcome
-        row = row or await read_stored_object_unchecked(store, kind, *request.key)
+        row = row or await read_raw_stored_object(store, kind, *request.key)
         for _ in range(_ATTEMPTS_MAX):
             if reason := unreadable_reason(row):
-                outcome = await self._remove_unreadable(store, request, row, reason)
+                outcome = await self._remove_unreadable_object(store, request, row, reason)
             else:
-                outcome = await self._delete_readable(store, request, row)
+                outcome = await self._try_delete_readable_object(store, request, row)
             if isinstance(outcome, DeleteOutcome):
                 return outcome
             if outcome is None:
@@ -126,10 +126,10 @@ class ObjectDeleter:
             row = outcome
         raise conflict(kind, request.key[1])
 
-    async def _delete_readable(
+    async def _try_delete_readable_object(
         self, store: Store, request: DeleteRequest, row: KeyValue
     ) -> DeleteOutcome | KeyValue | None:
-        """Make one attempt. After a conflict, return the current row, or None if it is gone."""
+        """Try once to delete an object. On a conflict, return its current row (None if gone)."""
         kind, options = request.kind, request.options
         item = decode_stored_object(kind, row.value, row.mod_revision)
         check_preconditions(kind, item, options)
@@ -138,7 +138,7 @@ class ObjectDeleter:
         if write is None or options.dry_run:
             return DeleteOutcome(item, is_gone=isinstance(write, Delete))
         if not isinstance(write, Put):
-            return await self._remove(store, kind, row, item)
+            return await self._remove_from_store(store, kind, row, item)
         try:
             result = await compare_and_swap(store, row, write, frees_space=True)
         except Exhausted as error:
@@ -147,10 +147,10 @@ class ObjectDeleter:
             await request.prepare_removal(item)
             extra = operations_to_release_ips_and_ports(kind, item)
             result = await compare_and_swap(store, row, Delete(KeyRange(row.key)), extra)
-            return _outcome_of_write(result, item, is_gone=True)
-        return _outcome_of_write(result, item, write.value, is_gone=False)
+            return _to_delete_outcome(result, item, is_gone=True)
+        return _to_delete_outcome(result, item, write.value, is_gone=False)
 
-    async def _remove(
+    async def _remove_from_store(
         self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
     ) -> DeleteOutcome | KeyValue | None:
         stored_json, marked = row.value, None
@@ -162,19 +162,19 @@ class ObjectDeleter:
         if result is None and marked is not None:
             # An update has removed it as soon as its grace period was over.
             return DeleteOutcome(item, is_gone=True)
-        return _outcome_of_write(result, item, stored_json, is_gone=True)
+        return _to_delete_outcome(result, item, stored_json, is_gone=True)
 
-    async def _remove_unreadable(
+    async def _remove_unreadable_object(
         self, store: Store, request: DeleteRequest, row: KeyValue, reason: str
     ) -> DeleteOutcome | KeyValue | None:
         item = _stub_for_undecodable_object(request.kind, row, reason, request.options)
         await request.admit(item, is_readable=False)
-        extra = await release_operations_for_undecodable(self._store, request.kind, request.key)
+        extra = await plan_ip_and_port_release_by_key(self._store, request.kind, request.key)
         if request.options.dry_run:
             return DeleteOutcome(item, is_gone=True)
         write = Delete(KeyRange(row.key))
         result = await compare_and_swap(store, row, write, extra, frees_space=True)
-        return _outcome_of_write(result, item, is_gone=True)
+        return _to_delete_outcome(result, item, is_gone=True)
 
     async def _persist_zero_grace_period(
         self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
@@ -224,10 +224,10 @@ class ObjectDeleter:
         return Put(row.key, encode_update_for_storage(kind, item, row), row.lease)
 
 
-def _outcome_of_write(
+def _to_delete_outcome(
     result: int | KeyValue | None, item: Object, stored_json: bytes = b"", *, is_gone: bool
 ) -> DeleteOutcome | KeyValue | None:
-    """Return the outcome of a successful `compare_and_swap`, or else its result as it is."""
+    """Convert a successful `compare_and_swap` to a `DeleteOutcome`; pass a conflict through."""
     if not isinstance(result, int):
         return result
     item["metadata"]["resourceVersion"] = str(result)

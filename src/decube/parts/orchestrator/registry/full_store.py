@@ -43,7 +43,7 @@ def is_store_full_error(error: Exhausted) -> bool:
     return error.details.get("reason") == QUOTA
 
 
-def is_update_needed_for_deletion(attributes: AdmissionAttributes, growth_bytes: int) -> bool:
+def update_advances_deletion(attributes: AdmissionAttributes, growth_bytes: int) -> bool:
     """Return whether an update advances a deletion, such as by removing a finalizer.
 
     Such an update is allowed to exceed the store's size quota.

@@ -72,16 +72,16 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     if kind is not SERVICES:
         return item, NO_EXTRA_OPERATIONS
     service = cast("Service", item)
-    held = _reservation_names_of_service(cast("Service", old_item)) if old_item else set()
+    held = _ip_and_port_reservations_of(cast("Service", old_item)) if old_item else set()
     taken = await _read_reserved_ips_and_ports(store) if read_all else set()
     ranges = ClusterIpRanges(networks)
     if read_all or not ranges.contains_all_addresses(_newly_requested_cluster_ips(service, held)):
-        await ranges.read_service_cidrs(store)
+        await ranges.load_service_cidrs(store)
     allocator = _ServiceIpAndPortAllocator(service, ranges, held, taken)
     allocator.allocate(is_new=old_item is None)
     added, removed = (
         sorted(allocator.reserved),
-        sorted(held - _reservation_names_of_service(allocator.service)),
+        sorted(held - _ip_and_port_reservations_of(allocator.service)),
     )
     _reject_too_many_node_ports(len(added) + len(removed))
     holder = "{namespace}/{name}".format_map(item["metadata"]).encode()
@@ -99,7 +99,7 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
 
 def _newly_requested_cluster_ips(service: Service, held: set[str]) -> list[str]:
     """Return the cluster IPs in a Service's spec that are not yet reserved for it."""
-    return _cluster_ips_of_reservations(sorted(_reservation_names_of_service(service) - held))
+    return _cluster_ips_of_reservations(sorted(_ip_and_port_reservations_of(service) - held))
 
 
 def _reject_too_many_node_ports(count: int) -> None:
@@ -115,12 +115,12 @@ def operations_to_release_ips_and_ports(kind: ResourceKind, item: Object) -> Ext
         keys = _pod_cidr_reservation_keys(cast("Node", item))
         return ExtraTxnOperations((), tuple(Delete(KeyRange(key)) for key in keys))
     if kind is SERVICES:
-        names = sorted(_reservation_names_of_service(cast("Service", item)))
+        names = sorted(_ip_and_port_reservations_of(cast("Service", item)))
         return ExtraTxnOperations((), _operations_to_delete_reservations(names))
     return NO_EXTRA_OPERATIONS
 
 
-async def release_operations_for_undecodable(
+async def plan_ip_and_port_release_by_key(
     store: Store, kind: ResourceKind, key: ObjectKey
 ) -> ExtraTxnOperations:
     """Return the writes that free the IPs, ports or pod CIDR of an undecodable Service or node."""
@@ -187,7 +187,7 @@ async def _read_reserved_ips_and_ports(store: Store) -> set[str]:
     }
 
 
-def _reservation_names_of_service(service: Service) -> set[str]:
+def _ip_and_port_reservations_of(service: Service) -> set[str]:
     """Return a Service's cluster IPs and node ports, as `cluster-ips/IP` and `node-ports/PORT`."""
     spec = service["spec"]
     ports = [port.get("nodePort") for port in spec.get("ports", ())]

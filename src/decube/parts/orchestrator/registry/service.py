@@ -50,8 +50,8 @@ from decube.parts.orchestrator.registry.field_manager import (
 )
 from decube.parts.orchestrator.registry.full_store import (
     delete_namespace_contents,
-    is_update_needed_for_deletion,
     require_no_blocking_finalizer,
+    update_advances_deletion,
 )
 from decube.parts.orchestrator.registry.options import (
     DeleteOptions,
@@ -77,10 +77,10 @@ from decube.parts.orchestrator.registry.storage.transactions import (
 )
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.parts.orchestrator.registry.storage.versioned_store import (
-    dry_run_object_in_request_version,
+    convert_dry_run_object_for_response,
+    convert_written_object_for_response,
     needs_storage_migration,
     store_with_version_conversion,
-    written_object_in_request_version,
 )
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 from decube.parts.orchestrator.registry.updating import (
@@ -286,7 +286,7 @@ class Registry:
                 kind=kind, operation="UPDATE", new=new, old=old, options=options
             )
             now = self.current_timestamp
-            new = await self._default_mutate_and_validate_update(attributes, now, weight)
+            new = await self._mutate_and_validate_update(attributes, now, weight)
             await self._admission.validate(attributes)
             if is_noop_update(new, old) and not needs_storage_migration(store):
                 return old
@@ -304,7 +304,7 @@ class Registry:
                 async with self._quotas.charge(kind, new, old):
                     pass
                 new["metadata"]["resourceVersion"] = str(row.mod_revision)
-                return await dry_run_object_in_request_version(store, new)
+                return await convert_dry_run_object_for_response(store, new)
             lease = await self._event_leases.ttl_lease_for_kind(kind) or row.lease
             write: Operation = Put(row.key, value, lease)
             if should_delete_during_update(new):
@@ -318,7 +318,7 @@ class Registry:
                 new["metadata"]["resourceVersion"], options.stored_json = str(outcome), value
                 if isinstance(write, Delete):
                     return new
-                return await written_object_in_request_version(store, new)
+                return await convert_written_object_for_response(store, new)
             if outcome is None:
                 raise not_found(kind, key[1])
             row = require_readable_object(kind, outcome)
@@ -335,7 +335,7 @@ class Registry:
         """Store an update and its ResourceQuota usage by compare-and-swap. Raises `StatusError`."""
         kind = attributes.kind
         growth_bytes = len(write.value) - len(row.value) if isinstance(write, Put) else 0
-        frees_space = isinstance(write, Delete) or is_update_needed_for_deletion(
+        frees_space = isinstance(write, Delete) or update_advances_deletion(
             attributes, growth_bytes
         )
         async with self._quotas.charge(kind, attributes.new or {}, attributes.old) as charge:
@@ -456,7 +456,7 @@ class Registry:
             self._store, key, binding, self.current_timestamp, is_dry_run=options.is_dry_run
         )
 
-    async def _default_mutate_and_validate_update(
+    async def _mutate_and_validate_update(
         self, attributes: AdmissionAttributes, now: str, weight: int
     ) -> Object:
         """Default, mutate and validate an update. Raises `StatusError`."""

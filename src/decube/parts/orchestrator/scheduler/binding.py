@@ -58,7 +58,7 @@ class Binder:
     async def bind_pods(self, bindings: Sequence[PodBinding], *, atomic: bool = False) -> list[int]:
         """Set `spec.nodeName` of pods. Return the revision of each write, 0 if it failed."""
         now = rfc3339(self._clock.now())
-        updates = [_new_node_name_update(binding, now) for binding in bindings]
+        updates = [_new_pod_binding_update(binding, now) for binding in bindings]
         together = atomic and len(updates) <= BATCH_SIZE_MAX  # The limit of one transaction.
         try:
             revisions = await self._registry.update_many(PODS, updates, atomic=together)
@@ -156,7 +156,7 @@ class Binder:
         )
 
 
-def _new_node_name_update(binding: PodBinding, now: str) -> BatchUpdate:
+def _new_pod_binding_update(binding: PodBinding, now: str) -> BatchUpdate:
     """Return the storage update that sets a pod's `nodeName`, unless the binding conflicts."""
 
     def bind(pod: Pod) -> Pod | None:

@@ -62,7 +62,7 @@ class _AssumedPod:
     revision: int = _BINDING_IN_FLIGHT
 
     def differs_only_by_binding(self, row: KeyValue) -> bool:
-        """Return whether a row is the result of the binding, with no other write before it."""
+        """Return whether the binding is the only write to the stored pod since it was queued."""
         return row.mod_revision == self.revision and row.version == self.pod.row.version + 1
 
 

@@ -97,7 +97,7 @@ class ScheduleResult(NamedTuple):
 
 
 class _PreFilterState(NamedTuple):
-    """What holds for all pods of a `PodInfo` until a node changes."""
+    """The cached PreFilter result of a `PodInfo`, valid until a node changes."""
 
     diagnosis: FilterDiagnosis
     """The result of the filters that read only Node objects."""
@@ -134,7 +134,7 @@ class Framework:
         if failed is not None and failed_version == version:
             return failed
         state = self._states.get_or_compute(pod, self.cache.nodes.version)
-        diagnosis = self._run_remaining_filters(pod, state)
+        diagnosis = self._run_filters_after_pre_filter(pod, state)
         if not np.count_nonzero(diagnosis.feasible):
             result = ScheduleResult("", diagnosis)
             self._failed[pod] = version, result
@@ -148,7 +148,7 @@ class Framework:
     def run_filters(self, pod: PodInfo) -> FilterDiagnosis:
         """Run the filter plugins for a pod on all nodes."""
         state = self._states.get_or_compute(pod, self.cache.nodes.version)
-        return self._run_remaining_filters(pod, state)
+        return self._run_filters_after_pre_filter(pod, state)
 
     def _pre_filter(self, pod: PodInfo) -> _PreFilterState:
         """Run the filters that read only Node objects, and select the other plugins that apply."""
@@ -173,16 +173,18 @@ class Framework:
         ]
         exists = self.cache.nodes.exists.copy()
         return _PreFilterState(
-            _apply_filters(node_filters, pod, FilterDiagnosis(exists, (), exists)),
+            _run_filter_plugins(node_filters, pod, FilterDiagnosis(exists, (), exists)),
             [run_filter for applies, run_filter in filters if applies],
             [(weight, score) for applies, weight, score in scorers if applies],
         )
 
-    def _run_remaining_filters(self, pod: PodInfo, state: _PreFilterState) -> FilterDiagnosis:
+    def _run_filters_after_pre_filter(
+        self, pod: PodInfo, state: _PreFilterState
+    ) -> FilterDiagnosis:
         if pod.claims and (message := self.volume_binding.pre_filter(pod)):
             exists = state.diagnosis.exists
             return FilterDiagnosis(np.zeros_like(exists), (), exists, message)
-        return _apply_filters(state.filters, pod, state.diagnosis)
+        return _run_filter_plugins(state.filters, pod, state.diagnosis)
 
     def _run_score_plugins(
         self, pod: PodInfo, state: _PreFilterState, feasible: NodeMask
@@ -196,7 +198,7 @@ class Framework:
         return np.where(feasible, total, -1)
 
 
-def _apply_filters(
+def _run_filter_plugins(
     filters: Iterable[Filter], pod: PodInfo, earlier: FilterDiagnosis
 ) -> FilterDiagnosis:
     """Return the diagnosis of earlier filters, extended by the rejections of more filters."""

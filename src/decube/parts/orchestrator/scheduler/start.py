@@ -28,7 +28,7 @@ async def run_scheduler(
     """Wait until a Node or Pod exists, then run the scheduler until cancelled. Leader only."""
     async with asyncio.TaskGroup() as tasks:
         waiters = [
-            tasks.create_task(_wait_until_cache_not_empty(caches.for_kind(kind).cache))
+            tasks.create_task(_wait_for_first_cached_object(caches.for_kind(kind).cache))
             for kind in (NODES, PODS)
         ]
         await asyncio.wait(waiters, return_when=asyncio.FIRST_COMPLETED)
@@ -41,7 +41,7 @@ async def run_scheduler(
     await run_scheduler_with_restarts(registry, caches, clock, status)
 
 
-async def _wait_until_cache_not_empty(cache: Cache[IndexedFields]) -> None:
+async def _wait_for_first_cached_object(cache: Cache[IndexedFields]) -> None:
     """Wait until a watch cache has at least one object."""
     await cache.wait_until_loaded()
     if not len(cache):

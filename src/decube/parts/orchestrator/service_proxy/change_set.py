@@ -56,12 +56,12 @@ class NftablesChangeSet:
         """Record the nftables changes for an added, changed or removed Service address."""
         self._update_verdict_map("services", address, _nft_verdict(old), _nft_verdict(new))
         old, new = old or _NO_FRONTEND, new or _NO_FRONTEND
-        self._update_nft_endpoint_elements(address, 0, old, new)
+        self._update_endpoint_maps(address, 0, old, new)
         if old.external_endpoints is not None or new.external_endpoints is not None:
-            views = _with_external_endpoints(old), _with_external_endpoints(new)
+            views = _frontend_for_external_traffic(old), _frontend_for_external_traffic(new)
             verdicts = (_nft_verdict(view, is_external=True) for view in views)
             self._update_verdict_map("services_for_others", address, *verdicts)
-            self._update_nft_endpoint_elements(
+            self._update_endpoint_maps(
                 address, EXTERNAL_OFFSET, *(view or _NO_FRONTEND for view in views)
             )
         if old.source_ranges or new.source_ranges:
@@ -114,7 +114,7 @@ class NftablesChangeSet:
                 self.new_chains_script += nft_load_balancing_chain_script(self.family, chain)
             self.added.setdefault(map_name, []).append(f"{address} : {new}")
 
-    def _update_nft_endpoint_elements(
+    def _update_endpoint_maps(
         self, address: str, first_index: int, old: ServiceFrontend, new: ServiceFrontend
     ) -> None:
         if not (old.affinity_timeout_s or new.affinity_timeout_s):
@@ -168,8 +168,8 @@ def _nft_elements_for_endpoints(
     )
 
 
-def _with_external_endpoints(frontend: ServiceFrontend) -> ServiceFrontend | None:
-    """Return a copy with the endpoints for external clients, None if these are not separate."""
+def _frontend_for_external_traffic(frontend: ServiceFrontend) -> ServiceFrontend | None:
+    """Return the frontend for external traffic, or None if it has no separate endpoints."""
     if frontend.external_endpoints is None:
         return None
     return frontend._replace(endpoints=frontend.external_endpoints)

@@ -16,7 +16,7 @@ from decube.kit.net.ip_families import IPV4, IPV6
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.model.nftables_syntax import nft_delete_table_script
 from decube.parts.orchestrator.service_proxy.nftables_monitor import (
-    mark_nftables_transaction_as_own,
+    suppress_nftables_monitor,
 )
 from decube.parts.orchestrator.service_proxy.table import (
     TABLE_NAME,
@@ -51,7 +51,7 @@ async def commit_transaction(script: Iterable[str], *, is_dry_run: bool = False)
     if is_dry_run:
         await _run_nft(script, "--check")
     else:
-        with mark_nftables_transaction_as_own():
+        with suppress_nftables_monitor():
             await _run_nft(script)
 
 

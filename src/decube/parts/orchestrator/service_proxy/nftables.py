@@ -33,14 +33,14 @@ from decube.parts.orchestrator.service_proxy.nft import (
     find_unsupported_nftables_features,
 )
 from decube.parts.orchestrator.service_proxy.nftables_monitor import (
-    mark_nftables_transaction_as_own,
+    suppress_nftables_monitor,
 )
 from decube.parts.orchestrator.service_proxy.table import (
     INITIAL_CHAINS,
     REMEMBERED_CLIENTS_MAX,
     OptionalServiceFeature,
+    features_required_by_frontend,
     nft_script_for_empty_table,
-    required_service_features,
     service_table_name,
     session_affinity_map_name,
     strip_unsupported_features,
@@ -100,7 +100,7 @@ class NftablesProxier:
         )
         missing = self._missing_features
         for address, frontend in desired.frontends.items() if missing else ():
-            for feature in sorted(required_service_features(frontend) & missing.keys()):
+            for feature in sorted(features_required_by_frontend(frontend) & missing.keys()):
                 errors[address] = f"{feature} is not available: {missing[feature]}"
         errors |= self._rejected
         return {address: errors[address] for address in errors if address in desired.frontends}
@@ -167,15 +167,15 @@ class NftablesProxier:
             addresses = {*self._frontends, *desired.frontends}
             self._stale_udp.update(address for address in addresses if _UDP in address)
             self._frontends, self._sets, self._chains = {}, {}, set(INITIAL_CHAINS)
-        yield self._plan_nft_set_update(desired.family, "pod_ranges", desired.node.pod_cidrs)
+        yield self._diff_nft_set_elements(desired.family, "pod_ranges", desired.node.pod_cidrs)
         if is_full_sync:
-            yield self._plan_service_address_updates(desired.frontends, desired)
+            yield self._diff_service_frontends(desired.frontends, desired)
         while desired.is_dirty:
-            yield self._plan_service_address_updates(desired.process_next_dirty_services(), desired)
+            yield self._diff_service_frontends(desired.process_next_dirty_services(), desired)
         hairpins = (f"{ip} . {ip}" for ip in +desired.local_ips)
-        yield self._plan_nft_set_update(desired.family, "local_endpoints", hairpins)
+        yield self._diff_nft_set_elements(desired.family, "local_endpoints", hairpins)
 
-    def _plan_nft_set_update(
+    def _diff_nft_set_elements(
         self, family: IpFamily, name: str, elements: Iterable[str]
     ) -> NftablesChangeSet:
         """Diff an nftables set against its last synced elements, and remember the new ones."""
@@ -184,7 +184,7 @@ class NftablesProxier:
         delta.update_set(name, old, self._sets[name])
         return delta
 
-    def _plan_service_address_updates(
+    def _diff_service_frontends(
         self, addresses: Iterable[str], desired: DesiredProxyState
     ) -> NftablesChangeSet:
         """Diff Service addresses against their last synced endpoints, and remember the new ones."""
@@ -275,7 +275,7 @@ async def _commit_nftables_change_sets(deltas: list[NftablesChangeSet]) -> None:
         await commit_transaction([new_chains])
     batch = encode_nftables_batch(deltas)
     # In a thread, because the kernel can wait for other CPUs.
-    with mark_nftables_transaction_as_own():
+    with suppress_nftables_monitor():
         await asyncio.to_thread(send_netlink_batch, batch)
 
 

@@ -60,7 +60,7 @@ def watch_nftables_tables(names: Collection[str], on_change: Callable[[], None])
 
 
 @contextmanager
-def mark_nftables_transaction_as_own() -> Iterator[None]:
+def suppress_nftables_monitor() -> Iterator[None]:
     """Keep the monitor from reporting the `with` block's transaction as an external change."""
     monitor = _monitors.get(asyncio.get_running_loop())
     if monitor is None:

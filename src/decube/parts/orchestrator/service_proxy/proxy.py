@@ -40,7 +40,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kit.net.ip_families import IpFamily
     from decube.parts.orchestrator.model.api import Node
-    from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
+    from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
 ObjectT = TypeVar("ObjectT", bound=TypedObject)
 _SERVICE_PROXY_NAME: Final = "service.kubernetes.io/service-proxy-name"
@@ -60,7 +60,7 @@ class ServiceProxy:
     def __init__(  # noqa: PLR0913 - its dependencies
         self,
         nodes: SharedInformer[Node],
-        informers: SharedServiceInformerSet,
+        informers: ServiceAndEndpointInformers,
         node: str,
         problems: NodeProblemTracker,
         clock: Clock,
@@ -96,7 +96,7 @@ class ServiceProxy:
             stack.callback(self._health.close)
             await self._listen_on_proxy_health_ports()
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._sync_node_to_health_server(), name="proxy-watch")
+                tasks.create_task(self._watch_node_for_healthz(), name="proxy-watch")
                 for watch in (
                     self._apply_informer_changes(self._nodes, DesiredProxyState.update_node),
                     self._apply_informer_changes(
@@ -120,19 +120,19 @@ class ServiceProxy:
     ) -> None:
         async for changes in informer.changes():
             for proxy in self._proxies:
-                update(proxy.desired, map(_ignore_service_of_other_proxy, changes))
+                update(proxy.desired, map(_filter_by_proxy_name_label, changes))
             self._unsynced.discard(informer)
             self._request_sync()
 
     async def _listen_on_proxy_health_ports(self) -> None:
         await self._health.listen()
-        self._problems.report_failing_objects_in_condition(
+        self._problems.report_affected_objects(
             _HEALTH_PORT_BUSY,
             self._health.errors_by_port,
             "Services work, but load balancers cannot check this proxy until the port is free",
         )
 
-    async def _sync_node_to_health_server(self) -> None:
+    async def _watch_node_for_healthz(self) -> None:
         async for changes in self._nodes.changes():
             self._health.update_node(changes)
 
@@ -193,7 +193,7 @@ class ServiceProxy:
             for proxy in self._proxies
             for (namespace, name), message in proxy.errors_by_service.items()
         }
-        self._problems.report_failing_objects_in_condition(_NOT_SERVED, errors)
+        self._problems.report_affected_objects(_NOT_SERVED, errors)
 
 
 class _SingleStackProxy:
@@ -248,7 +248,7 @@ class _SingleStackProxy:
         return errors | desired.invalid
 
 
-def _ignore_service_of_other_proxy(change: Change[ObjectT]) -> Change[ObjectT]:
+def _filter_by_proxy_name_label(change: Change[ObjectT]) -> Change[ObjectT]:
     """Turn a watch event into a deletion if the `service-proxy-name` label names another proxy."""
     if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
         return Change(change.key, None)

@@ -46,7 +46,7 @@ class TcpRelay:
     ) -> None:
         """Start relaying a client's connection to the endpoint that `connect()` dials."""
         client_ip = (writer.get_extra_info("peername") or ("",))[0]
-        if reason := self._check_connection_limits(client_ip):
+        if reason := self._connection_limit_error(client_ip):
             self._on_rejection(reason)
         if reason or not client_ip:  # Without an address, the client has left already.
             writer.transport.abort()
@@ -67,7 +67,7 @@ class TcpRelay:
         for task in self._connections:
             task.cancel()
 
-    def _check_connection_limits(self, client_ip: str) -> str:
+    def _connection_limit_error(self, client_ip: str) -> str:
         """Return which limit a new connection from this client would exceed, or ""."""
         if (count := self._count_by_client[client_ip]) >= self.connections_max // 2:
             return f"{client_ip} has {count} connections, the limit for one client"
@@ -168,7 +168,7 @@ async def _relay_tcp_connection(
 
 
 async def _copy_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Copy one direction of a connection, including its end. Raises `OSError`."""
+    """Copy one direction of a connection, and forward its EOF. Raises `OSError`."""
     while chunk := await reader.read(_BUFFER_BYTES):
         writer.write(chunk)
         await writer.drain()

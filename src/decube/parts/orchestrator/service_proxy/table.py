@@ -104,17 +104,19 @@ def nft_load_balancing_chain_script(family: IpFamily, chain: str) -> str:
     offset = f" offset {EXTERNAL_OFFSET}" if chain.startswith(_EXTERNAL_PREFIX) else ""
     mark = "meta mark set meta mark | 0x4000"
     pick_slot = f"meta priority set numgen random mod {slots}{offset}"
-    dnat = f"dnat {syntax.ip} to {syntax.destination} . meta priority map @endpoints"
+    dnat = f"dnat {syntax.ip} to {syntax.destination_expression} . meta priority map @endpoints"
     commands, rules = [f"add chain {table} {chain}\n"], [f"{mark} {pick_slot} {dnat}"]
     if clients := session_affinity_map_name(chain):
         commands.append(
             f"add map {table} {clients} {{ type classid : classid;"
             f" flags dynamic, timeout; timeout {timeout_s[0]}s; }}\n"
         )
-        client = f"jhash {syntax.ip} saddr . {syntax.destination} mod {2**32 - 1} seed 1"
+        client = f"jhash {syntax.ip} saddr . {syntax.destination_expression} mod {2**32 - 1} seed 1"
         recall_id = f"meta priority set {client} meta priority set meta priority map @{clients}"
         element = f"@{clients} {{ {client} : meta priority }}"
-        pick_id = f"meta priority set {syntax.destination} . meta priority map @endpoint_ids"
+        pick_id = (
+            f"meta priority set {syntax.destination_expression} . meta priority map @endpoint_ids"
+        )
         # A rule ends at a lookup that fails: for an unknown client, a removed endpoint, a full map.
         rules = [
             f"{mark} {recall_id} update {element} {dnat}",
@@ -125,7 +127,7 @@ def nft_load_balancing_chain_script(family: IpFamily, chain: str) -> str:
     return "".join((*commands, *(f"add rule {table} {chain} {rule}\n" for rule in rules)))
 
 
-def required_service_features(frontend: ServiceFrontend) -> set[OptionalServiceFeature]:
+def features_required_by_frontend(frontend: ServiceFrontend) -> set[OptionalServiceFeature]:
     """Return the optional features, such as session affinity, that a Service address needs."""
     needs = {
         OptionalServiceFeature.AFFINITY: frontend.affinity_timeout_s,
@@ -155,7 +157,7 @@ def strip_unsupported_features(
 
 def _nft_base_table_script(family: IpFamily) -> str:
     syntax = NFTABLES_SYNTAX[family]
-    ip, address, frontend = syntax.ip, syntax.address_type, syntax.destination_type
+    ip, address, frontend = syntax.ip, syntax.address_type, syntax.destination_set_type
     return f"""table {service_table_name(family)} {{
   map services {{ type {frontend} : verdict; }}
   map services_for_others {{ type {frontend} : verdict; }}
@@ -165,11 +167,11 @@ def _nft_base_table_script(family: IpFamily) -> str:
   chain refuse {{ drop; }}
   chain arriving {{
     type nat hook prerouting priority dstnat;
-    {syntax.destination} vmap @services
+    {syntax.destination_expression} vmap @services
   }}
   chain own {{
     type nat hook output priority -100;
-    {syntax.destination} vmap @services
+    {syntax.destination_expression} vmap @services
   }}
   chain leaving {{
     type nat hook postrouting priority srcnat;
@@ -187,7 +189,7 @@ def _nft_base_table_script(family: IpFamily) -> str:
 def _nft_scripts_by_feature(family: IpFamily) -> dict[OptionalServiceFeature, str]:
     """Return each optional Service feature's `nft` commands. Later inserted rules match first."""
     syntax, table = NFTABLES_SYNTAX[family], service_table_name(family)
-    ip, frontend = syntax.ip, syntax.destination_type
+    ip, frontend = syntax.ip, syntax.destination_set_type
     frontend_and_client = f"{ip} daddr . {syntax.header_protocol} . th dport . {ip} saddr"
     return {
         OptionalServiceFeature.AFFINITY: (
@@ -196,13 +198,13 @@ def _nft_scripts_by_feature(family: IpFamily) -> dict[OptionalServiceFeature, st
         ),
         OptionalServiceFeature.LOCAL_TRAFFIC: (
             f"insert rule {table} arriving {ip} saddr != @pod_ranges fib saddr type != local"
-            f" {syntax.destination} vmap @services_for_others\n"
+            f" {syntax.destination_expression} vmap @services_for_others\n"
         ),
         OptionalServiceFeature.SOURCE_RANGES: (
             f"add set {table} restricted {{ type {frontend}; }}\n"
             f"add set {table} sources"
             f" {{ type {frontend} . {syntax.address_type}; flags interval; }}\n"
-            f"insert rule {table} arriving {syntax.destination} @restricted"
+            f"insert rule {table} arriving {syntax.destination_expression} @restricted"
             f" {frontend_and_client} != @sources drop\n"
         ),
         OptionalServiceFeature.REJECTION: f"insert rule {table} refuse reject\n",

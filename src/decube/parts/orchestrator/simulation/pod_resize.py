@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     resource_list_to_integers,
 )
-from decube.parts.orchestrator.node_state.admission import pod_requests_including_pod_slot
+from decube.parts.orchestrator.node_state.admission import pod_requests_with_pod_count
 from decube.parts.orchestrator.node_state.resize import (
     PodResizeState,
     PodResourceAllocation,
@@ -33,7 +33,7 @@ _POD_LEVEL_FIELDS: Final = ("allocatedResources", "resources")
 
 def pod_with_allocated_requests(pod: Pod) -> PodResourceAllocation:
     """Return a pod with the requests that its status reports as allocated."""
-    requests = pod_requests_including_pod_slot(pod)
+    requests = pod_requests_with_pod_count(pod)
     if _may_have_pending_resize(pod):
         allocated = parse_resources(pod["status"].get("allocatedResources"))
         requests = dict.fromkeys(requests, 0) | resource_list_to_integers(allocated)
@@ -45,7 +45,7 @@ def does_resize_increase_requests(pod: Pod) -> bool:
     if not _may_have_pending_resize(pod):
         return False
     desired, allocated = (
-        pod_requests_including_pod_slot(pod),
+        pod_requests_with_pod_count(pod),
         pod_with_allocated_requests(pod).requests,
     )
     return any(desired.get(name, 0) > allocated.get(name, 0) for name in RESIZABLE_RESOURCES)

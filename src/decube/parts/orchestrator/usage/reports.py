@@ -39,7 +39,7 @@ class _CpuAndMemoryUsage(
     cpu_nano_cores: _NonNegative
     memory_bytes: _NonNegative
 
-    def milli_value_of_resource(self, resource: str) -> int:
+    def in_milli_units(self, resource: str) -> int:
         """Return the usage of "cpu" in millicores, or of memory in thousandths of a byte."""
         return -(-self.cpu_nano_cores // 10**6) if resource == "cpu" else self.memory_bytes * 1000
 

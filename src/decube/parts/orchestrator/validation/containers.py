@@ -50,7 +50,7 @@ _RESIZABLE_RESOURCES: Final = frozenset({"cpu", "memory"})
 _FORBIDDEN_FOR_EPHEMERAL: Final = ("ports", *PROBES, "lifecycle", "resizePolicy", "restartPolicy")
 
 
-class PodFieldsForValidation(NamedTuple):
+class ContainerValidationContext(NamedTuple):
     """The pod's spec, valid volumes and resource claim names, for validating its containers."""
 
     volumes: Mapping[str, Volume]
@@ -72,7 +72,7 @@ def set_container_defaults(container: Container | EphemeralContainer) -> None:
         set_resource_requirements_defaults(resources)
 
 
-def validate_containers(pod: PodFieldsForValidation, path: str, errors: FieldErrorList) -> None:
+def validate_containers(pod: ContainerValidationContext, path: str, errors: FieldErrorList) -> None:
     """Validate the regular, init and ephemeral containers of a pod."""
     spec = pod.spec
     names: set[str] = set()
@@ -117,7 +117,7 @@ def _validate_unique_container_name(
 
 def _validate_container(
     container: Container | EphemeralContainer,
-    pod: PodFieldsForValidation,
+    pod: ContainerValidationContext,
     path: str,
     errors: FieldErrorList,
 ) -> None:
@@ -229,7 +229,7 @@ def _validate_restart_policy(
 
 
 def _validate_ephemeral_containers(
-    pod: PodFieldsForValidation, names: set[str], path: str, errors: FieldErrorList
+    pod: ContainerValidationContext, names: set[str], path: str, errors: FieldErrorList
 ) -> None:
     """Validate a pod's `ephemeralContainers`. `names` are those of the pod's other containers."""
     targets = frozenset(names)

@@ -48,8 +48,8 @@ class _FormatValidationCache(dict[str, str]):
         return ""
 
 
-def _cache_valid_strings(format_check: Callable[[str], str]) -> Callable[[str], str]:
-    """Cache a format whose strings recur in many objects, such as the keys of labels.
+def _memoize_format_validator(format_check: Callable[[str], str]) -> Callable[[str], str]:
+    """Memoize a format validator for valid strings that recur, such as label keys.
 
     `lru_cache` would also keep invalid strings, which can be megabytes long.
     """
@@ -98,7 +98,7 @@ _label_value: Final = RegexFormatValidator(
     "my_value",
     "12345",
 )
-label_value: Final = _cache_valid_strings(_label_value)
+label_value: Final = _memoize_format_validator(_label_value)
 _name_part: Final = RegexFormatValidator(
     _QUALIFIED_NAME,
     "name part must consist of alphanumeric characters, '-', '_' or '.', and must start and end "
@@ -129,7 +129,7 @@ _config_map_key: Final = RegexFormatValidator(
 )
 
 
-@_cache_valid_strings
+@_memoize_format_validator
 def qualified_name_error(value: str) -> str:
     """Return why a string is not a valid `[PREFIX/]NAME`, or "". Like `IsQualifiedName`."""
     prefix, slash, name = value.rpartition("/")
@@ -144,7 +144,7 @@ def qualified_name_error(value: str) -> str:
     return _name_part(name)
 
 
-@_cache_valid_strings
+@_memoize_format_validator
 def config_map_key_error(value: str) -> str:
     """Return why a string is not a valid ConfigMap or Secret key, or "". Like `IsConfigMapKey`."""
     if problem := _config_map_key(value):

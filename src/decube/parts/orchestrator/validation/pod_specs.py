@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER, all_containers
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.containers import (
-    PodFieldsForValidation,
+    ContainerValidationContext,
     set_container_defaults,
     validate_containers,
 )
@@ -98,7 +98,7 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     """Validate a defaulted pod spec, like `ValidatePodSpec`."""
     volumes = validate_volumes(spec.get("volumes", []), f"{path}.volumes", errors)
     claims = {claim["name"] for claim in spec.get("resourceClaims", ())}
-    validate_containers(PodFieldsForValidation(volumes, spec, claims), path, errors)
+    validate_containers(ContainerValidationContext(volumes, spec, claims), path, errors)
     if resources := spec.get("resources"):
         validate_resource_requirements(
             resources, f"{path}.resources", errors, validate_pod_resource_name

@@ -106,7 +106,7 @@ def normalize_format_name(name: str) -> str:
     return name.replace("-", "")
 
 
-def compile_regex_search(pattern: str) -> Callable[[str], object]:
+def compile_schema_pattern(pattern: str) -> Callable[[str], object]:
     """Compile a schema's `pattern` and return its search function. Raises `ValueError`."""
     search: Callable[[str], object] = compile_pattern(pattern).search
     return search

@@ -134,11 +134,11 @@ def ip_address_error(address: str) -> str:
         # Fast path for pod status updates: `ipaddress` is a hundred times slower.
         socket.inet_pton(socket.AF_INET, address)
     except (OSError, ValueError):
-        return _non_ipv4_address_error(address)
+        return _ip_address_error_slow_path(address)
     return ""
 
 
-def _non_ipv4_address_error(address: str) -> str:
+def _ip_address_error_slow_path(address: str) -> str:
     try:
         parsed = ipaddress.ip_address(_empty_if_ipv6_has_zone(address))
     except ValueError:

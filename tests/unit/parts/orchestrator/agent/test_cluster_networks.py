@@ -16,7 +16,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.exit_codes import StartFailure
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.parts.orchestrator.agent.cluster_networks import (
-    ClusterNetworksTracker,
+    ClusterNetworkConfigLoader,
     read_saved_cluster_networks,
 )
 
@@ -48,7 +48,7 @@ async def test_the_last_response_counts_until_there_is_another(
     with closing(api):
         for response, expected in ((CURRENT, OWN), (DOWN, OWN), (OLDER, DEFAULT_NETWORKS)):
             responses.append(response)
-            tracker = ClusterNetworksTracker(api, tmp_path)
+            tracker = ClusterNetworkConfigLoader(api, tmp_path)
             await tracker.fetch_networks_at_startup()
             assert tracker.networks == expected
 
@@ -58,7 +58,7 @@ async def test_an_agent_that_assumed_other_networks_exits_and_then_knows_them(
 ) -> None:
     with closing(api):
         responses.append(DOWN)
-        tracker = ClusterNetworksTracker(api, tmp_path)
+        tracker = ClusterNetworkConfigLoader(api, tmp_path)
         await tracker.fetch_networks_at_startup()
         responses.append(CURRENT)
         with pytest.raises(StartFailure, match=r"the cluster has 10\.42\.0\.0/16"):

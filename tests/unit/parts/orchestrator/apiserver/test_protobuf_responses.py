@@ -11,7 +11,7 @@ from tests.support.orchestrator.api_servers import OwnApi, Request
 from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.apiserver.handlers import reads
-from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE, object_to_json
+from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE, protobuf_to_json
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -36,7 +36,7 @@ async def create(api: OwnApi, name: str, value: str = "1") -> None:
 async def get(api: OwnApi, path: str, accept: str = ACCEPT) -> tuple[str, Any]:
     response = await api.exchange(Request("GET", path, accept=accept))
     (media_type,) = response.header_values("content-type")
-    content = object_to_json(response.content) if media_type == MEDIA_TYPE else response.content
+    content = protobuf_to_json(response.content) if media_type == MEDIA_TYPE else response.content
     return media_type, json.loads(content)
 
 
@@ -74,7 +74,7 @@ async def test_a_list_of_many_chunks_is_complete(
 def read_frame(frame: bytes) -> tuple[str, str]:
     """Return the type of a watch event, and the kind of its object."""
     assert int.from_bytes(frame[:4]) == len(frame) - 4
-    item = json.loads(object_to_json(frame[frame.index(b"k8s\0") :]))
+    item = json.loads(protobuf_to_json(frame[frame.index(b"k8s\0") :]))
     return frame[6 : 6 + frame[5]].decode(), item["kind"]
 
 

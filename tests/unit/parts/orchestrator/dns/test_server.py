@@ -9,13 +9,13 @@ from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.dns.resolv_conf import NameServer, parse_name_servers
 from decube.parts.orchestrator.dns.server import ClusterDnsServer
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
+from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
 
 async def test_it_never_asks_itself() -> None:
     """The machine can use the cluster's names too, and then its file has this server."""
     api = KubernetesClient(ClientConfig(Destination("", "127.0.0.1", 1, "", None, None), "", ""))
-    objects = SharedServiceInformerSet(api)
+    objects = ServiceAndEndpointInformers(api)
     for own, text in (("10.96.0.10", "10.96.0.10"), ("fd00::a", "FD00:0::A")):
         upstreams = parse_name_servers(f"nameserver {text}\nnameserver 192.0.2.1")
         server = ClusterDnsServer(

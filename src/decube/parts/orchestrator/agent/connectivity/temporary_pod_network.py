@@ -130,7 +130,7 @@ async def probe_temporary_pod_network(
 
 async def _set_up_pod_network(networks: ClusterNetworks, directory: Path) -> None:
     cni = CniPaths(directory, directory)
-    config = pod_network.PodNetworkConfig(_first_node_subnets(networks), networks, cni)
+    config = pod_network.PodNetworkConfig(_pod_cidrs_for_test_node(networks), networks, cni)
     await pod_network.load_bridge_netfilter()
     await reconcile_host_network_once(
         lambda _: pod_network.plan_loopback_cluster_ips(networks),
@@ -139,7 +139,7 @@ async def _set_up_pod_network(networks: ClusterNetworks, directory: Path) -> Non
     )
 
 
-def _first_node_subnets(networks: ClusterNetworks) -> tuple[str, ...]:
+def _pod_cidrs_for_test_node(networks: ClusterNetworks) -> tuple[str, ...]:
     return tuple(
         f"{cidr.partition('/')[0]}/{node_prefix_length(cidr)}" for cidr in networks.pod_cidrs
     )
@@ -186,7 +186,7 @@ async def _dump_host_firewall_rules(*, has_firewalld: bool) -> list[tuple[str, s
 async def _probe_service_proxy(
     client: ConnectivityTestPod, server: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
-    for pod_cidr in _first_node_subnets(networks):
+    for pod_cidr in _pod_cidrs_for_test_node(networks):
         desired = DesiredProxyState("trial", ip_family_of(pod_cidr))
         desired.node = desired.node._replace(pod_cidrs=(pod_cidr,))
         await NftablesProxier().sync(desired)

@@ -41,7 +41,7 @@ async def kubelet_metrics_page(
     page.add("kubernetes_build_info", "The version of Kubernetes", [(BUILD_INFO_LABELS, 1)])
     await _add_pod_and_container_counts(page, node)
     _add_pvc_usage_metrics(page, (await volumes.measure_pvc_usage(pods)).values())
-    node.metrics.add_to(page)
+    node.metrics.add_to_metrics_page(page)
     _add_process_metrics(page)
     return page
 

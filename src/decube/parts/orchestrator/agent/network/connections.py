@@ -15,7 +15,7 @@ from decube.parts.orchestrator.agent.network.firewall.controller import (
 from decube.parts.orchestrator.agent.network.firewall.traffic import AllowedPodTraffic
 from decube.parts.orchestrator.agent.network.paths.controller import (
     InterNodeRouteController,
-    NodeTopologySnapshot,
+    InterNodeRoutingInputs,
 )
 from decube.parts.orchestrator.agent.network.paths.membership import PeerNodeTracker
 from decube.parts.orchestrator.agent.network.paths.plan import tunnel_port
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
 
-class NodeConnectivityManager:
+class RouteAndFirewallManager:
     """Keeps inter-node routes and the host firewall in sync with this node and its peers."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
@@ -95,7 +95,7 @@ class NodeConnectivityManager:
     def _update_routes_and_firewall(self) -> None:
         mode, peers = self._membership.mode, self._membership.peers
         self.paths.update(
-            NodeTopologySnapshot(self._addresses.addresses, self._pod_cidrs.cidrs, mode, peers)
+            InterNodeRoutingInputs(self._addresses.addresses, self._pod_cidrs.cidrs, mode, peers)
         )
         if mode is not None:
             ips = tuple(sorted({ip for peer in peers.values() for ip in peer.addresses}))

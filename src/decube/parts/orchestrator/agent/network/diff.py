@@ -62,11 +62,15 @@ def plan_network_changes(
         if value != sysctl.value and sysctl.only_from in ("", value):
             changes.append(NetworkChange("set", sysctl))
     owned = desired.owned_links
-    changes += _plan_per_interface_changes(desired.addresses, observed.addresses, owned, deleted)
-    changes += _plan_per_interface_changes(
+    changes += _plan_address_or_neighbour_changes(
+        desired.addresses, observed.addresses, owned, deleted
+    )
+    changes += _plan_address_or_neighbour_changes(
         desired.fdb_entries, observed.fdb_entries, owned, deleted
     )
-    changes += _plan_per_interface_changes(desired.neighbours, observed.neighbours, owned, deleted)
+    changes += _plan_address_or_neighbour_changes(
+        desired.neighbours, observed.neighbours, owned, deleted
+    )
     changes += _plan_route_changes(desired, [r for r in observed.routes if r.link not in deleted])
     changes += (
         NetworkChange("set", file)
@@ -103,7 +107,7 @@ def _is_link_as_desired(link: Link, current: Link) -> bool:
     )
 
 
-def _plan_per_interface_changes(
+def _plan_address_or_neighbour_changes(
     desired: Sequence[EntryT],
     observed: Sequence[EntryT],
     owned_links: Collection[str],

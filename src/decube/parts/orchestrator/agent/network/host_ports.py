@@ -77,7 +77,7 @@ class HostPortController:
         self._sysctls: tuple[Sysctl, ...] = ()
         self._needs_sync = asyncio.Event()
         impact = "host ports do not work at 127.0.0.1"
-        reconciler.add(
+        reconciler.add_desired_state_provider(
             DesiredNetworkProvider(
                 _LOOPBACK_FAILED, impact, lambda _: DesiredNetwork(sysctls=self._sysctls)
             )
@@ -131,7 +131,7 @@ class HostPortController:
             self._problems.clear(_FAILED)
 
     async def _wait_for_initial_pod_sync(self) -> None:
-        """Wait until `track_pod` was called for all running pods, lest a sync close their ports."""
+        """Wait until all running pods are tracked, so that a sync keeps their host ports."""
         backoff = Backoff(_RELISTS, clock=self._clock)
         while True:
             with suppress(DecubeError):  # The node's status reports a broken runtime.

@@ -14,7 +14,7 @@ from decube.kit.errors import Unavailable
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.agent.network import pod_network
 from decube.parts.orchestrator.agent.network.cni_config import CniPaths
-from decube.parts.orchestrator.agent.network.connections import NodeConnectivityManager
+from decube.parts.orchestrator.agent.network.connections import RouteAndFirewallManager
 from decube.parts.orchestrator.agent.network.host_ports import HostPortController
 from decube.parts.orchestrator.agent.network.masquerade import MasqueradeController
 from decube.parts.orchestrator.agent.network.overlaps import NetworkOverlapDetector
@@ -22,7 +22,7 @@ from decube.parts.orchestrator.agent.network.reconciler import (
     DesiredNetworkProvider,
     HostNetworkReconciler,
 )
-from decube.parts.orchestrator.agent.network.uplink import CidrOverlapWithHostChecker
+from decube.parts.orchestrator.agent.network.uplink import HostIpConflictChecker
 from decube.parts.orchestrator.node_state.problems import (
     DNS_DEGRADED,
     NETWORK_DEGRADED,
@@ -44,11 +44,11 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
     from decube.parts.orchestrator.agent.network.policy_controller import NetworkPolicyController
     from decube.parts.orchestrator.agent.node_addresses import NodeAddressTracker
-    from decube.parts.orchestrator.agent.node_services.manager import NodeServiceManager
+    from decube.parts.orchestrator.agent.node_services.manager import DnsAndApiProxyManager
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-    from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
+    from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
     Runnable = Callable[[], Awaitable[None]]
 
@@ -96,7 +96,7 @@ class NetworkManager:
                 observed, pod_cidrs.cidrs, addresses.addresses
             )
         )
-        self._connector = NodeConnectivityManager(
+        self._connector = RouteAndFirewallManager(
             api,
             options,
             networks,
@@ -109,9 +109,9 @@ class NetworkManager:
 
     async def run(
         self,
-        services: NodeServiceManager,
+        services: DnsAndApiProxyManager,
         nodes: SharedInformer[Node],
-        informers: SharedServiceInformerSet,
+        informers: ServiceAndEndpointInformers,
         policies: NetworkPolicyController | None,
     ) -> None:
         """Set up the network, and run its components until cancelled.
@@ -125,7 +125,7 @@ class NetworkManager:
         await self._set_up_host_network(has_pod_network=policies is not None)
         components: dict[NodeProblem, Runnable] = {
             NodeProblem(NETWORK_DEGRADED, "NetworkSetupCrashed"): self._reconciler.run,
-            NodeProblem(NETWORK_DEGRADED, "APIRelayCrashed"): services.relay_to_api_servers,
+            NodeProblem(NETWORK_DEGRADED, "APIRelayCrashed"): services.serve_api_proxy,
             NodeProblem(DNS_DEGRADED, "DNSCrashed"): partial(services.serve_dns, informers),
             NodeProblem(DNS_DEGRADED, "StandbyCrashed"): services.maintain_standby_process,
             NodeProblem(PROXY_DEGRADED, "ServiceProxyCrashed"): (
@@ -185,17 +185,17 @@ class NetworkManager:
                 "without the kernel module br_netfilter, Services and network policies do not work "
                 "between pods of this node"
             )
-            self._reconciler.add(
+            self._reconciler.add_desired_state_provider(
                 DesiredNetworkProvider(
                     _BRIDGE_FILTER_FAILED, impact, lambda _: pod_network.plan_bridge_netfilter()
                 )
             )
             impact = "the network of pods cannot be set up"
-            self._reconciler.add(
+            self._reconciler.add_desired_state_provider(
                 DesiredNetworkProvider(_POD_NETWORK_FAILED, impact, self._plan_bridge)
             )
         impact = "pods cannot reach DNS and the API"
-        self._reconciler.add(
+        self._reconciler.add_desired_state_provider(
             DesiredNetworkProvider(_LOCAL_ADDRESSES_FAILED, impact, self._plan_loopback_cluster_ips)
         )
         with suppress(Unavailable):  # It fails again as a component, which is reported.
@@ -203,11 +203,11 @@ class NetworkManager:
 
     def _plan_loopback_cluster_ips(self, observed: ObservedNetwork) -> DesiredNetwork:
         ips = (self._networks.api_address, self._networks.dns_address)
-        CidrOverlapWithHostChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(ips)
+        HostIpConflictChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(ips)
         return pod_network.plan_loopback_cluster_ips(self._networks)
 
     def _plan_bridge(self, observed: ObservedNetwork) -> DesiredNetwork:
-        CidrOverlapWithHostChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(
+        HostIpConflictChecker(self._addresses.addresses, observed).verify_no_cidr_conflict(
             self._pod_cidrs.cidrs
         )
         cni = CniPaths(self._options.cni, self._options.data)

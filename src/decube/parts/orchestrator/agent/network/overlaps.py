@@ -34,7 +34,7 @@ _NETWORKS_OVERLAP: Final = NodeProblem(NETWORK_DEGRADED, "NetworksOverlap")
 _POD_CIDR_OVERLAPS: Final = NodeProblem(NETWORK_UNAVAILABLE, "PodCIDROverlaps")
 
 
-class LocalNetwork(NamedTuple):
+class HostSubnet(NamedTuple):
     """A subnet in which the host has an address (`is_attached`), or to which it has a route."""
 
     cidr: str
@@ -45,7 +45,7 @@ class LocalNetwork(NamedTuple):
         return f"{self.cidr} on {self.link}"
 
 
-def read_local_networks() -> list[LocalNetwork]:
+def read_host_subnets() -> list[HostSubnet]:
     """Return the host's attached and routed subnets, or none if netlink is forbidden. Blocks."""
     try:
         return list_host_subnets(read_host_network())
@@ -53,16 +53,16 @@ def read_local_networks() -> list[LocalNetwork]:
         return []
 
 
-def list_host_subnets(observed: ObservedNetwork) -> list[LocalNetwork]:
+def list_host_subnets(observed: ObservedNetwork) -> list[HostSubnet]:
     """Return the subnets of the host's addresses and routes, except those that the agent added."""
     found = [
-        LocalNetwork(str(ip_network(address.cidr, strict=False)), address.link)
+        HostSubnet(str(ip_network(address.cidr, strict=False)), address.link)
         for address in observed.addresses
         if _is_preexisting_host_subnet(address.link, address.cidr)
     ]
     attached = {network.cidr for network in found}
     found += [
-        LocalNetwork(route.destination, route.link, is_attached=False)
+        HostSubnet(route.destination, route.link, is_attached=False)
         for route in observed.routes
         if _is_preexisting_host_subnet(route.link, route.destination)
         and route.protocol not in (PEER_ROUTE_PROTOCOL, BRIDGE_ROUTE_PROTOCOL)
@@ -72,8 +72,8 @@ def list_host_subnets(observed: ObservedNetwork) -> list[LocalNetwork]:
 
 
 def find_cidr_overlaps(
-    networks: ClusterNetworks, local_networks: Iterable[LocalNetwork]
-) -> dict[LocalNetwork, str]:
+    networks: ClusterNetworks, local_networks: Iterable[HostSubnet]
+) -> dict[HostSubnet, str]:
     """Map each host network that overlaps a pod or Service CIDR to a description of that CIDR.
 
     A route that covers a whole cluster network, such as a cloud's to 10.0.0.0/8, does not count:
@@ -106,13 +106,13 @@ class NetworkOverlapDetector:
                 for local, overlap in overlaps.items()
                 if any(_cidr_contains(local.cidr, address) for address in node_addresses)
             }
-        self._problems.report_failing_objects_in_condition(
+        self._problems.report_affected_objects(
             _NETWORKS_OVERLAP,
             {str(local): f"it overlaps {overlap}" for local, overlap in overlaps.items()},
             "pods cannot reach the machines there: renumber it, or create the cluster with another "
             "orchestrator.pod_network or orchestrator.service_network",
         )
-        self._problems.report_failing_objects_in_condition(
+        self._problems.report_affected_objects(
             _POD_CIDR_OVERLAPS,
             {
                 str(local): f"it is in this node's podCIDR {', '.join(pod_cidrs)}"
@@ -124,7 +124,7 @@ class NetworkOverlapDetector:
 
 
 def _is_preexisting_host_subnet(link: str, cidr: str) -> bool:
-    """Return whether a CIDR is the host's own: not the agent's, loopback, link-local, catch-all."""
+    """Return False for the agent's interfaces, loopback, link-local and catch-all CIDRs."""
     return (
         link not in ("", "lo")
         and not link.startswith(OWN_INTERFACE_PREFIX)

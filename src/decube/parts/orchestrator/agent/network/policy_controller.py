@@ -147,7 +147,7 @@ class NetworkPolicyController:
             tasks.create_task(self._watch_nftables_tables(), name="policies-nftables")
             tasks.create_task(self._track_already_running_pods(), name="policies-pods")
             tasks.create_task(self._watch_policies(), name="policies")
-            tasks.create_task(self._watch_peer_pod_addresses(), name="policies-addresses")
+            tasks.create_task(self._watch_policy_peer_ips(), name="policies-addresses")
             tasks.create_task(self._sync_rules_on_change(), name="policies-sync")
             tasks.create_task(self._retry_rejected_rules_periodically(), name="policies-retry")
             tasks.create_task(self._saved.run_save_loop(), name="policies-save")
@@ -199,11 +199,11 @@ class NetworkPolicyController:
             self._mark_watch_synced("policies")
             self._invalidate_desired_chains()
 
-    async def _watch_peer_pod_addresses(self) -> None:
+    async def _watch_policy_peer_ips(self) -> None:
         backoff, failures = Backoff(_BACKOFF, clock=self._clock), 0
         while True:
             try:
-                async for update in self._stream_peer_ip_updates():
+                async for update in self._stream_policy_peer_ip_updates():
                     for table in self._tables:
                         table.update_peer_pod_ips(update)
                     self._mark_watch_synced("addresses")
@@ -218,7 +218,7 @@ class NetworkPolicyController:
                     self._problems.report(_ADDRESSES_UNAVAILABLE, message)
             await backoff.pause()
 
-    async def _stream_peer_ip_updates(self) -> AsyncIterator[PeerIpUpdate]:
+    async def _stream_policy_peer_ip_updates(self) -> AsyncIterator[PeerIpUpdate]:
         """Yield changes to the IPs of pods that NetworkPolicies select. Raises `DecubeError`."""
         http = HttpClient(self._config.destination)
         try:
@@ -264,7 +264,7 @@ class NetworkPolicyController:
             else:
                 backoff.reset()
                 self._problems.clear(_RULES_FAILED)
-                self._problems.report_failing_objects_in_condition(
+                self._problems.report_affected_objects(
                     _RULE_SKIPPED, self._errors_by_network_policy()
                 )
 

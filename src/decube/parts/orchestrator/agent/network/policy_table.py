@@ -173,7 +173,7 @@ class NetworkPolicyNftablesTable:
         return [expression for expression in chain.expressions if expression not in self.rejected]
 
     def _nft_update_commands(self, desired: PodChains) -> Iterator[str]:
-        """Yield the `nft` commands that update the table to the desired state, assumed applied."""
+        """Yield the `nft` commands that reach the desired state, and record it as applied."""
         chains = {chain.name: chain for by_ip in desired.values() for chain in by_ip.values()}
         sets = {
             group.nftables_set_name: group for chain in chains.values() for group in chain.groups
@@ -220,7 +220,7 @@ class NetworkPolicyNftablesTable:
         self._pod_elements = pod_elements
 
     def _nft_add_set_command(self, group: PeerPodSelector) -> str:
-        key_type = self._syntax.destination_type if group.port else self._syntax.address_type
+        key_type = self._syntax.destination_set_type if group.port else self._syntax.address_type
         return f"add set {self._table} {group.nftables_set_name} {{ type {key_type}; }}\n"
 
     def _nft_add_chain_commands(self, chain: str, expressions: Iterable[str]) -> Iterator[str]:

@@ -79,7 +79,7 @@ class HostNetworkReconciler:
         self._polled_contents: dict[Path, str] = {}
         self._links_with_neighbours: set[int] = set()
 
-    def add(self, contribution: DesiredNetworkProvider) -> None:
+    def add_desired_state_provider(self, contribution: DesiredNetworkProvider) -> None:
         """Register a provider of desired network state, replacing any with the same `problem`."""
         self._contributions[contribution.problem] = contribution
         self.request_sync()
@@ -119,12 +119,12 @@ class HostNetworkReconciler:
             self._has_failed = False
             for contribution, outcome in zip(contributions, outcomes, strict=True):
                 if outcome.desired is not None or outcome.errors:
-                    await self._configure_and_report_errors(contribution, outcome.errors)
-            self._select_files_and_links_to_watch(
+                    await self._run_provider_configure_hook(contribution, outcome.errors)
+            self._update_watched_files_and_interfaces(
                 [outcome for outcome in outcomes if outcome.desired]
             )
 
-    async def _configure_and_report_errors(
+    async def _run_provider_configure_hook(
         self, part: DesiredNetworkProvider, errors: list[str]
     ) -> None:
         """Run a provider's `configure` hook, then report its errors on the Node or clear them."""
@@ -139,7 +139,7 @@ class HostNetworkReconciler:
         else:
             self._problems.clear(part.problem)
 
-    def _select_files_and_links_to_watch(self, outcomes: Iterable[_NetworkDiff]) -> None:
+    def _update_watched_files_and_interfaces(self, outcomes: Iterable[_NetworkDiff]) -> None:
         """Record which files to poll for changes, and on which links to watch neighbour entries."""
         self._polled_contents, self._links_with_neighbours = {}, set()
         for outcome in outcomes:

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.network.desired import ObservedNetwork
 
 
-class CidrOverlapWithHostChecker:
+class HostIpConflictChecker:
     """Checks that a CIDR contains neither an IP of this node nor one of its default gateways."""
 
     def __init__(self, node_addresses: Iterable[str], observed: ObservedNetwork) -> None:

@@ -22,7 +22,7 @@ _TIMEOUT_S: Final = 10.0
 _UCRED: Final = struct.Struct("3i")
 
 
-class SocketHandover(NamedTuple):
+class InheritedListeningSockets(NamedTuple):
     """The DNS and API proxy sockets that a new agent inherits from the standby process.
 
     The standby serves them while no agent runs, until it is dismissed through `connection`.
@@ -31,13 +31,13 @@ class SocketHandover(NamedTuple):
     connection: socket.socket
     sockets: list[socket.socket]
 
-    def dismiss(self) -> None:
+    def request_standby_exit(self) -> None:
         """Tell the standby DNS and API proxy process to finish its requests and exit."""
         with suppress(OSError), self.connection:
             self.connection.send(DISMISS)
 
 
-def request_sockets_from_standby() -> SocketHandover | None:
+def request_sockets_from_standby() -> InheritedListeningSockets | None:
     """Get the DNS and API sockets from the standby process; None if there is none. Blocks."""
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.settimeout(_TIMEOUT_S)
@@ -47,7 +47,9 @@ def request_sockets_from_standby() -> SocketHandover | None:
         if _peer_pid_and_uid(connection)[1] == os.geteuid():
             _, descriptors, _, _ = socket.recv_fds(connection, 1, _SOCKETS_MAX)
             if descriptors:
-                return SocketHandover(connection, list(map(socket_from_inherited_fd, descriptors)))
+                return InheritedListeningSockets(
+                    connection, list(map(socket_from_inherited_fd, descriptors))
+                )
     connection.close()
     return None
 
@@ -70,7 +72,7 @@ def socket_from_inherited_fd(descriptor: int) -> socket.socket:
     return adopted
 
 
-def is_peer_trusted(connection: socket.socket) -> bool:
+def is_unix_socket_peer_trusted(connection: socket.socket) -> bool:
     """Return whether a Unix socket's peer has this process's uid and PID namespace.
 
     That excludes `hostNetwork` pods, which can reach the socket too.

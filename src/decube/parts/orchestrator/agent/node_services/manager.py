@@ -34,9 +34,9 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.model.cluster_networks import ClusterNetworks
     from decube.parts.orchestrator.agent.api_servers import ApiServerAddressTracker
-    from decube.parts.orchestrator.agent.node_services.handover import SocketHandover
+    from decube.parts.orchestrator.agent.node_services.handover import InheritedListeningSockets
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
-    from decube.parts.orchestrator.node_state.services import SharedServiceInformerSet
+    from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
 _SHELL: Final = ("/bin/sh", "-c", 'read -r _; exec "$@"', "decube-standby")
 """Waits for the end of its input, which only the agent can write. Python would take megabytes."""
@@ -47,7 +47,7 @@ _API_RELAY_FULL: Final = NodeProblem(NETWORK_DEGRADED, "TooManyAPIConnections")
 _NO_STANDBY: Final = NodeProblem(DNS_DEGRADED, "DNSWithoutStandby")
 
 
-class NodeServiceManager:
+class DnsAndApiProxyManager:
     """Runs the node's DNS server and `kubernetes.default` proxy, and owns their sockets."""
 
     def __init__(  # noqa: PLR0913 - its dependencies
@@ -58,7 +58,7 @@ class NodeServiceManager:
         problems: NodeProblemTracker,
         clock: Clock,
         *,
-        handover: SocketHandover | None,
+        handover: InheritedListeningSockets | None,
     ) -> None:
         """`handover` has the sockets of the previous agent's standby."""
         self._networks = networks
@@ -73,7 +73,7 @@ class NodeServiceManager:
         for inherited in handover.sockets if handover else ():
             self._adopt_inherited_socket(inherited)
 
-    async def serve_dns(self, informers: SharedServiceInformerSet) -> None:
+    async def serve_dns(self, informers: ServiceAndEndpointInformers) -> None:
         """Serve DNS until cancelled."""
         from decube.parts.orchestrator.dns.server import ClusterDnsServer  # noqa: PLC0415
 
@@ -89,7 +89,7 @@ class NodeServiceManager:
             bind=self._get_or_bind_listening_socket,
         ).run()
 
-    async def relay_to_api_servers(self) -> None:
+    async def serve_api_proxy(self) -> None:
         """Relay connections to the cluster IP of `kubernetes.default` until cancelled."""
         cluster_ip = self._networks.api_address
         while True:
@@ -152,7 +152,7 @@ class NodeServiceManager:
             if process.poll() is not None:
                 raise ChildProcessError(f"its standby has ended with code {process.returncode}")
         except asyncio.CancelledError:
-            is_needed = standby.has_pods(self._directory)
+            is_needed = standby.node_has_pods(self._directory)
             raise
         finally:
             if not is_needed:
@@ -183,7 +183,7 @@ class NodeServiceManager:
 
     def _stop_previous_standby_process(self) -> None:
         if self._handover is not None:
-            self._handover.dismiss()
+            self._handover.request_standby_exit()
             self._handover = None
 
     def _get_or_bind_listening_socket(

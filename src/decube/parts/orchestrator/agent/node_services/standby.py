@@ -21,7 +21,7 @@ from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.node_services.api_relay import relay_api_connections
 from decube.parts.orchestrator.agent.node_services.handover import (
     DISMISS,
-    is_peer_trusted,
+    is_unix_socket_peer_trusted,
     socket_from_inherited_fd,
 )
 from decube.parts.orchestrator.dns.forwarder import Forwarder
@@ -51,7 +51,7 @@ class StandbyConfig(NamedTuple):
     agent_pid: int
 
 
-def has_pods(data_directory: Path) -> bool:
+def node_has_pods(data_directory: Path) -> bool:
     """Return whether the node has any pod, and so needs DNS while no agent runs."""
     return any((data_directory / "pods").glob("*"))
 
@@ -72,7 +72,7 @@ class _StandbyDnsAndApiProxy:
             asyncio.create_task(self._serve_inherited_socket(shared, resolver))
             for shared in self._sockets
         ]
-        tasks.append(asyncio.create_task(self._wait_for_no_pods_or_new_agent()))
+        tasks.append(asyncio.create_task(self._wait_until_no_longer_needed()))
         dismissal = asyncio.create_task(self._is_dismissed.wait())
         await asyncio.wait((*tasks, dismissal), return_when=asyncio.FIRST_COMPLETED)
         await cancel_and_wait(*tasks, dismissal)
@@ -105,17 +105,17 @@ class _StandbyDnsAndApiProxy:
 
     async def _send_sockets_to_new_agent(self, connection: socket.socket) -> None:
         with connection, suppress(OSError):
-            if not is_peer_trusted(connection):
+            if not is_unix_socket_peer_trusted(connection):
                 return
             socket.send_fds(connection, [b"."], self._config.descriptors)
             if await asyncio.get_running_loop().sock_recv(connection, 1) == DISMISS:
                 connection.detach()  # It stays open, so that its end shows this process's exit.
                 self._is_dismissed.set()
 
-    async def _wait_for_no_pods_or_new_agent(self) -> None:
+    async def _wait_until_no_longer_needed(self) -> None:
         """Wait until the node has no pods, or an agent starts that does not take the sockets."""
         checks_with_other_agent = 0
-        while has_pods(self._directory) and checks_with_other_agent <= 1:
+        while node_has_pods(self._directory) and checks_with_other_agent <= 1:
             await _CLOCK.sleep(_CHECK_INTERVAL_S)
             holders = _pids_holding_file_lock(self._directory / "lock") - {self._config.agent_pid}
             is_waiting = bool(holders) and not self._clients

@@ -122,7 +122,7 @@ class PodWorkerDependencies:
     @property
     def address(self) -> str:
         """The node's current primary address."""
-        return self.addresses.primary
+        return self.addresses.primary_ip
 
     def _wake_pod_worker(self, uid: str) -> None:
         self.wake_worker(uid)
@@ -143,11 +143,11 @@ class PodWorkerDependencies:
             self.runtime.list_sandboxes(labels), self.runtime.list_containers(labels)
         )
         containers = await asyncio.gather(
-            *(self._add_container_exit_status(uid, instance) for instance in listed)
+            *(self._read_container_status(uid, instance) for instance in listed)
         )
         return PodRuntimeState(sandboxes, [instance for instance in containers if instance])
 
-    async def _add_container_exit_status(
+    async def _read_container_status(
         self, uid: str, listed: ContainerInstance
     ) -> ContainerInstance | None:
         """Add an exited container's timestamps, exit code and message; None if it was removed."""
@@ -210,7 +210,7 @@ class PodWorkerDependencies:
         Unless `is_forced`, makes `resourceVersion` a precondition, so as not to overwrite an
         eviction or a condition that a controller has set.
         """
-        api_pod = self.static_pods.substitute_mirror_pod_uid(pod)
+        api_pod = self.static_pods.pod_with_mirror_pod_uid(pod)
         if api_pod is None:
             return {**pod, "status": status}
         has_version = "resourceVersion" in api_pod["metadata"]

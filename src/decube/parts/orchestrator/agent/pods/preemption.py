@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.pods import has_critical_priority
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY, qos_class
-from decube.parts.orchestrator.node_state.admission import pod_requests_including_pod_slot
+from decube.parts.orchestrator.node_state.admission import pod_requests_with_pod_count
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -49,7 +49,7 @@ def _select_victims_greedily(missing: Mapping[str, int], pods: list[Pod]) -> lis
     def sort_key(pod: Pod) -> tuple[float, int, int]:
         rest, requests = (
             _shortage_after_preempting(missing, [pod]),
-            pod_requests_including_pod_slot(pod),
+            pod_requests_with_pod_count(pod),
         )
         distance = sum((amount / missing[name]) ** 2 for name, amount in rest.items())
         return distance, requests.get(MEMORY, 0), requests.get(CPU, 0)
@@ -64,7 +64,7 @@ def _select_victims_greedily(missing: Mapping[str, int], pods: list[Pod]) -> lis
 
 def _shortage_after_preempting(missing: Mapping[str, int], pods: Iterable[Pod]) -> dict[str, int]:
     """Return the resources that a critical pod still lacks after the given pods are preempted."""
-    requests = list(map(pod_requests_including_pod_slot, pods))
+    requests = list(map(pod_requests_with_pod_count, pods))
     rest = {
         name: amount - sum(freed.get(name, 0) for freed in requests)
         for name, amount in missing.items()

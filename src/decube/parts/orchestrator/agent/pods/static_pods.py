@@ -87,7 +87,7 @@ class StaticPodManager:
             del status["phase"]  # Only its containers can make a static pod terminal.
         return {**static_pod, "status": {**static_pod["status"], **status}}
 
-    def substitute_mirror_pod_uid(self, pod: Pod) -> Pod | None:
+    def pod_with_mirror_pod_uid(self, pod: Pod) -> Pod | None:
         """Return a static pod with the uid of its mirror pod; None if it has no mirror yet.
 
         Returns a pod that is not static unchanged.

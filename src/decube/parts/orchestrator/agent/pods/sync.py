@@ -43,7 +43,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
     PodRuntimeState,
     WaitingReason,
 )
-from decube.parts.orchestrator.agent.volumes.manager import ContainerMountOptions
+from decube.parts.orchestrator.agent.volumes.manager import ContainerMountContext
 from decube.parts.orchestrator.agent.volumes.sources import needs_image_or_recursive_ro_mounts
 from decube.parts.orchestrator.model.metadata import uid_of
 
@@ -231,7 +231,7 @@ class PodSyncer:
         features = RuntimeFeatures()
         if needs_image_or_recursive_ro_mounts(pod, container):
             features = await node.runtime.features(self._runtime_handler or "")
-        context = ContainerMountOptions(environment, features, running)
+        context = ContainerMountContext(environment, features, running)
         mounts = await node.volumes.prepare_container_mounts(pod, container, context)
         target_id = _ephemeral_container_target_id(action.target_container_name, state)
         return ResolvedContainerEnvAndMounts(environment, mounts, target_id, image_user)

@@ -32,13 +32,15 @@ from decube.parts.orchestrator.agent.runtime.plan import (
     is_started_pod_missing_sandbox,
     plan_pod_sync,
 )
-from decube.parts.orchestrator.agent.runtime.reported_state import add_containers_from_pod_status
+from decube.parts.orchestrator.agent.runtime.reported_state import (
+    restore_containers_from_api_status,
+)
 from decube.parts.orchestrator.agent.runtime.state import (
     ContainerStartError,
     PodRuntimeState,
 )
 from decube.parts.orchestrator.agent.runtime.status import (
-    PodStatusObservations,
+    PodStatusInputs,
     crash_loop_backoff_reason,
     generate_pod_status,
 )
@@ -239,7 +241,7 @@ class PodWorker:
         await self._sync_host_ports(state)
         if self.is_static:
             return state
-        return add_containers_from_pod_status(self.pod, state, self._node.now_ns())
+        return restore_containers_from_api_status(self.pod, state, self._node.now_ns())
 
     async def _sync_host_ports(self, state: PodRuntimeState) -> None:
         """Keep the pod's host ports open for exactly as long as it has a ready sandbox."""
@@ -459,7 +461,7 @@ class PodWorker:
         started, ready = self._sync_probes(state)
         if self._kill_request is not None:
             ready = frozenset()  # Only this takes a pod that is not deleted out of its Services.
-        inputs = PodStatusObservations(
+        inputs = PodStatusInputs(
             node.addresses.addresses,
             ips,
             self._waiting_reasons,

@@ -81,7 +81,12 @@ def ensure_user_namespace_id_range(pod_directory: Path) -> IdRange:
     file = pod_directory / _FIRST_ID_FILE
     try:
         if not file.exists():
-            taken = set(map(_read_first_host_uid, pod_directory.parent.glob(f"*/{_FIRST_ID_FILE}")))
+            taken = set(
+                map(
+                    _read_user_namespace_range_start,
+                    pod_directory.parent.glob(f"*/{_FIRST_ID_FILE}"),
+                )
+            )
             free = next(i for i in count(_FIRST_HOST_ID, _IDS_PER_POD) if i not in taken)
             pod_directory.mkdir(exist_ok=True)
             replace_file(file, b"%d\n" % free)
@@ -92,7 +97,7 @@ def ensure_user_namespace_id_range(pod_directory: Path) -> IdRange:
         raise Internal(f"{file} is damaged: delete the pod") from error
 
 
-def _read_first_host_uid(file: Path) -> int | None:
+def _read_user_namespace_range_start(file: Path) -> int | None:
     try:
         return int(file.read_text())
     except (FileNotFoundError, ValueError):  # The pod has just been removed, or cannot start.

@@ -142,7 +142,7 @@ class _ContainerActionPlanner:
         self._pod = pod
         self._state = state
         self._round = current_restart_round(pod, state)
-        self._state_of_round = self._round.filter_to_current_round(state)
+        self._state_of_round = self._round.without_pre_restart_containers(state)
         self._sandbox_id = sandbox_id
         self._probe_result = probe_result
         self._now_ns = now_ns
@@ -154,7 +154,7 @@ class _ContainerActionPlanner:
             instance
             for instance in self._state.containers
             if instance.state == "running"
-            and not self._round.includes(instance)
+            and not self._round.includes_container(instance)
             and instance.name not in ephemeral
         ]
         reason = "restarts with all containers of the pod"
@@ -248,7 +248,10 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
     """Return whether a pod's phase is terminal, or its exited containers make it terminal."""
     if is_terminal(pod):
         return True  # A controller can set the phase while containers still run.
-    spec, state = pod["spec"], current_restart_round(pod, state).filter_to_current_round(state)
+    spec, state = (
+        pod["spec"],
+        current_restart_round(pod, state).without_pre_restart_containers(state),
+    )
     policy = spec.get("restartPolicy", "Always")
     for container in spec.get("initContainers", ()):
         instance = state.latest_container_instance(container["name"])

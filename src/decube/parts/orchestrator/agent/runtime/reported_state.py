@@ -29,10 +29,10 @@ STATUS_UNKNOWN: Final[ContainerStateTerminated] = {
 _NS_PER_S: Final = 10**9
 
 
-def add_containers_from_pod_status(
+def restore_containers_from_api_status(
     pod: Pod, state: PodRuntimeState, now_ns: int
 ) -> PodRuntimeState:
-    """Add the container instances that only the pod's status knows to its runtime state.
+    """Return `state` plus the containers that `pod.status` lists but the runtime no longer has.
 
     One that was reported as running, and that the runtime lacks, has exited with `STATUS_UNKNOWN`.
     """

@@ -31,13 +31,13 @@ class RestartAllContainersRound(NamedTuple):
     trigger: ContainerInstance | None = None
     """The instance whose exit has begun this round, until a container has started in it."""
 
-    def includes(self, instance: ContainerInstance) -> bool:
+    def includes_container(self, instance: ContainerInstance) -> bool:
         """Return whether a container instance started in this `RestartAllContainers` round."""
         return _container_restart_round(instance) == self.number
 
-    def filter_to_current_round(self, state: PodRuntimeState) -> PodRuntimeState:
+    def without_pre_restart_containers(self, state: PodRuntimeState) -> PodRuntimeState:
         """Return a pod's state without the containers from before `RestartAllContainers`."""
-        return state._replace(containers=list(filter(self.includes, state.containers)))
+        return state._replace(containers=list(filter(self.includes_container, state.containers)))
 
 
 def current_restart_round(pod: Pod, state: PodRuntimeState) -> RestartAllContainersRound:
@@ -50,7 +50,7 @@ def current_restart_round(pod: Pod, state: PodRuntimeState) -> RestartAllContain
         if (
             instance is not None
             and instance.state == "exited"
-            and latest.includes(instance)
+            and latest.includes_container(instance)
             and restart_action_for_exit_code(container, instance.exit_code)
             == RESTART_ALL_CONTAINERS
         ):

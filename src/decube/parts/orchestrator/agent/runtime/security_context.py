@@ -78,7 +78,7 @@ def has_strict_supplemental_groups(pod: Pod) -> bool:
     return pod["spec"].get("securityContext", {}).get("supplementalGroupsPolicy") == "Strict"
 
 
-def run_as_user_of_all_containers(pod: Pod) -> int:
+def common_run_as_user(pod: Pod) -> int:
     """Return the `runAsUser` that all containers of a pod have, or -1. Like `FsUserFrom`."""
     containers = init_and_regular_containers(pod["spec"])
     users = {_merged_security_context(pod, item).get("runAsUser", -1) for item in containers}

@@ -49,7 +49,7 @@ _ConditionUpdate = tuple[str, bool, "PodCondition"]
 """The type of a condition, whether it is true, and its `reason` and `message`."""
 
 
-class PodStatusObservations(NamedTuple):
+class PodStatusInputs(NamedTuple):
     """The IPs, waiting reasons and probe results from which a pod's status is generated.
 
     `waiting_reasons` is keyed by container name; `started` and `ready` hold container ids.
@@ -67,7 +67,7 @@ class PodStatusObservations(NamedTuple):
 
 
 def generate_pod_status(
-    pod: Pod, state: PodRuntimeState, inputs: PodStatusObservations, now: datetime
+    pod: Pod, state: PodRuntimeState, inputs: PodStatusInputs, now: datetime
 ) -> PodStatus:
     """Return the new status of a pod."""
     spec, old = pod["spec"], pod.get("status", {})
@@ -134,7 +134,7 @@ def _containers_pending_restart(pod: Pod, state: PodRuntimeState) -> list[str]:
         instance.name
         for container in (*spec.get("initContainers", ()), *spec["containers"])
         if (instance := state.latest_container_instance(container["name"]))
-        and not restart_round.includes(instance)
+        and not restart_round.includes_container(instance)
     ]
 
 
@@ -154,7 +154,7 @@ def _incomplete_init_containers(
     ]
 
 
-def _terminal_phase(pod: Pod, state: PodRuntimeState, inputs: PodStatusObservations) -> str:
+def _terminal_phase(pod: Pod, state: PodRuntimeState, inputs: PodStatusInputs) -> str:
     """Return `Succeeded` or `Failed` like the kubelet's `getPhase`, or "" for an active pod.
 
     A phase becomes terminal only when no container runs, and then never changes.
@@ -185,7 +185,7 @@ def _pending_or_running_phase(statuses: list[ContainerStatus]) -> str:
 
 
 def _container_status(
-    container: Container, state: PodRuntimeState, inputs: PodStatusObservations, default_reason: str
+    container: Container, state: PodRuntimeState, inputs: PodStatusInputs, default_reason: str
 ) -> ContainerStatus:
     """Return one entry of a pod's `containerStatuses`, from the container's runtime state."""
     name = container["name"]
@@ -236,7 +236,7 @@ def _volume_mount_status(mount: VolumeMount, instance: ContainerInstance) -> Vol
 
 
 def _init_container_status(
-    container: Container, state: PodRuntimeState, inputs: PodStatusObservations
+    container: Container, state: PodRuntimeState, inputs: PodStatusInputs
 ) -> ContainerStatus:
     """Return an init container's status, which is ready after exit 0 except for sidecars."""
     status = _container_status(container, state, inputs, "PodInitializing")
@@ -246,7 +246,7 @@ def _init_container_status(
 
 
 def _ephemeral_container_status(
-    container: Container, state: PodRuntimeState, inputs: PodStatusObservations
+    container: Container, state: PodRuntimeState, inputs: PodStatusInputs
 ) -> ContainerStatus:
     """Return the status of an ephemeral container, which has no probes and is never ready."""
     status = _container_status(container, state, inputs, "ContainerCreating")
@@ -268,7 +268,7 @@ def _waiting_container_state(waiting: WaitingReason) -> ContainerState:
 
 
 def _terminated_container_state(
-    instance: ContainerInstance, inputs: PodStatusObservations
+    instance: ContainerInstance, inputs: PodStatusInputs
 ) -> ContainerStateTerminated:
     if instance.state != "exited":
         return STATUS_UNKNOWN

@@ -50,7 +50,7 @@ async def proxy_http_to_port(
         length = int(request.headers.get("content-length", ["0"])[0])
         body = await connection.reader.readexactly(length)
         writer.write(_encode_proxied_request_head(request) + body)
-        status, headers = await _read_final_response_head(request, reader)
+        status, headers = await _read_backend_response_headers(request, reader)
         # Except for HEAD, the API server frames the body itself.
         dropped = _PER_HOP_HEADERS if request.method == "HEAD" else _DROPPED_HEADERS
         if status == HTTPStatus.SWITCHING_PROTOCOLS:
@@ -84,7 +84,7 @@ def _encode_proxied_request_head(request: PodStreamRequest) -> bytes:
     return encode_request_head(request.method, target, headers)
 
 
-async def _read_final_response_head(
+async def _read_backend_response_headers(
     request: PodStreamRequest, reader: asyncio.StreamReader
 ) -> tuple[int, Headers]:
     """Read a response's head, after any interim ones like 103. Raises `Unavailable`."""

@@ -140,7 +140,7 @@ class PodStreamingServer:
                     elif request.kind in ("proxy", "node"):
                         await proxy_http_to_port(request, self._node, connection)
                     elif request.kind == "kubelet":
-                        await _serve_kubelet_request(request, self._kubelet, connection)
+                        await _serve_node_proxy_request(request, self._kubelet, connection)
                     elif request.kind == "tunnel":
                         await tunnel_tcp_to_pod(request, self._node, connection)
                     else:
@@ -153,7 +153,7 @@ class PodStreamingServer:
             _log.debug("a stream ended early", kind=request.kind, error=str(error))
 
 
-async def _serve_kubelet_request(
+async def _serve_node_proxy_request(
     request: PodStreamRequest, kubelet: KubeletApi, connection: ApiServerStreamConnection
 ) -> None:
     """Serve `nodes/proxy`, which the API server has authorized. Raises `DecubeError`."""

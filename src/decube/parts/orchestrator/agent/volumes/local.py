@@ -29,8 +29,8 @@ from decube.parts.orchestrator.model.local_volumes import (
     NODE_LABEL,
     ORPHANS,
     STATE,
-    LocalVolumeMetadata,
     VolumeDirectoryState,
+    VolumeOwnershipRecord,
     is_data_deletion_requested,
     is_local_path_volume,
     local_volume_generation,
@@ -82,7 +82,7 @@ class LocalPersistentVolumeManager:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._dirty: set[str] = set()
         self._changed = asyncio.Event()
-        self._orphans: dict[str, LocalVolumeMetadata] = {}
+        self._orphans: dict[str, VolumeOwnershipRecord] = {}
         self._missing: dict[str, str] = {}
         self._failures: dict[str, str] = {}
 
@@ -155,9 +155,9 @@ class LocalPersistentVolumeManager:
             name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
             for name, record in self._orphans.items()
         }
-        self._problems.report_failing_objects_in_condition(_ORPHANED, claims, _ORPHAN_REMEDY)
-        self._problems.report_failing_objects_in_condition(_MISSING, self._missing, _MISSING_REMEDY)
-        self._problems.report_failing_objects_in_condition(_FAILED, self._failures)
+        self._problems.report_affected_objects(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.report_affected_objects(_MISSING, self._missing, _MISSING_REMEDY)
+        self._problems.report_affected_objects(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""
@@ -188,7 +188,7 @@ class LocalPersistentVolumeManager:
         self._missing.pop(name, None)
         if volume is None:
             if exists:
-                self._orphans[name] = record or LocalVolumeMetadata()
+                self._orphans[name] = record or VolumeOwnershipRecord()
             return
         plan = compute_desired_directory_state(volume, record, exists=exists, pod_uid=pod_uid)
         if plan.state == VolumeDirectoryState.DELETED:
@@ -221,12 +221,12 @@ class DesiredVolumeDirectoryState(NamedTuple):
     """Whether a local PersistentVolume's directory should exist, and the metadata to save."""
 
     state: VolumeDirectoryState
-    record: LocalVolumeMetadata | None = None
+    record: VolumeOwnershipRecord | None = None
 
 
 def compute_desired_directory_state(
     volume: PersistentVolume,
-    record: LocalVolumeMetadata | None,
+    record: VolumeOwnershipRecord | None,
     *,
     exists: bool,
     pod_uid: str = "",
@@ -260,7 +260,7 @@ class LocalVolumeDirectoryStore:
     """The directories of local-path PersistentVolumes. All methods block, and raise `OSError`.
 
     In the agent's data directory, `storage/NAME/` holds the files of a volume, and
-    `storage-records/NAME.json` its `LocalVolumeMetadata`.
+    `storage-records/NAME.json` its `VolumeOwnershipRecord`.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -304,16 +304,16 @@ class LocalVolumeDirectoryStore:
         for path in self._volumes.glob(f"{_DELETED_PREFIX}*"):
             shutil.rmtree(path)
 
-    def read_ownership_record(self, name: str) -> LocalVolumeMetadata | None:
+    def read_ownership_record(self, name: str) -> VolumeOwnershipRecord | None:
         """Return the saved metadata of a local volume, None if it is missing or unreadable."""
         try:
             return msgspec.json.decode(
-                self._ownership_record_file(name).read_bytes(), type=LocalVolumeMetadata
+                self._ownership_record_file(name).read_bytes(), type=VolumeOwnershipRecord
             )
         except (FileNotFoundError, msgspec.DecodeError):
             return None
 
-    def save_ownership_record(self, name: str, record: LocalVolumeMetadata) -> None:
+    def save_ownership_record(self, name: str, record: VolumeOwnershipRecord) -> None:
         """Replace the metadata file of a local volume."""
         self._records.mkdir(mode=0o700, exist_ok=True)
         replace_file(self._ownership_record_file(name), msgspec.json.encode(record))

@@ -62,7 +62,7 @@ _NO_IMAGE_MOUNTS: Final = (
 )
 
 
-class ContainerMountOptions(NamedTuple):
+class ContainerMountContext(NamedTuple):
     """The env vars, runtime features and running containers that a container's mounts depend on."""
 
     environment: Mapping[str, str]
@@ -123,12 +123,12 @@ class VolumeManager:
             for pod in list(self._pods.values()):
                 for volume in pod["spec"].get("volumes", ()):
                     try:
-                        await self._refresh_volume(pod, volume)
+                        await self._remount_or_expand_volume(pod, volume)
                     except DecubeError as error:
                         message = f'volume "{volume["name"]}" cannot be remounted: {error.message}'
                         self._events.record_pod_event(pod, "FailedMount", message, is_warning=True)
 
-    async def _refresh_volume(self, pod: Pod, volume: Volume) -> None:
+    async def _remount_or_expand_volume(self, pod: Pod, volume: Volume) -> None:
         if uid_of(pod) not in self._pods:
             return  # It has ended meanwhile.
         if "csi" in volume:
@@ -154,7 +154,9 @@ class VolumeManager:
             persistent, self._persistent_volume_path(persistent)
         ):
             path = self.pod_volume_directory(pod, volume["name"])
-            await self._directories.modify(uid_of(pod), partial(grow_filesystem, device, path))
+            await self._directories.run_file_operation(
+                uid_of(pod), partial(grow_filesystem, device, path)
+            )
 
     async def adopt_running_pod(self, pod: Pod) -> None:
         """Start refreshing the volumes of an already running pod, as after an agent restart."""
@@ -188,7 +190,7 @@ class VolumeManager:
         elif "emptyDir" in volume:
             path = self.pod_volume_directory(pod, volume["name"])
             create = partial(ensure_empty_dir, pod, volume, path)
-            await self._directories.modify(uid_of(pod), create)
+            await self._directories.run_file_operation(uid_of(pod), create)
         elif "nfs" in volume:
             await self._mount_nfs(pod, volume, nfs_export(volume["nfs"]))
         elif "csi" in volume:
@@ -211,7 +213,9 @@ class VolumeManager:
     async def _mount_nfs(self, pod: Pod, volume: Volume, export: NfsExport) -> Path:
         """Mount a pod's NFS volume unless it is already mounted, and return its host path."""
         path = self.pod_volume_directory(pod, volume["name"])
-        await self._directories.modify(uid_of(pod), partial(ensure_nfs_mounted, export, path))
+        await self._directories.run_file_operation(
+            uid_of(pod), partial(ensure_nfs_mounted, export, path)
+        )
         return path
 
     async def _set_up_node_local_pv(
@@ -241,11 +245,11 @@ class VolumeManager:
             path = self.pod_volume_directory(pod, volume["name"])
             is_read_only = is_volume_read_only(volume)
             mount = partial(ensure_device_mounted, device, path, is_read_only=is_read_only)
-            await self._directories.modify(uid_of(pod), mount)
+            await self._directories.run_file_operation(uid_of(pod), mount)
         return path
 
     async def prepare_container_mounts(
-        self, pod: Pod, container: Container, context: ContainerMountOptions
+        self, pod: Pod, container: Container, context: ContainerMountContext
     ) -> tuple[Mount, ...]:
         """Return a container's mounts and devices, like `makeMounts`.
 
@@ -284,7 +288,7 @@ class VolumeManager:
         container: Container,
         index: int,
         volume: Volume,
-        context: ContainerMountOptions,
+        context: ContainerMountContext,
     ) -> Mount:
         """Convert a `volumeMounts` entry to a CRI mount, bind-mounting its `subPath` if any."""
         spec, name = container["volumeMounts"][index], volume["name"]
@@ -317,7 +321,7 @@ class VolumeManager:
             target = self._directories.sub_path_mount_point(uid_of(pod), container["name"], index)
             is_private = mount.propagation == "None"
             bind = partial(bind_sub_path, source, sub_path, target, is_private=is_private)
-            await self._directories.modify(uid_of(pod), bind)
+            await self._directories.run_file_operation(uid_of(pod), bind)
         return replace(mount, source=str(target))
 
     def _make_kubelet_managed_mounts(self, pod: Pod, container: Container) -> list[Mount]:

@@ -73,7 +73,7 @@ class PodCertificateManager:
         self._files: dict[str, bytes] = {}
         self._problem = f"the signer {source.get('signerName')} has not issued it yet"
 
-    def files(self, volume: Path) -> dict[str, bytes]:
+    def credential_files(self, volume: Path) -> dict[str, bytes]:
         """Return the pod's key and certificate files by path. Raises `PodConfigError`."""
         if self._files:
             return self._files

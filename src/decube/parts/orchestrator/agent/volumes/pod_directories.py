@@ -59,7 +59,7 @@ class PodDirectoryStore:
         """Return where the `subPath` of one of a container's `volumeMounts` is bind-mounted."""
         return self._data / _SUB_PATHS / uid / container / str(index)
 
-    async def modify(self, uid: str, change: Callable[[], T]) -> T:
+    async def run_file_operation(self, uid: str, change: Callable[[], T]) -> T:
         """Run a blocking operation on a pod's files or mounts in a thread. Raises `Internal`.
 
         The operation outlives a cancellation, and `unmount` waits for it. It has a thread of its
@@ -67,13 +67,13 @@ class PodDirectoryStore:
         """
         operation = asyncio.create_task(run_in_network_thread(change), name="pod-directory")
         self._operations[operation] = uid
-        operation.add_done_callback(self._forget_finished_file_operation)
+        operation.add_done_callback(self._on_file_operation_done)
         try:
             return await asyncio.shield(operation)
         except OSError as error:
             raise Internal(f"{error.filename}: {system_reason(error)}") from error
 
-    def _forget_finished_file_operation(self, operation: asyncio.Task[object]) -> None:
+    def _on_file_operation_done(self, operation: asyncio.Task[object]) -> None:
         del self._operations[operation]
         if not operation.cancelled():
             operation.exception()  # Its caller may be gone, and asyncio would log the error.
@@ -82,15 +82,15 @@ class PodDirectoryStore:
         """Unmount everything in a pod's directories. Raises `Internal`."""
         if pending := [task for task, owner in self._operations.items() if owner == uid]:
             await asyncio.wait(pending)
-        await self._apply_to_pod_directories(uid, unmount_all_below)
+        await self._run_on_each_pod_directory(uid, unmount_all_below)
 
     async def remove(self, uid: str) -> None:
         """Remove a pod's directories. Raises `Internal`."""
-        await self._apply_to_pod_directories(uid, remove_pod_directory)
+        await self._run_on_each_pod_directory(uid, remove_pod_directory)
 
-    async def _apply_to_pod_directories(self, uid: str, change: Callable[[Path], None]) -> None:
+    async def _run_on_each_pod_directory(self, uid: str, change: Callable[[Path], None]) -> None:
         for root in _ROOTS:
-            await self.modify(uid, partial(change, self._data / root / uid))
+            await self.run_file_operation(uid, partial(change, self._data / root / uid))
 
 
 def list_pod_directories(data_directory: Path) -> list[Path]:

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.agent.runtime.environment import (
     resolve_pod_field_ref,
     resolve_resource_field_ref,
 )
-from decube.parts.orchestrator.agent.runtime.security_context import run_as_user_of_all_containers
+from decube.parts.orchestrator.agent.runtime.security_context import common_run_as_user
 from decube.parts.orchestrator.model.kinds import CLUSTER_TRUST_BUNDLES, CONFIG_MAPS, SECRETS
 from decube.parts.orchestrator.model.metadata import namespace_of
 
@@ -54,7 +54,7 @@ _CERTIFICATE: Final = re.compile(r"-----BEGIN CERTIFICATE-----([^-]*)-----END CE
 _PEM_LINE: Final = re.compile(r".{1,64}")
 
 
-class VolumeSourceSelector(NamedTuple):
+class VolumeSourceWatchKey(NamedTuple):
     """The kind, namespace and field selector for watching the source objects of a volume."""
 
     kind: ResourceKind[Any]
@@ -67,17 +67,17 @@ def is_atomic_writer_volume(volume: Volume) -> bool:
     return any(source in volume for source in _PROJECTED_SOURCES)
 
 
-def watched_sources_of_volume(pod: Pod, volume: Volume) -> frozenset[VolumeSourceSelector]:
+def watched_sources_of_volume(pod: Pod, volume: Volume) -> frozenset[VolumeSourceWatchKey]:
     """Return the ConfigMaps, Secrets and ClusterTrustBundles whose changes affect a volume."""
     namespace, selectors = namespace_of(pod), set()
     for source in _projection_sources_and_mode(volume)[0]:
         if reference := source.get("configMap") or source.get("secret"):
             kind = CONFIG_MAPS if "configMap" in source else SECRETS
             if name := reference.get("name"):
-                selectors.add(VolumeSourceSelector(kind, namespace, f"metadata.name={name}"))
+                selectors.add(VolumeSourceWatchKey(kind, namespace, f"metadata.name={name}"))
         elif bundle := source.get("clusterTrustBundle"):
             selectors.add(
-                VolumeSourceSelector(
+                VolumeSourceWatchKey(
                     CLUSTER_TRUST_BUNDLES, "", _trust_bundle_field_selector(bundle)
                 )
             )
@@ -173,7 +173,7 @@ async def _files_of_projection_source(
 
 def _file_with_pod_ownership(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
     """Return a projected file, made private if the pod has a common `runAsUser` or an `fsGroup`."""
-    user = run_as_user_of_all_containers(pod)
+    user = common_run_as_user(pod)
     is_private = user >= 0 or pod_fs_group(pod) >= 0
     return ProjectedFile(data, _PRIVATE_MODE if is_private else mode, user)
 

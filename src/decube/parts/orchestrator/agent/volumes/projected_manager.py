@@ -28,7 +28,7 @@ from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.pod_certificates import PodCertificateManager
 from decube.parts.orchestrator.agent.volumes.projected import (
     ProjectedFile,
-    VolumeSourceSelector,
+    VolumeSourceWatchKey,
     build_projected_volume_files,
     has_volume_files,
     is_atomic_writer_volume,
@@ -69,11 +69,11 @@ class _ProjectedVolume:
 
     pod: Pod
     spec: Volume
-    sources: frozenset[VolumeSourceSelector]
+    sources: frozenset[VolumeSourceWatchKey]
     certificates: list[PodCertificateManager]
     is_stale: bool = True
     last_error: str = ""
-    unwatched_sources: set[VolumeSourceSelector] = field(default_factory=set)
+    unwatched_sources: set[VolumeSourceWatchKey] = field(default_factory=set)
     """Those whose rejected watch has been reported."""
     lock: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -214,7 +214,7 @@ class ProjectedVolumeManager:
             for request in token_requests_of_volume(volume.spec)
         )
 
-    async def _watch_volume_source(self, source: VolumeSourceSelector) -> None:
+    async def _watch_volume_source(self, source: VolumeSourceWatchKey) -> None:
         """Watch a volume source such as a ConfigMap, and mark its volumes stale on each change.
 
         Returns once the source is immutable.
@@ -230,7 +230,7 @@ class ProjectedVolumeManager:
             if isinstance(error, (Denied, Exhausted)):
                 rejections += 1
                 if rejections >= _REJECTIONS_MAX:
-                    self._report_rejected_watch(source, error)
+                    self._record_failed_watch_event(source, error)
 
         async with aclosing(informer.changes(count_rejected_watch)) as batches:
             async for changes in batches:
@@ -242,7 +242,7 @@ class ProjectedVolumeManager:
                 if any(item.get("immutable") for item in informer.objects.values()):
                     return
 
-    def _report_rejected_watch(self, source: VolumeSourceSelector, error: DecubeError) -> None:
+    def _record_failed_watch_event(self, source: VolumeSourceWatchKey, error: DecubeError) -> None:
         """Record a `FailedWatch` event, once per volume, when the API server rejects a watch."""
         for volume in self._all_volumes():
             if source in volume.sources and source not in volume.unwatched_sources:
@@ -285,13 +285,17 @@ class ProjectedVolumeManager:
             pod, uid, volume.is_stale = volume.pod, uid_of(volume.pod), False
             path = self._directories.volume_path(uid, volume.spec["name"])
             try:
-                certificates = ChainMap(*(manager.files(path) for manager in volume.certificates))
+                certificates = ChainMap(
+                    *(manager.credential_files(path) for manager in volume.certificates)
+                )
                 files = await build_projected_volume_files(
                     pod, volume.spec, self._references, certificates
                 )
                 if uid in self._volumes:
                     write = partial(_write_volume_files, volume, path, files, self._clock.now())
-                    await self._directories.modify(uid, partial(write, is_in_use=is_in_use))
+                    await self._directories.run_file_operation(
+                        uid, partial(write, is_in_use=is_in_use)
+                    )
             except DecubeError as error:
                 volume.last_error = error.message
                 # A missing object or key needs no retry: the watch reports when it appears.

@@ -174,7 +174,7 @@ class NodeAuthorizer:
         return reference == ("configmaps", *TUNNEL_CONFIG_MAP) or any(
             reference in objects_referenced_by_pod(pod)
             or (resource == "secrets" and reference in self._csi_secret_references_of_pod(pod))
-            for pod in self._candidate_pods_for_reference(node, resource, name)
+            for pod in self._pods_possibly_referencing(node, resource, name)
         )
 
     def _csi_secret_references_of_pod(self, pod: Pod) -> Iterator[tuple[str, str, str]]:
@@ -201,8 +201,8 @@ class NodeAuthorizer:
                     if reference := source.get(field):
                         yield "secrets", reference.get("namespace", ""), reference["name"]
 
-    def _candidate_pods_for_reference(self, node: str, resource: str, name: str) -> Iterator[Pod]:
-        """Yield a node's pods, except those that certainly do not reference an object.
+    def _pods_possibly_referencing(self, node: str, resource: str, name: str) -> Iterator[Pod]:
+        """Yield the node's pods that may reference an object, as a cheap prefilter.
 
         Searching the stored JSON for the name avoids decoding most pods. That matters because every
         pod change reauthorizes all of the node's watches, one per ConfigMap and Secret.

@@ -115,7 +115,7 @@ class SeatAllocator:
         level.executing += 1
         return True
 
-    async def acquire(self, level: PriorityLevel, flow: Flow) -> str:
+    async def queue_for_seat(self, level: PriorityLevel, flow: Flow) -> str:
         """Queue for a seat after `try_acquire_seat` failed. Return the rejection reason, or ""."""
         if not level.waiting_max:
             return "concurrency-limit"

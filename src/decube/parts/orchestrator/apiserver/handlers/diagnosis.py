@@ -58,7 +58,7 @@ class ObjectTroubleshootingHandler:
         may_read = partial(self._is_authorized_to_read, user)
         return json_response(await self._evaluator.diagnose(target.kind, *target.key, may_read))
 
-    async def problems(self, user: User, resource: str) -> list[Problem]:
+    async def list_problems(self, user: User, resource: str) -> list[Problem]:
         """List what is wrong with the objects of a resource, such as `deployments.apps`.
 
         "" means all resources. Serves DeCube's `GET /api/v1/problems`. Raises `Unavailable`.

@@ -136,7 +136,7 @@ class ReadHandler:
         if revision and not self._delegator.serves_from_cache(watch_cache, revision_min):
             await self._reject_too_large_resource_version(revision)
         query = parse_list_query(target, request.query)
-        listing = self._delegator.open_list(watch_cache, query, revision_min)
+        listing = self._delegator.new_list_iterator(watch_cache, query, revision_min)
         return await list_response(target.kind, listing, request, self._clock.now())
 
     async def _reject_too_large_resource_version(self, revision: int) -> None:
@@ -171,7 +171,7 @@ class ReadHandler:
         revision = 0 if query.get_bool("sendInitialEvents") else query.get_int("resourceVersion")
         initial: AsyncGenerator[bytes] | None = None
         if not revision:
-            listing = self._delegator.open_list(
+            listing = self._delegator.new_list_iterator(
                 watch_cache,
                 parse_list_query(target, query, limit=0),
                 _parse_min_resource_version(query),
@@ -185,7 +185,7 @@ class ReadHandler:
                 target.namespace, encoder.selection, revision
             )
         except StatusError as error:
-            return encoder.response(_single_chunk_stream(encoder.encode_error(error)))
+            return encoder.streaming_response(_single_chunk_stream(encoder.encode_error(error)))
         request.cleanup_callbacks.callback(
             watch_cache.unsubscribe, target.namespace, encoder.selection, subscription
         )
@@ -206,7 +206,7 @@ class ReadHandler:
                 while pending and not encoder.has_failed:
                     yield await encoder.encode_next_events(pending)
 
-        return encoder.response(events())
+        return encoder.streaming_response(events())
 
 
 class _WatchEncoder:
@@ -225,7 +225,7 @@ class _WatchEncoder:
         self.has_failed = False
         """Whether the watch has to end, because an object cannot be converted."""
 
-    def response(self, events: AsyncGenerator[bytes]) -> ChunkedResponse:
+    def streaming_response(self, events: AsyncGenerator[bytes]) -> ChunkedResponse:
         """Return the response that streams encoded events."""
         return ChunkedResponse(events, is_endless=True, is_protobuf=self._is_protobuf)
 
@@ -267,7 +267,7 @@ class _WatchEncoder:
             return b""
         if self._representation == "object":
             return event.encode(event_type, is_protobuf=self._is_protobuf)
-        return self._encode_object_event(event_type, event.stored_object_for_event_type(event_type))
+        return self._encode_object_event(event_type, event.stored_object_to_send(event_type))
 
     async def _encode_event_in_requested_version(self, event: WatchEvent) -> bytes:
         """Encode an event after conversion to the requested version. Raises `StatusError`.
@@ -276,9 +276,7 @@ class _WatchEncoder:
         """
         if self.selection.matches_everything:
             event_type = event.event_type_for_selectors(self.selection)
-            row = await self._convert_to_requested_version(
-                event.stored_object_for_event_type(event_type)
-            )
+            row = await self._convert_to_requested_version(event.stored_object_to_send(event_type))
             return self._encode_object_event(event_type, row)
         before, after = [
             None if entry is None else await self._convert_and_filter_object(entry.row)

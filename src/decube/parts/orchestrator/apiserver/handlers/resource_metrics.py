@@ -100,7 +100,7 @@ class ResourceMetricsHandler:
         await cache.wait_until_loaded()
         if target.name:
             entry = cache.get(kind.key(*target.key))
-            metrics = None if entry is None else self._metrics_for_object(target, entry)
+            metrics = None if entry is None else self._build_node_or_pod_metrics(target, entry)
             if metrics is None:
                 raise not_found(target.kind, target.name)
             return [metrics]
@@ -110,13 +110,13 @@ class ResourceMetricsHandler:
         namespace = target.namespace
         entries = cache.select("namespace", namespace) if namespace else cache.entries()
         items = [
-            self._metrics_for_object(target, entry)
+            self._build_node_or_pod_metrics(target, entry)
             for entry in sorted(entries, key=lambda entry: entry.row.key)
             if selection.matches(entry.row, entry.view)
         ]
         return [metrics for metrics in items if metrics is not None]
 
-    def _metrics_for_object(
+    def _build_node_or_pod_metrics(
         self, target: ResourceRequest, entry: Entry[IndexedFields]
     ) -> Object | None:
         """Return the `NodeMetrics` or `PodMetrics` of an object, None without a recent report."""

@@ -84,7 +84,7 @@ def estimate_patch_cpu_cost(body: DecodedRequestBody) -> int:
 
 
 def _decode_protobuf(content: bytes) -> DecodedRequestBody:
-    converted = protobuf.object_to_json(content)
+    converted = protobuf.protobuf_to_json(content)
     check_limits(converted)
     try:
         value = msgspec.json.decode(converted)  # Protobuf has no duplicate fields to look for.

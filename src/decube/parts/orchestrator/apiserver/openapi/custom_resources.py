@@ -62,12 +62,12 @@ def crd_openapi_hashes(catalogue: KindCatalogue) -> dict[str, str]:
     hashes: dict[str, str] = {}
     for group in catalogue.groups().values():
         if group not in _hashes_by_group:
-            _hashes_by_group[group] = _group_openapi_hashes(group)
+            _hashes_by_group[group] = _openapi_hashes_of_api_group(group)
         hashes |= _hashes_by_group[group]
     return hashes
 
 
-def _group_openapi_hashes(group: ApiGroup) -> dict[str, str]:
+def _openapi_hashes_of_api_group(group: ApiGroup) -> dict[str, str]:
     digests: dict[str, Any] = {}
     for kind in group.custom_kinds:
         if kind.custom is not None:

@@ -49,7 +49,7 @@ _PARAMETER_TYPES: Final = {
 """All others are strings."""
 
 
-class _HttpVerbAction(NamedTuple):
+class _OpenApiOperationTemplate(NamedTuple):
     """An HTTP method with its `x-kubernetes-action`, `operationId` prefix and query parameters."""
 
     method: str
@@ -59,27 +59,27 @@ class _HttpVerbAction(NamedTuple):
 
 
 _OBJECT_ACTIONS: Final = {
-    "get": _HttpVerbAction("get", "get", "read"),
-    "update": _HttpVerbAction("put", "put", "replace", _WRITE),
-    "patch": _HttpVerbAction("patch", "patch", "patch", (*_WRITE, "force")),
-    "delete": _HttpVerbAction("delete", "delete", "delete", _DELETE),
+    "get": _OpenApiOperationTemplate("get", "get", "read"),
+    "update": _OpenApiOperationTemplate("put", "put", "replace", _WRITE),
+    "patch": _OpenApiOperationTemplate("patch", "patch", "patch", (*_WRITE, "force")),
+    "delete": _OpenApiOperationTemplate("delete", "delete", "delete", _DELETE),
 }
 _COLLECTION_ACTIONS: Final = {
-    "list": _HttpVerbAction("get", "list", "list", _LIST),
-    "create": _HttpVerbAction("post", "post", "create", _WRITE),
-    "deletecollection": _HttpVerbAction(
+    "list": _OpenApiOperationTemplate("get", "list", "list", _LIST),
+    "create": _OpenApiOperationTemplate("post", "post", "create", _WRITE),
+    "deletecollection": _OpenApiOperationTemplate(
         "delete", "deletecollection", "delete", (*_DELETE, *_SELECT)
     ),
 }
-_WATCH: Final = _HttpVerbAction("get", "watch", "watch", _LIST)
-_WATCH_LIST: Final = _HttpVerbAction("get", "watchlist", "watch", _LIST)
+_WATCH: Final = _OpenApiOperationTemplate("get", "watch", "watch", _LIST)
+_WATCH_LIST: Final = _OpenApiOperationTemplate("get", "watchlist", "watch", _LIST)
 
 
 class _ResourceRoute(NamedTuple):
     """A URL path of a resource with one operation on it. `subject` ends the `operationId`."""
 
     path: str
-    action: _HttpVerbAction
+    action: _OpenApiOperationTemplate
     subject: str
     subresource: Subresource | None = None
 
@@ -138,13 +138,13 @@ def _subresource_routes(
             yield _ResourceRoute(path, action, subject, subresource)
     elif subresource.name == "log":
         yield _ResourceRoute(
-            path, _HttpVerbAction("get", "get", "read", parameters), subject, subresource
+            path, _OpenApiOperationTemplate("get", "get", "read", parameters), subject, subresource
         )
     else:
         is_proxy = subresource.name == "proxy"
         others = ("delete", "head", "options", "patch", "put") if is_proxy else ()
         for method in ("get", "post", *others):
-            action = _HttpVerbAction(method, "connect", "connect", parameters)
+            action = _OpenApiOperationTemplate(method, "connect", "connect", parameters)
             name = method.title() + subject
             yield _ResourceRoute(path, action, name, subresource)
             if is_proxy:

@@ -131,7 +131,7 @@ class PolicyPeerIndex:
                 self._start_tracking_peer(group)
             self._members[group].subscribers.add(subscriber)
             subscriber.queue_ip_changes(
-                group.nftables_set_name, self._members[group].all_ips_as_additions()
+                group.nftables_set_name, self._members[group].initial_ips_for_subscriber()
             )
         subscriber.groups = groups
 
@@ -159,7 +159,7 @@ class _PolicyPeerIpSet:
         self._elements_by_pod: dict[ObjectKey, tuple[str, ...]] = {}
         self._counts: Counter[str] = Counter()
 
-    def all_ips_as_additions(self) -> dict[str, bool]:
+    def initial_ips_for_subscriber(self) -> dict[str, bool]:
         """Return all selected pod IPs, marked as added, for an agent that has just subscribed."""
         return dict.fromkeys(self._counts, True)
 

@@ -17,18 +17,18 @@ from decube.parts.orchestrator.cel.language.costs import (
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.types import BOOL, STRING, Type, struct
+from decube.parts.orchestrator.cel.language.types import BOOL, STRING, Type, struct_type
 from decube.parts.orchestrator.cel.language.values import EvaluationError, OpaqueValue
 from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-AUTHORIZER: Final = struct("kubernetes.authorization.Authorizer")
-RESOURCE_CHECK: Final = struct("kubernetes.authorization.ResourceCheck")
-_PATH_CHECK: Final = struct("kubernetes.authorization.PathCheck")
-_GROUP_CHECK: Final = struct("kubernetes.authorization.GroupCheck")
-_DECISION: Final = struct("kubernetes.authorization.Decision")
+AUTHORIZER: Final = struct_type("kubernetes.authorization.Authorizer")
+RESOURCE_CHECK: Final = struct_type("kubernetes.authorization.ResourceCheck")
+_PATH_CHECK: Final = struct_type("kubernetes.authorization.PathCheck")
+_GROUP_CHECK: Final = struct_type("kubernetes.authorization.GroupCheck")
+_DECISION: Final = struct_type("kubernetes.authorization.Decision")
 _CHECK_COST: Final = 350_000
 
 
@@ -77,7 +77,7 @@ class _AuthorizationDecision(OpaqueValue):
     is_allowed: bool
 
 
-def _declare_attribute_setter(
+def _declare_check_builder_method(
     attribute: str, receiver: Type, result: type[_AuthorizationCheckBuilder]
 ) -> FunctionOverload:
     def set_check_attribute(
@@ -121,11 +121,11 @@ OVERLOADS: Final = (
     MemberOverload(
         "serviceAccount", [AUTHORIZER, STRING, STRING], AUTHORIZER, _authorizer_for_service_account
     ),
-    _declare_attribute_setter("path", AUTHORIZER, _NonResourceUrlCheckBuilder),
-    _declare_attribute_setter("group", AUTHORIZER, _ApiGroupCheckBuilder),
-    _declare_attribute_setter("resource", _GROUP_CHECK, ResourceCheck),
+    _declare_check_builder_method("path", AUTHORIZER, _NonResourceUrlCheckBuilder),
+    _declare_check_builder_method("group", AUTHORIZER, _ApiGroupCheckBuilder),
+    _declare_check_builder_method("resource", _GROUP_CHECK, ResourceCheck),
     *(
-        _declare_attribute_setter(name, RESOURCE_CHECK, ResourceCheck)
+        _declare_check_builder_method(name, RESOURCE_CHECK, ResourceCheck)
         for name in ("subresource", "namespace", "name")
     ),
     # RBAC does not look at selectors.

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.cel.kubernetes import lists as kubernetes_lists
 from decube.parts.orchestrator.cel.language import syntax, types
 from decube.parts.orchestrator.cel.language.costs import (
     CallCostEstimate,
-    first_argument_scan_cost,
+    runtime_string_traversal_cost,
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import Environment, MemberOverload
@@ -95,7 +95,7 @@ UNTYPED_ENVIRONMENT: Final = replace(BASE_ENVIRONMENT, checks_literals=False).wi
             [types.STRING],
             types.STRING,
             lambda text: text[::-1],
-            cost=first_argument_scan_cost,
+            cost=runtime_string_traversal_cost,
         ),
     ]
 )

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.cel.language.costs import (
     estimate_string_copy_cost,
-    first_argument_scan_cost,
+    runtime_string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import Environment, FunctionOverload
 from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
-from decube.parts.orchestrator.cel.language.types import DYN, STRING, Type, struct
+from decube.parts.orchestrator.cel.language.types import DYN, STRING, Type, struct_type
 from decube.parts.orchestrator.cel.language.values import (
     Duration,
     EvaluationError,
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.cel.language.values import Value
     from decube.parts.orchestrator.model.metadata import JsonValue
 
-OBJECT: Final = struct("Object", lambda _: DYN)
-JSON_PATCH: Final = struct(
+OBJECT: Final = struct_type("Object", lambda _: DYN)
+JSON_PATCH: Final = struct_type(
     "JSONPatch", {"op": STRING, "path": STRING, "from": STRING, "value": DYN}.get
 )
 _STEPS_PER_VALUE: Final = 100
@@ -48,7 +48,7 @@ _ESCAPE_KEY: Final = FunctionOverload(
     [STRING],
     STRING,
     lambda key: key.replace("~", "~0").replace("/", "~1"),
-    cost=first_argument_scan_cost,
+    cost=runtime_string_traversal_cost,
     estimate=estimate_string_copy_cost,
 )
 
@@ -62,7 +62,7 @@ def with_mutation_types(environment: Environment) -> Environment:
 
 def _find_object_or_json_patch_type(name: str) -> Type | None:
     if name.partition(".")[0] == OBJECT.name:
-        return struct(name, OBJECT.find_field)
+        return struct_type(name, OBJECT.find_field)
     return JSON_PATCH if name == JSON_PATCH.name else None
 
 

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.cel.language.types import (
     STRING,
     list_type_of,
     optional_type_of,
-    struct,
+    struct_type,
 )
 from decube.parts.orchestrator.cel.language.values import NONE, OpaqueValue, OptionalValue
 from decube.parts.orchestrator.validation import formats
@@ -26,7 +26,7 @@ from decube.parts.orchestrator.validation.string_formats import FORMAT_CHECKS
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-FORMAT: Final = struct("kubernetes.NamedFormat")
+FORMAT: Final = struct_type("kubernetes.NamedFormat")
 _ESTIMATED_PATTERN_COST: Final = 32
 
 

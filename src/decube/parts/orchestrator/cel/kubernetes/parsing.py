@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.cel.language.costs import (
     estimate_string_traversal_cost,
-    first_argument_scan_cost,
+    runtime_string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
 from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
@@ -51,7 +51,7 @@ def declare_string_parsing_functions(
             [STRING, *options],
             returned,
             implementation,
-            cost=first_argument_scan_cost,
+            cost=runtime_string_traversal_cost,
             estimate=estimate_string_traversal_cost,
         )
 

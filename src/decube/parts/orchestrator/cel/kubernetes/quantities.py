@@ -13,7 +13,7 @@ from decube.parts.orchestrator.cel.kubernetes.parsing import (
     declare_string_parsing_functions,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
-from decube.parts.orchestrator.cel.language.types import BOOL, DOUBLE, INT, struct
+from decube.parts.orchestrator.cel.language.types import BOOL, DOUBLE, INT, struct_type
 from decube.parts.orchestrator.cel.language.values import (
     INT_MAX,
     INT_MIN,
@@ -22,7 +22,7 @@ from decube.parts.orchestrator.cel.language.values import (
 )
 from decube.parts.orchestrator.model.quantities import parse_quantity
 
-QUANTITY: Final = struct("kubernetes.Quantity")
+QUANTITY: Final = struct_type("kubernetes.Quantity")
 _NANO: Final = 10**9
 _LENGTH_MAX: Final = 1000
 _PARTS: Final = re.compile(r"([+-]?)(0*+)([0-9]*+)(\.[0-9]*+)?([eEinumkKMGTP]*+[+-]?[0-9]*+)")

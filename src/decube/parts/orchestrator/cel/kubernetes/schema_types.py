@@ -101,7 +101,7 @@ class CelSchemaNode:
             return self._scalar[0]
         if self.element is None:
             is_object = self.source.get("type") == "object"
-            return types.struct(self.name, self.find_field_type) if is_object else None
+            return types.struct_type(self.name, self.find_field_type) if is_object else None
         if (element := self.element.type) is None:
             return None
         is_list = self.source.get("type") == "array"
@@ -126,7 +126,7 @@ class CelSchemaNode:
         name = unescape_field_name(identifier)
         return self.find_property_schema(name) if escape_field_name(name) == identifier else None
 
-    def size_range_at_field_path(self, path: Sequence[str]) -> SizeRange | None:
+    def estimate_field_size(self, path: Sequence[str]) -> SizeRange | None:
         """Return the size range of the field at a path below this schema, for cost estimation."""
         node = self
         for position, step in enumerate(path[1:], 2):

@@ -14,10 +14,15 @@ from decube.parts.orchestrator.cel.kubernetes.parsing import (
 from decube.parts.orchestrator.cel.language.costs import estimate_string_copy_cost
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
 from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
-from decube.parts.orchestrator.cel.language.types import STRING, list_type_of, map_type_of, struct
+from decube.parts.orchestrator.cel.language.types import (
+    STRING,
+    list_type_of,
+    map_type_of,
+    struct_type,
+)
 from decube.parts.orchestrator.cel.language.values import EvaluationError, OpaqueValue
 
-URL: Final = struct("kubernetes.URL")
+URL: Final = struct_type("kubernetes.URL")
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x1f\x7f]")
 _SCHEME: Final = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*+):")
 _BAD_ESCAPE: Final = re.compile(r"%(?![0-9A-Fa-f]{2}).{0,2}")

@@ -13,10 +13,10 @@ from decube.parts.orchestrator.cel.kubernetes.parsing import (
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
 from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
-from decube.parts.orchestrator.cel.language.types import BOOL, INT, struct
+from decube.parts.orchestrator.cel.language.types import BOOL, INT, struct_type
 from decube.parts.orchestrator.cel.language.values import INT_MAX, EvaluationError, OpaqueValue
 
-SEMVER: Final = struct("kubernetes.Semver")
+SEMVER: Final = struct_type("kubernetes.Semver")
 _NUMBER_NAMES: Final = ("major", "minor", "patch")
 _DIGITS: Final = re.compile(r"[0-9]*")
 _IDENTIFIER: Final = re.compile(r"[0-9A-Za-z-]+")

@@ -73,7 +73,7 @@ def compile_index_access(
     def run(frame: EvaluationState) -> Value:
         return _get_element_or_raise(run_operand(frame), run_index(frame))
 
-    cost = operand.cost + 1 + index.cost_as_index_or_branch
+    cost = operand.cost + 1 + index.cost_without_variable_lookup
     return CompiledExpression(
         evaluate_field_selection if type(name) is str else run, cost, operand.root_cost
     )
@@ -84,7 +84,7 @@ def compile_optional_index_access(
 ) -> CompiledExpression:
     """Compile `operand[?index]` or `operand.?field`, which is `optional.none()` if it is absent."""
     operand = _add_attribute_access_cost(operand)
-    run_operand, run_index, index_cost = operand.run, index.run, index.cost_as_index_or_branch
+    run_operand, run_index, index_cost = operand.run, index.run, index.cost_without_variable_lookup
 
     def run(frame: EvaluationState) -> Value:
         container = run_operand(frame)

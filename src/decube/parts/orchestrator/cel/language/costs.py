@@ -92,7 +92,7 @@ def regex_match_cost(text_length: int, pattern_length: int) -> int:
     )
 
 
-def first_argument_scan_cost(text: Value, *_: Value) -> int:
+def runtime_string_traversal_cost(text: Value, *_: Value) -> int:
     """Return the runtime cost of a function that scans its first argument once."""
     return string_traversal_cost(len(text))
 

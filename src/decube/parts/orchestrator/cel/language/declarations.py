@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.cel.language.values import Value
 
 
-def _placeholder_implementation(*_: Value) -> Value:
+def _unreachable_implementation(*_: Value) -> Value:
     raise AssertionError("the planner implements this operator")
 
 
@@ -31,7 +31,7 @@ class FunctionOverload:
     function: str
     parameters: Sequence[Type]
     result: Type
-    implementation: Callable[..., Value] = _placeholder_implementation
+    implementation: Callable[..., Value] = _unreachable_implementation
     _: KW_ONLY
     cost: Callable[..., int] | None = None
     """Returns the actual cost for the operands. Without it, a call costs 1."""

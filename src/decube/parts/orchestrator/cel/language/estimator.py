@@ -61,7 +61,7 @@ class _FieldPath(NamedTuple):
     length: int
 
     @property
-    def names(self) -> list[str]:
+    def segments(self) -> list[str]:
         return self.array[: self.length]
 
     def child(self, name: str) -> _FieldPath:
@@ -150,7 +150,7 @@ class _CostEstimator:
         if call.function == syntax.CONDITIONAL:
             condition, if_true, if_false = call.operands
             self._sizes[call] = known[if_true].size.union(known[if_false].size)
-            self._entries[call] = self._union_of_entry_sizes(if_true, if_false)
+            self._entries[call] = self._union_of_key_and_value_sizes(if_true, if_false)
             return costs[condition] + max(costs[if_true], costs[if_false])
         return sum(costs.values()) + self._max_cost_of_overloads(call, operands)
 
@@ -165,17 +165,19 @@ class _CostEstimator:
             if estimate.size is not None:
                 size = estimate.size.union(size or estimate.size)
             if call.function == syntax.ADD and estimate.size is not None:
-                self._entries[call] = self._union_of_entry_sizes(*call.operands)
+                self._entries[call] = self._union_of_key_and_value_sizes(*call.operands)
             elif call.function == syntax.INDEX and not overload.parameters[0].is_optional:
-                size = self._track_index_field_path(call, overload)
+                size = self._estimate_indexed_element_size(call, overload)
             size = size or self._estimate_value_size(call)
         self._sizes[call] = size
         return cost
 
-    def _track_index_field_path(self, call: Call, overload: FunctionOverload) -> SizeRange | None:
+    def _estimate_indexed_element_size(
+        self, call: Call, overload: FunctionOverload
+    ) -> SizeRange | None:
         step = "@items" if overload.parameters[0].kind == "list" else "@values"
         self._paths[call] = self._field_path_of_node(call.operands[0]).child(step)
-        entries = self._estimate_entry_sizes(call.operands[0])
+        entries = self._estimate_key_and_value_sizes(call.operands[0])
         return None if entries is None else entries.value
 
     def _cost_of_collection_literal(self, node: CollectionLiteral) -> int:
@@ -206,11 +208,17 @@ class _CostEstimator:
         if isinstance(loop.initial, Constant):
             self._sizes[loop] = _ONE
         else:
-            self._sizes[loop], self._entries[loop] = count, self._estimate_entry_sizes(loop.step)
+            self._sizes[loop], self._entries[loop] = (
+                count,
+                self._estimate_key_and_value_sizes(loop.step),
+            )
         return cost + count.max * iteration_cost
 
     def _estimate_loop_variable_sizes(self, loop: Comprehension) -> list[_VariableSizeEstimate]:
-        entries, path = self._estimate_entry_sizes(loop.range), self._field_path_of_node(loop.range)
+        entries, path = (
+            self._estimate_key_and_value_sizes(loop.range),
+            self._field_path_of_node(loop.range),
+        )
         is_list = (loop.range.type.kind if entries is None else entries.kind) == "list"
         key, value = (None, None) if entries is None else (entries.key, entries.value)
         steps = [("@indices", key), ("@items", value)]
@@ -224,13 +232,13 @@ class _CostEstimator:
         return _VariableSizeEstimate(
             self._field_path_of_node(value),
             self._estimate_value_size(value),
-            self._estimate_entry_sizes(value),
+            self._estimate_key_and_value_sizes(value),
         )
 
     def _copy_size_estimates(self, target: Node, source: Node) -> None:
         self._sizes[target], self._entries[target] = (
             self._estimate_value_size(source),
-            self._estimate_entry_sizes(source),
+            self._estimate_key_and_value_sizes(source),
         )
 
     def _field_path_of_node(self, node: Node) -> _FieldPath:
@@ -242,7 +250,9 @@ class _CostEstimator:
             return size
         if isinstance(node, Constant):
             return SizeRange(runtime_value_size(node.value), runtime_value_size(node.value))
-        if (names := self._field_path_of_node(node).names) and (size := self._size_of_path(names)):
+        if (segments := self._field_path_of_node(node).segments) and (
+            size := self._size_of_path(segments)
+        ):
             self._sizes[node] = size
             return size
         declared = node.type
@@ -254,19 +264,19 @@ class _CostEstimator:
         return None if local is None else local.size
 
     def _estimate_list_item_size(self, node: Node) -> SizeRange:
-        names = self._field_path_of_node(node).names
-        return (self._size_of_path([*names, "@items"]) if names else None) or UNKNOWN_SIZE
+        segments = self._field_path_of_node(node).segments
+        return (self._size_of_path([*segments, "@items"]) if segments else None) or UNKNOWN_SIZE
 
-    def _estimate_entry_sizes(self, node: Node) -> _KeyAndValueSizes | None:
+    def _estimate_key_and_value_sizes(self, node: Node) -> _KeyAndValueSizes | None:
         local = self._locals.get(node.reference)
         return self._entries.get(node) if local is None else local.entries
 
-    def _union_of_entry_sizes(
+    def _union_of_key_and_value_sizes(
         self, first_node: Node, second_node: Node
     ) -> _KeyAndValueSizes | None:
         first, second = (
-            self._estimate_entry_sizes(first_node),
-            self._estimate_entry_sizes(second_node),
+            self._estimate_key_and_value_sizes(first_node),
+            self._estimate_key_and_value_sizes(second_node),
         )
         if first is None or second is None:
             return None

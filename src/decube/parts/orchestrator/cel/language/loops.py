@@ -108,7 +108,7 @@ def _compile_all_or_exists(loop: CompiledComprehension) -> Callable[[EvaluationS
 def _compile_filter_and_map(
     loop: CompiledComprehension, transform: CompiledExpression, step_cost: int
 ) -> Callable[[EvaluationState], list[Value]]:
-    """Return a closure that filters a loop's items by its predicate, and transforms the rest."""
+    """Return a closure that transforms the items of a loop that satisfy its predicate."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
     run_predicate, predicate_cost = predicate.run, predicate.cost
     run_transform, transform_cost = transform.run, step_cost + transform.cost
@@ -144,7 +144,7 @@ def _iterate_list_or_map(loop: CompiledComprehension, frame: EvaluationState) ->
         raise EvaluationError(f"got '{type_of(container).name}', expected iterable type")
     items: Iterable[Value] = container
     if len(loop.slots) > 1:
-        items = _iterate_values_and_bind_keys(container, frame.locals, loop.slots[0])
+        items = _iterate_two_variable_loop(container, frame.locals, loop.slots[0])
     steps = len(container) * loop.steps_per_iteration
     if steps > _STEPS_PER_BATCH:
         return _iterate_with_cpu_budget(items, loop.steps_per_iteration)
@@ -152,7 +152,7 @@ def _iterate_list_or_map(loop: CompiledComprehension, frame: EvaluationState) ->
     return items
 
 
-def _iterate_values_and_bind_keys(
+def _iterate_two_variable_loop(
     container: list[Value] | dict[Value, Value], variables: list[Value], key_slot: int
 ) -> Iterator[Value]:
     for key in range(len(container)) if isinstance(container, list) else container:

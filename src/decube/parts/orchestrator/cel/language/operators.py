@@ -63,7 +63,7 @@ def compile_ternary_conditional(
 ) -> CompiledExpression:
     """Compile `condition ? if_true : if_false`."""
     run_condition = condition.run
-    branches = [(branch.run, branch.cost_as_index_or_branch) for branch in (if_false, if_true)]
+    branches = [(branch.run, branch.cost_without_variable_lookup) for branch in (if_false, if_true)]
 
     def run(frame: EvaluationState) -> Value:
         choice = run_condition(frame)
@@ -118,7 +118,7 @@ def compile_in_constant_list(
     return CompiledExpression(run, item.cost)
 
 
-def compile_optional_or_default(
+def compile_optional_fallback(
     optional: CompiledExpression, default: CompiledExpression, *, unwraps: bool
 ) -> CompiledExpression:
     """Compile `optional.orValue(default)` if `unwraps` is true, and else `optional.or(default)`."""

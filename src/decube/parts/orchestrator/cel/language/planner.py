@@ -55,8 +55,8 @@ _OPERATORS: Final[Mapping[str, Callable[[list[CompiledExpression]], CompiledExpr
     ),
     syntax.OPTIONAL_SELECT: lambda operands: attributes.compile_optional_index_access(*operands),
     syntax.OPTIONAL_INDEX: lambda operands: attributes.compile_optional_index_access(*operands),
-    "or": lambda operands: operators.compile_optional_or_default(*operands, unwraps=False),
-    "orValue": lambda operands: operators.compile_optional_or_default(*operands, unwraps=True),
+    "or": lambda operands: operators.compile_optional_fallback(*operands, unwraps=False),
+    "orValue": lambda operands: operators.compile_optional_fallback(*operands, unwraps=True),
 }
 
 

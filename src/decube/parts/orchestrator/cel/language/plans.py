@@ -48,8 +48,8 @@ class CompiledExpression(NamedTuple):
     constant: Value = MISSING
 
     @property
-    def cost_as_index_or_branch(self) -> int:
-        """The fixed cost as an index or `?:` branch, where cel-go's variable reads are free."""
+    def cost_without_variable_lookup(self) -> int:
+        """The fixed cost minus the variable lookup, which is free in an index or `?:` branch."""
         return self.cost - (self.root_cost or 0)
 
 

@@ -94,7 +94,7 @@ def type_of_type(value: Type) -> Type:
     return Type("type", "type", (value,))
 
 
-def struct(name: str, find_field: Callable[[str], Type | None] | None = None) -> Type:
+def struct_type(name: str, find_field: Callable[[str], Type | None] | None = None) -> Type:
     """Return a struct type. `find_field` returns the type of a field, or None if there is none."""
     return Type("struct", name, find_field=find_field)
 

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.cel.language.costs import (
     UNBOUNDED,
     CallCostEstimate,
     SizeRange,
-    first_argument_scan_cost,
+    runtime_string_traversal_cost,
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload
@@ -151,7 +151,7 @@ OVERLOADS: Final = (
         [STRING],
         BYTES,
         str.encode,
-        cost=first_argument_scan_cost,
+        cost=runtime_string_traversal_cost,
         estimate=_estimate_string_to_bytes_cost,
     ),
     FunctionOverload("double", [INT], DOUBLE, float),
@@ -166,7 +166,7 @@ OVERLOADS: Final = (
         [BYTES],
         STRING,
         decode_utf8,
-        cost=first_argument_scan_cost,
+        cost=runtime_string_traversal_cost,
         estimate=_estimate_bytes_to_string_cost,
     ),
     FunctionOverload("string", [DOUBLE], STRING, format_double),

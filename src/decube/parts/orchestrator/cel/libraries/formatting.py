@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.parts.orchestrator.cel.language import types
 from decube.parts.orchestrator.cel.language.costs import (
     estimate_string_traversal_cost,
-    first_argument_scan_cost,
+    runtime_string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import MemberOverload
 from decube.parts.orchestrator.cel.language.meter import charge_cpu_budget
@@ -251,7 +251,7 @@ OVERLOADS: Final = (
         [STRING, types.LIST],
         STRING,
         _render_format_string,
-        cost=first_argument_scan_cost,
+        cost=runtime_string_traversal_cost,
         estimate=estimate_string_traversal_cost,
         check_literals=_type_check_format_call,
     ),

@@ -13,8 +13,8 @@ from decube.parts.orchestrator.cel.language.costs import (
     SizeRange,
     estimate_string_copy_cost,
     estimate_string_traversal_cost,
-    first_argument_scan_cost,
     multiply_by_cost_factor,
+    runtime_string_traversal_cost,
     string_traversal_cost,
 )
 from decube.parts.orchestrator.cel.language.declarations import FunctionOverload, MemberOverload
@@ -183,7 +183,7 @@ def _declare_method_overloads(
         )
 
 
-_COPYING: Final = (first_argument_scan_cost, estimate_string_copy_cost)
+_COPYING: Final = (runtime_string_traversal_cost, estimate_string_copy_cost)
 _SEARCHING: Final = (string_search_cost, estimate_string_traversal_cost)
 _WITH_STRING_AND_MAYBE_INT: Final = ([STRING, STRING], [STRING, STRING, INT])
 OVERLOADS: Final = (
@@ -230,7 +230,7 @@ OVERLOADS: Final = (
         [STRING],
         STRING,
         lambda text: f'"{text.translate(_QUOTED)}"',
-        cost=first_argument_scan_cost,
+        cost=runtime_string_traversal_cost,
         estimate=_estimate_quote_cost,
     ),
 )

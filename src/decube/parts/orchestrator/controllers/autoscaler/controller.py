@@ -145,7 +145,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
             else ()
         )
         readings = await asyncio.gather(
-            *(self._metrics.read(metric, scope, snapshot.now) for metric in metrics)
+            *(self._metrics.read_metric(metric, scope, snapshot.now) for metric in metrics)
         )
         running = scale["status"].get("replicas", 0)
         decision.decide_desired_replicas(

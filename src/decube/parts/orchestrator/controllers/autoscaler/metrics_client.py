@@ -57,14 +57,14 @@ class MetricQueryScope(NamedTuple):
     pods: list[Pod]
 
 
-class _ObjectName(msgspec.Struct, frozen=True):
+class _PartialObjectReference(msgspec.Struct, frozen=True):
     name: str = ""
 
 
 class _MetricValue(msgspec.Struct, rename="camel"):
     value: str | float
     timestamp: datetime | None = None
-    described_object: _ObjectName = _ObjectName()
+    described_object: _PartialObjectReference = _PartialObjectReference()
     window_seconds: int | None = None
 
 
@@ -78,7 +78,7 @@ class _ContainerMetrics(msgspec.Struct):
 
 
 class _PodMetrics(msgspec.Struct):
-    metadata: _ObjectName
+    metadata: _PartialObjectReference
     timestamp: datetime
     window: str
     containers: list[_ContainerMetrics] | None = None
@@ -98,7 +98,7 @@ class MetricsClient:
         self._aggregator = aggregator
         self._catalogue = catalogue
 
-    async def read(
+    async def read_metric(
         self, metric: MetricSpec, scope: MetricQueryScope, now: datetime
     ) -> MetricReading:
         """Return the current value of a metric. An error is returned, not raised."""
@@ -153,7 +153,7 @@ class MetricsClient:
                 continue
             containers = [sample for sample in usage.consumers if container in ("", sample.name)]
             if containers:
-                total = sum(sample.milli_value_of_resource(resource) for sample in containers)
+                total = sum(sample.in_milli_units(resource) for sample in containers)
                 metrics[name_of(pod)] = PodMetric(total, usage.time, usage.window_s)
         return metrics
 
@@ -206,7 +206,7 @@ class MetricsClient:
         aggregated = (
             kind
             for server in self._aggregator.servers.values()
-            for kind in server.kinds_with_verbs()
+            for kind in server.kinds_supporting_verbs()
             if (kind.group, kind.kind) == (group, name)
         )
         kind = self._catalogue.find_by_kind(group, name) or next(aggregated, None)
@@ -231,7 +231,7 @@ class MetricsClient:
 
 async def _send_metrics_api_get(server: ExtensionServer, path: str, result: type[T], api: str) -> T:
     try:
-        return await server.call("GET", path, result)
+        return await server.request_json("GET", path, result)
     except StatusError as error:
         message = f"unable to fetch metrics from {api} metrics API: {error.message}"
         raise MetricError(message) from error

@@ -8,7 +8,7 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.deployment import rollout
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
-    ReplicaSetWithPendingChanges,
+    PlannedReplicaSet,
     find_new_replica_set,
     new_replica_set,
     replica_sets_beyond_history_limit,
@@ -69,7 +69,7 @@ class DeploymentController(Controller[Deployment]):
     @override
     def plan(self, deployment: Deployment, snapshot: CacheSnapshot) -> ReconcilePlan:
         owned, steps = plan_adoption_and_release(deployment, REPLICA_SETS, snapshot)
-        replica_sets = [ReplicaSetWithPendingChanges(replica_set) for replica_set in owned]
+        replica_sets = [PlannedReplicaSet(replica_set) for replica_set in owned]
         new = find_new_replica_set(deployment, replica_sets)
         old = [replica_set for replica_set in replica_sets if replica_set is not new]
         if is_terminating(deployment):
@@ -88,7 +88,7 @@ class DeploymentController(Controller[Deployment]):
             rollout.scale_replica_sets(deployment, new, old)
         elif rollout.scale_down_for_recreate(deployment, old):
             if new is None:
-                new = ReplicaSetWithPendingChanges(new_replica_set(deployment), exists=False)
+                new = PlannedReplicaSet(new_replica_set(deployment), exists=False)
                 new.set_planned_replicas(deployment, 0)
                 set_new_replica_set_annotations(deployment, new, old)
                 if (namesake := snapshot.get(REPLICA_SETS, *key_of(new.obj))) is not None:
@@ -123,7 +123,7 @@ def _plan_collision_count_increment(deployment: Deployment, namesake: ReplicaSet
     return [plan_update(deployment, mutate, "status")]
 
 
-def _plan_replica_set_write(planned: ReplicaSetWithPendingChanges) -> Step | None:
+def _plan_replica_set_write(planned: PlannedReplicaSet) -> Step | None:
     """Return the API write that creates or updates a ReplicaSet, or None if it is unchanged."""
     stored = planned.obj
     fields: ReplicaSetSpec = {"replicas": planned.replicas, "minReadySeconds": planned.min_ready_s}
@@ -146,7 +146,7 @@ def _plan_replica_set_write(planned: ReplicaSetWithPendingChanges) -> Step | Non
 
 
 def _plan_status_and_revision_update(
-    deployment: Deployment, status: DeploymentStatus, new: ReplicaSetWithPendingChanges | None
+    deployment: Deployment, status: DeploymentStatus, new: PlannedReplicaSet | None
 ) -> list[Step]:
     """Return the API write that updates a Deployment's status and revision, if either changed."""
     old_revision = annotations_of(deployment).get(REVISION_ANNOTATION)

@@ -43,7 +43,7 @@ _REVISION_HISTORY_LENGTH_MAX: Final = 2000
 _NAME_LENGTH_MAX: Final = 253
 
 
-class ReplicaSetWithPendingChanges:
+class PlannedReplicaSet:
     """A Deployment's ReplicaSet, with the replicas and annotations that are to be written to it.
 
     `size` is the stored `spec.replicas`. `replicas`, `min_ready_s` and `annotations` are planned.
@@ -74,7 +74,7 @@ class ReplicaSetWithPendingChanges:
         self.annotations[MAX_REPLICAS_ANNOTATION] = f"{desired + max_surge(deployment)}"
 
 
-def creation_time_sort_key(replica_set: ReplicaSetWithPendingChanges) -> tuple[str, str]:
+def creation_time_sort_key(replica_set: PlannedReplicaSet) -> tuple[str, str]:
     """Return a sort key that puts older ReplicaSets first, and one not yet created last."""
     return replica_set.obj["metadata"].get("creationTimestamp", "~"), name_of(replica_set.obj)
 
@@ -99,8 +99,8 @@ def max_unavailable(deployment: Deployment) -> int:
 
 
 def find_new_replica_set(
-    deployment: Deployment, replica_sets: Iterable[ReplicaSetWithPendingChanges]
-) -> ReplicaSetWithPendingChanges | None:
+    deployment: Deployment, replica_sets: Iterable[PlannedReplicaSet]
+) -> PlannedReplicaSet | None:
     """Return the oldest ReplicaSet with the Deployment's template, like `FindNewReplicaSet`."""
     template = _without_pod_template_hash_label(deployment["spec"]["template"])
     for replica_set in sorted(replica_sets, key=creation_time_sort_key):
@@ -147,8 +147,8 @@ def new_replica_set(deployment: Deployment) -> ReplicaSet:
 
 def set_new_replica_set_annotations(
     deployment: Deployment,
-    new: ReplicaSetWithPendingChanges,
-    old: list[ReplicaSetWithPendingChanges],
+    new: PlannedReplicaSet,
+    old: list[PlannedReplicaSet],
 ) -> None:
     """Give the new ReplicaSet the highest revision, like `SetNewReplicaSetAnnotations`.
 
@@ -171,7 +171,7 @@ def set_new_replica_set_annotations(
 
 
 def replica_sets_beyond_history_limit(
-    deployment: Deployment, old: list[ReplicaSetWithPendingChanges]
+    deployment: Deployment, old: list[PlannedReplicaSet]
 ) -> list[ReplicaSet]:
     """Return the empty old ReplicaSets beyond `revisionHistoryLimit`, like `cleanupDeployment`."""
     history = sorted(
@@ -185,12 +185,12 @@ def replica_sets_beyond_history_limit(
     return [replica_set.obj for replica_set in excess if _is_scaled_to_zero(replica_set)]
 
 
-def _is_scaled_to_zero(replica_set: ReplicaSetWithPendingChanges) -> bool:
+def _is_scaled_to_zero(replica_set: PlannedReplicaSet) -> bool:
     status = replica_set.status
     if replica_set.size or replica_set.replicas or status.get("replicas"):
         return False
     return status.get("observedGeneration", 0) >= replica_set.obj["metadata"]["generation"]
 
 
-def _replica_set_revision(replica_set: ReplicaSetWithPendingChanges) -> int:
+def _replica_set_revision(replica_set: PlannedReplicaSet) -> int:
     return replica_set.annotation_as_int(REVISION_ANNOTATION)

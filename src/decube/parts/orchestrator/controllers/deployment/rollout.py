@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
     DESIRED_REPLICAS_ANNOTATION,
     MAX_REPLICAS_ANNOTATION,
-    ReplicaSetWithPendingChanges,
+    PlannedReplicaSet,
     creation_time_sort_key,
     max_surge,
     max_unavailable,
@@ -22,9 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Deployment
 
 
-def is_scaling_event(
-    deployment: Deployment, replica_sets: list[ReplicaSetWithPendingChanges]
-) -> bool:
+def is_scaling_event(deployment: Deployment, replica_sets: list[PlannedReplicaSet]) -> bool:
     """Return whether `spec.replicas` changed since the last scaling, like `isScalingEvent`."""
     return any(
         replica_set.annotation_as_int(DESIRED_REPLICAS_ANNOTATION) != deployment["spec"]["replicas"]
@@ -35,8 +33,8 @@ def is_scaling_event(
 
 def scale_replica_sets(
     deployment: Deployment,
-    new: ReplicaSetWithPendingChanges | None,
-    old: list[ReplicaSetWithPendingChanges],
+    new: PlannedReplicaSet | None,
+    old: list[PlannedReplicaSet],
 ) -> None:
     """Scale the ReplicaSets to the Deployment's `spec.replicas` without advancing the rollout."""
     replica_sets = [*old, new] if new else old
@@ -53,9 +51,7 @@ def scale_replica_sets(
         _scale_proportionally(deployment, active)
 
 
-def scale_down_for_recreate(
-    deployment: Deployment, old: list[ReplicaSetWithPendingChanges]
-) -> bool:
+def scale_down_for_recreate(deployment: Deployment, old: list[PlannedReplicaSet]) -> bool:
     """Scale old ReplicaSets to 0 if the strategy is Recreate. Return whether new pods may start."""
     if _is_rolling_update(deployment):
         return True
@@ -70,8 +66,8 @@ def scale_down_for_recreate(
 
 def advance_rollout(
     deployment: Deployment,
-    new: ReplicaSetWithPendingChanges,
-    old: list[ReplicaSetWithPendingChanges],
+    new: PlannedReplicaSet,
+    old: list[PlannedReplicaSet],
 ) -> None:
     """Plan the next step of a rollout: scale the new ReplicaSet up, or else the old ones down."""
     desired = deployment["spec"]["replicas"]
@@ -89,7 +85,7 @@ def _is_rolling_update(deployment: Deployment) -> bool:
     return deployment["spec"]["strategy"]["type"] == "RollingUpdate"
 
 
-def _is_new_replica_set_saturated(new: ReplicaSetWithPendingChanges, desired: int) -> bool:
+def _is_new_replica_set_saturated(new: PlannedReplicaSet, desired: int) -> bool:
     """Return whether the new ReplicaSet has all desired pods available, like `IsSaturated`."""
     return (
         new.size
@@ -99,17 +95,13 @@ def _is_new_replica_set_saturated(new: ReplicaSetWithPendingChanges, desired: in
     )
 
 
-def _scale_to_zero(
-    deployment: Deployment, replica_sets: list[ReplicaSetWithPendingChanges]
-) -> None:
+def _scale_to_zero(deployment: Deployment, replica_sets: list[PlannedReplicaSet]) -> None:
     for replica_set in replica_sets:
         if replica_set.size:
             replica_set.set_planned_replicas(deployment, 0)
 
 
-def _scale_proportionally(
-    deployment: Deployment, active: list[ReplicaSetWithPendingChanges]
-) -> None:
+def _scale_proportionally(deployment: Deployment, active: list[PlannedReplicaSet]) -> None:
     """Spread a change of `spec.replicas` over the ReplicaSets in proportion to their sizes."""
     desired = deployment["spec"]["replicas"]
     allowed = desired + max_surge(deployment) if desired else 0
@@ -129,7 +121,7 @@ def _scale_proportionally(
 
 
 def _proportional_replica_change(
-    deployment: Deployment, replica_set: ReplicaSetWithPendingChanges, allowed: int
+    deployment: Deployment, replica_set: PlannedReplicaSet, allowed: int
 ) -> int:
     """Return a ReplicaSet's proportional share of a scaling, like `getReplicaSetFraction`."""
     if not allowed:
@@ -143,8 +135,8 @@ def _proportional_replica_change(
 
 def _scale_down_old_replica_sets(
     deployment: Deployment,
-    new: ReplicaSetWithPendingChanges,
-    old: list[ReplicaSetWithPendingChanges],
+    new: PlannedReplicaSet,
+    old: list[PlannedReplicaSet],
     total: int,
 ) -> None:
     """Remove as many old pods as `maxUnavailable` allows, like `reconcileOldReplicaSets`."""

@@ -10,7 +10,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
-    ReplicaSetWithPendingChanges,
+    PlannedReplicaSet,
     max_unavailable,
 )
 from decube.parts.orchestrator.controllers.replica_set import REPLICA_FAILURE
@@ -41,12 +41,12 @@ class DeploymentWithReplicaSets(NamedTuple):
     """
 
     deployment: Deployment
-    new: ReplicaSetWithPendingChanges | None
-    old: list[ReplicaSetWithPendingChanges]
+    new: PlannedReplicaSet | None
+    old: list[PlannedReplicaSet]
     is_rolling: bool
 
     @property
-    def replica_sets(self) -> list[ReplicaSetWithPendingChanges]:
+    def replica_sets(self) -> list[PlannedReplicaSet]:
         """All ReplicaSets of the Deployment, the new one last."""
         return [*self.old, self.new] if self.new else self.old
 

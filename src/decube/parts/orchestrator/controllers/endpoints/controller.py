@@ -77,22 +77,22 @@ _ADDRESSES_MAX: Final = 1000
 """The capacity of an Endpoints object. EndpointSlices always have all addresses."""
 
 
-class _ServiceSpecFieldSubset(msgspec.Struct):
+class _PartialServiceSpec(msgspec.Struct):
     selector: dict[str, str] | None = None
     traffic_distribution: str = msgspec.field(default="", name="trafficDistribution")
 
 
-class _ServiceFieldSubset(msgspec.Struct):
-    spec: _ServiceSpecFieldSubset = msgspec.field(default_factory=_ServiceSpecFieldSubset)
+class _PartialService(msgspec.Struct):
+    spec: _PartialServiceSpec = msgspec.field(default_factory=_PartialServiceSpec)
 
 
-_PARTIAL_SERVICE: Final = new_partial_object_decoder(_ServiceFieldSubset, memoize=True)
+_PARTIAL_SERVICE: Final = new_partial_object_decoder(_PartialService, memoize=True)
 
 
 def _map_pod_to_services(pod: CachedObject[Pod], snapshot: CacheSnapshot) -> list[ObjectKey]:
     labels = pod.labels.items()
 
-    def selects_pod(service: _ServiceFieldSubset) -> object:
+    def selects_pod(service: _PartialService) -> object:
         return (selector := service.spec.selector) and selector.items() <= labels
 
     return snapshot.object_keys_matching_predicate(

@@ -106,17 +106,17 @@ class KubernetesServiceController(Controller[Namespace]):
         steps: list[Step] = []
         if snapshot.get(SERVICES, _NAMESPACE, _NAME) is None:
             steps.append(CreateStep(SERVICES, _new_kubernetes_service(self._cluster_ip, port)))
-        steps += _plan_ensure_object(ENDPOINTS, _new_endpoints(hosts, port), snapshot)
+        steps += _plan_create_or_update(ENDPOINTS, _new_endpoints(hosts, port), snapshot)
         desired = _new_endpoint_slice(hosts, port, ip_family_of(self._cluster_ip))
         stored = snapshot.get(ENDPOINT_SLICES, _NAMESPACE, _NAME)
         if stored is not None and stored["addressType"] != desired["addressType"]:
             steps.append(plan_delete(stored))  # The type is immutable.
         else:
-            steps += _plan_ensure_object(ENDPOINT_SLICES, desired, snapshot)
+            steps += _plan_create_or_update(ENDPOINT_SLICES, desired, snapshot)
         return ReconcilePlan(steps, _POLL_S)
 
 
-def _plan_ensure_object(
+def _plan_create_or_update(
     kind: ResourceKind[AnyObjectT], desired: AnyObjectT, snapshot: CacheSnapshot
 ) -> list[Step]:
     """Plan creating the `kubernetes` Service or its endpoints, or restoring their desired fields.

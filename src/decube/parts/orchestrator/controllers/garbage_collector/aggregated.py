@@ -63,17 +63,17 @@ class ObjectMetadata(msgspec.Struct, rename="camel"):
         )
 
 
-class _ObjectFieldSubset(msgspec.Struct):
+class _PartialObjectMetadata(msgspec.Struct):
     metadata: ObjectMetadata = msgspec.field(default_factory=ObjectMetadata)
 
 
-class _ListFieldSubset(_ObjectFieldSubset):
-    items: list[_ObjectFieldSubset] | None = None
+class _PartialObjectMetadataList(_PartialObjectMetadata):
+    items: list[_PartialObjectMetadata] | None = None
 
 
 class _WatchEvent(msgspec.Struct):
     type: str
-    object: _ObjectFieldSubset
+    object: _PartialObjectMetadata
 
 
 class AggregatedResourceClient(NamedTuple):
@@ -88,8 +88,8 @@ class AggregatedResourceClient(NamedTuple):
         query = {"limit": _PAGE_SIZE}
         while True:
             path = self.server.object_path(self.kind.resource, namespace, **query)
-            page = await self.server.call(
-                "GET", path, _ListFieldSubset, accept=_METADATA.format("List")
+            page = await self.server.request_json(
+                "GET", path, _PartialObjectMetadataList, accept=_METADATA.format("List")
             )
             objects += (item.metadata for item in page.items or ())
             if page.metadata.continue_token in ("", query.get("continue")):
@@ -114,8 +114,8 @@ class AggregatedResourceClient(NamedTuple):
         """Fetch an object's owner graph node from its API server, or None if it is not found."""
         path = self.server.object_path(self.kind.resource, namespace, name)
         try:
-            found = await self.server.call(
-                "GET", path, _ObjectFieldSubset, accept=_METADATA.format("")
+            found = await self.server.request_json(
+                "GET", path, _PartialObjectMetadata, accept=_METADATA.format("")
             )
         except StatusError as error:
             if error.reason == "NotFound" and error.details.get("name"):
@@ -134,16 +134,16 @@ class AggregatedResourceClient(NamedTuple):
             "preconditions": {field: value for field, value in preconditions.items() if value},
         }
         path = self.server.object_path(self.kind.resource, namespace, name)
-        await self.server.call("DELETE", path, msgspec.Raw, options)
+        await self.server.request_json("DELETE", path, msgspec.Raw, options)
 
     async def update_metadata(self, step: UpdateStep[Object]) -> None:
         """Patch the owner references and finalizers of an object on an aggregated API server."""
         path = self.server.object_path(self.kind.resource, step.namespace, step.name)
-        current = await self.server.call("GET", path, Object, accept=_METADATA.format(""))
+        current = await self.server.request_json("GET", path, Object, accept=_METADATA.format(""))
         if (changed := step.mutate(current)) != current:
             fields = ("resourceVersion", "ownerReferences", "finalizers")
             patch = {"metadata": {field: changed["metadata"].get(field) for field in fields}}
-            await self.server.call("PATCH", path, msgspec.Raw, patch)
+            await self.server.request_json("PATCH", path, msgspec.Raw, patch)
 
 
 def aggregated_resource_clients(
@@ -157,7 +157,7 @@ def aggregated_resource_clients(
     return {
         kind.key_prefix: AggregatedResourceClient(server, kind)
         for server in ranked
-        for kind in server.kinds_with_verbs(*verbs)
+        for kind in server.kinds_supporting_verbs(*verbs)
     }
 
 
@@ -213,7 +213,7 @@ class AggregatedObjectMonitor:
                     return False
         return True
 
-    async def apply(self, step: Step, resource_version: str) -> None:
+    async def send_api_write(self, step: Step, resource_version: str) -> None:
         """Send an update or a conditional delete to an aggregated API. Raises `StatusError`."""
         remote = self._kinds.get(step.kind.key_prefix)
         if remote is None:
@@ -266,12 +266,12 @@ class AggregatedObjectMonitor:
             with suppress(StatusError, TimeoutError):
                 objects, version = await remote.list_metadata()
                 self._replace_graph_nodes_of_kind(remote.kind, objects)
-                while version := await self._watch_into_owner_graph(remote, version):
+                while version := await self._process_watch_events(remote, version):
                     backoff.reset()
                     await self._clock.sleep(_RETRIES.initial_s)
             await backoff.pause()
 
-    async def _watch_into_owner_graph(self, remote: AggregatedResourceClient, version: str) -> str:
+    async def _process_watch_events(self, remote: AggregatedResourceClient, version: str) -> str:
         """Apply one watch's events. Return the `resourceVersion` to resume at, or "" to relist."""
         events = remote.watch_metadata(version)
         async with asyncio.timeout(_WATCH_S + _WATCH_SLACK_S), aclosing(events):

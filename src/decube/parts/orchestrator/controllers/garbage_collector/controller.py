@@ -90,7 +90,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
     async def reconcile(self, key: bytes, context: ControllerContext) -> float | None:
         await self._graph.wait_for_revision(Revision(self._written_revisions.pop(key, 0)))
         entry = self._graph.get(key)
-        if entry is None or not self._graph.belongs_to_served_kind(key):
+        if entry is None or not self._graph.is_key_of_served_kind(key):
             return None
         # An owner is written before any reference to it. If it is missing now, it was deleted.
         revision = entry.row.mod_revision or await context.registry.current_store_revision()
@@ -141,7 +141,7 @@ async def _send_garbage_collection_writes(
     result = await send_api_writes(context.registry, local)
     for step in remote:
         try:
-            await monitor.apply(step, entry.row.value.decode())
+            await monitor.send_api_write(step, entry.row.value.decode())
         except StatusError as error:
             result.add_api_error(step, error)
         else:
@@ -171,7 +171,7 @@ def _keys_to_reconcile_after_change(
 
 
 def _needs_garbage_collection(node: GraphNode, graph: OwnerGraph) -> bool:
-    """Return whether an object waits for the garbage collector, or one of its owners is going."""
+    """Return whether an object has a pending GC finalizer, or a dangling or waiting owner."""
     if node.is_terminating:
         return ORPHAN in node.finalizers or FOREGROUND in node.finalizers
     if not node.owners:

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.controllers.job.outcome import (
     COMPLETIONS_REACHED,
     JOB_COMPLETE,
     JobOutcome,
-    early_job_outcome,
+    early_termination_outcome,
     job_finished_condition,
     outcome_from_conditions,
     seconds_until_active_deadline,
@@ -99,7 +99,7 @@ class JobController(Controller[Job]):
             return _plan_job_delete_after_ttl(job, finished, snapshot)
         pods, steps = plan_adoption_and_release(job, PODS, snapshot, finalizer=TRACKING_FINALIZER)
         tracker = JobPodTracker(job, pods)
-        outcome = early_job_outcome(tracker, snapshot.now)
+        outcome = early_termination_outcome(tracker, snapshot.now)
         actions = JobPodPlan()
         if outcome is not None:
             actions = JobPodPlan([*map(plan_pod_delete, tracker.active)], deleted=tracker.active)
@@ -219,9 +219,9 @@ def _new_job_condition(
     }
 
 
-def _map_tracked_pod_to_own_key(pod: CachedObject[Pod], _: CacheSnapshot) -> list[ObjectKey]:
-    """Map a pod with the tracking finalizer to its key, if a Job or nothing controls it."""
-    if not pod.json_contains(_TRACKING_FINALIZER_NAME):
+def _map_job_pod_to_own_key(pod: CachedObject[Pod], _: CacheSnapshot) -> list[ObjectKey]:
+    """Enqueue a pod with the Job tracking finalizer, unless its controller is not a Job."""
+    if not pod.raw_json_contains(_TRACKING_FINALIZER_NAME):
         return []
     owner = pod.controller_reference
     return [pod.key] if owner is None or owner.kind == JOBS.kind else []
@@ -244,7 +244,7 @@ class JobPodFinalizerController(Controller[Pod]):
     name = "job-pod-finalizer-controller"
     kind = PODS
     watches = (
-        Watch(PODS, _map_tracked_pod_to_own_key),
+        Watch(PODS, _map_job_pod_to_own_key),
         Watch(JOBS, _map_finished_job_to_pods),
     )
     runs_on_full_store = True

@@ -63,7 +63,7 @@ def outcome_from_conditions(status: JobStatus) -> JobOutcome | None:
     return None
 
 
-def early_job_outcome(tracker: JobPodTracker, now: datetime) -> JobOutcome | None:
+def early_termination_outcome(tracker: JobPodTracker, now: datetime) -> JobOutcome | None:
     """Return the reason to end a Job early, such as `backoffLimit` or `successPolicy`, or None."""
     return (
         outcome_from_conditions(tracker.status)

@@ -53,7 +53,7 @@ async def delete_aggregated_api_objects(
 def _may_store_namespaced_objects(server: ExtensionServer) -> bool:
     if server.resources is None:
         return server.group not in METRICS_API_GROUPS
-    return any(kind.is_namespaced for kind in server.kinds_with_verbs("list", "delete"))
+    return any(kind.is_namespaced for kind in server.kinds_supporting_verbs("list", "delete"))
 
 
 async def _delete_namespace_objects_of_kind(

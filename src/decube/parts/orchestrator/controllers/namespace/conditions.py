@@ -54,7 +54,7 @@ class RemainingNamespaceContent:
         self._resources[f"{kind.resource}.{kind.group}"] += 1
         self._finalizers.update(finalizers)
 
-    def deletion_blockers_by_condition(self) -> dict[str, tuple[str, str]]:
+    def blocking_conditions(self) -> dict[str, tuple[str, str]]:
         """Return the reason and message of each condition that blocks the namespace's deletion."""
         blockers = {}
         if self.undiscovered:
@@ -90,7 +90,7 @@ def namespace_deletion_conditions(
     old_status: NamespaceStatus, remaining: RemainingNamespaceContent, now: str
 ) -> list[NamespaceCondition]:
     """Return all conditions of a terminating namespace."""
-    blockers = remaining.deletion_blockers_by_condition()
+    blockers = remaining.blocking_conditions()
     conditions: list[NamespaceCondition] = []
     for condition_type, (reason, message) in (_OK_CONDITIONS | blockers).items():
         status = "True" if condition_type in blockers else "False"

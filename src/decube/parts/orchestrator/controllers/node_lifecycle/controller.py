@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
 
 
-class _NodeTaintEvictionTimers(msgspec.Struct):
+class _NodeEvictionState(msgspec.Struct):
     """The eviction state of the pods on a node that is unreachable or tainted `NoExecute`.
 
     `tolerating_since` is the start of each pod's `tolerationSeconds`. Pods in `marked_not_ready`
@@ -66,7 +66,7 @@ class NodeLifecycleController(Controller[Node]):
     kind = NODES
 
     def __init__(self) -> None:
-        self._troubled: dict[str, _NodeTaintEvictionTimers] = {}
+        self._troubled: dict[str, _NodeEvictionState] = {}
         self.watches = (Watch(PODS, self._map_pod_to_unhealthy_node),)
 
     def _map_pod_to_unhealthy_node(
@@ -90,7 +90,7 @@ class NodeLifecycleController(Controller[Node]):
         if not taints and not is_unreachable:
             self.drop_state_of_deleted_object(key_of(node))
             return plan
-        state = self._troubled.setdefault(name_of(node), _NodeTaintEvictionTimers())
+        state = self._troubled.setdefault(name_of(node), _NodeEvictionState())
         bound_pods = [
             pod for pod in snapshot.pods_on_node(name_of(node)) if not has_no_containers(pod)
         ]
@@ -114,7 +114,7 @@ class NodeLifecycleController(Controller[Node]):
 
 
 def _plan_marking_pods_not_ready(
-    pods: list[Pod], state: _NodeTaintEvictionTimers, now: str
+    pods: list[Pod], state: _NodeEvictionState, now: str
 ) -> Iterator[Step]:
     """Plan setting `Ready` to False on an unreachable node's pods, so that Services drop them."""
     for pod in pods:
@@ -129,7 +129,7 @@ def _plan_taint_evictions(
     plan: ReconcilePlan,
     pods: list[Pod],
     taints: list[Taint],
-    state: _NodeTaintEvictionTimers,
+    state: _NodeEvictionState,
     snapshot: CacheSnapshot,
 ) -> None:
     """Plan evicting pods whose `NoExecute` tolerations expired. Requeue at the next expiry."""

@@ -110,7 +110,10 @@ class NodeHealthTracker:
                 LEASES, *lease_key
             ):
                 continue  # the kubelet cannot write its heartbeat, which is no reason to evict
-            revisions = (cached.revision, snapshot.resource_version_or_zero(LEASES, *lease_key))
+            revisions = (
+                cached.resource_version,
+                snapshot.resource_version_or_zero(LEASES, *lease_key),
+            )
             seen = self._observations.get(name)
             if seen is None or (seen.node_revision, seen.lease_revision) != revisions:
                 node, previous = snapshot.decode_full_object(cached), seen

@@ -87,7 +87,7 @@ async def run_controller(
 
 
 class _PreviousReconcileResult(msgspec.Struct):
-    """What an object's last reconciliation wrote, its API error, Events and debounce delay."""
+    """The written revisions, API error, Events and debounce delay of the last reconciliation."""
 
     written_revisions: dict[str, int] = msgspec.field(default_factory=dict)
     has_unknown_writes: bool = False

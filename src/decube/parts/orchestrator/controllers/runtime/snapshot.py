@@ -84,7 +84,7 @@ class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, 
         return self.kind.parse_key(self.entry.row.key)[1]
 
     @property
-    def revision(self) -> int:
+    def resource_version(self) -> int:
         """The object's `metadata.resourceVersion` as an integer."""
         return self.entry.row.mod_revision
 
@@ -103,8 +103,8 @@ class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, 
         """`spec.nodeName` of a pod, "" if it is not scheduled."""
         return self.entry.view.spec.node_name
 
-    def json_contains(self, text: bytes) -> bool:
-        """Search the object's JSON, to rule out most objects without decoding them."""
+    def raw_json_contains(self, text: bytes) -> bool:
+        """Return whether the undecoded JSON contains `text`: a cheap filter before decoding."""
         return text in self.entry.row.value
 
     def decode_selected_fields(self, decoder: Callable[[bytes], _PartialT]) -> _PartialT:

@@ -34,18 +34,18 @@ class _PersistentVolumeClaimVolumeSource(_PartialObjectStruct, frozen=True):
     claim_name: str = ""
 
 
-class _PodVolumeFieldSubset(_PartialObjectStruct, frozen=True):
+class _PartialPodVolume(_PartialObjectStruct, frozen=True):
     name: str = ""
     persistent_volume_claim: _PersistentVolumeClaimVolumeSource | None = None
     ephemeral: _PartialObjectStruct | None = None
 
 
-class _PodSpecFieldSubset(_PartialObjectStruct, frozen=True):
-    volumes: tuple[_PodVolumeFieldSubset, ...] | None = None
+class _PartialPodSpec(_PartialObjectStruct, frozen=True):
+    volumes: tuple[_PartialPodVolume, ...] | None = None
 
 
-class _PodFieldSubset(_PartialObjectStruct, frozen=True):
-    spec: _PodSpecFieldSubset = _PodSpecFieldSubset()
+class _PartialPod(_PartialObjectStruct, frozen=True):
+    spec: _PartialPodSpec = _PartialPodSpec()
 
 
 class _ClaimRef(_PartialObjectStruct, frozen=True):
@@ -53,7 +53,7 @@ class _ClaimRef(_PartialObjectStruct, frozen=True):
     name: str = ""
 
 
-class _CsiVolumeSourceFieldSubset(_PartialObjectStruct, frozen=True):
+class _PartialCsiVolumeSource(_PartialObjectStruct, frozen=True):
     driver: str = ""
 
 
@@ -61,29 +61,29 @@ class _VolumeAttachmentSource(_PartialObjectStruct, frozen=True):
     persistent_volume_name: str = ""
 
 
-class _PvcPvOrAttachmentSpecFieldSubset(_PartialObjectStruct, frozen=True):
+class _PartialStorageSpec(_PartialObjectStruct, frozen=True):
     volume_name: str = ""
     claim_ref: _ClaimRef = _ClaimRef()
-    csi: _CsiVolumeSourceFieldSubset = _CsiVolumeSourceFieldSubset()
+    csi: _PartialCsiVolumeSource = _PartialCsiVolumeSource()
     source: _VolumeAttachmentSource = _VolumeAttachmentSource()
 
 
-class _PvcPvOrAttachmentStatusFieldSubset(_PartialObjectStruct, frozen=True):
+class _StatusWithPhase(_PartialObjectStruct, frozen=True):
     phase: str = ""
 
 
-class _PvcPvOrAttachmentFieldSubset(_PartialObjectStruct, frozen=True):
+class _PartialStorageObject(_PartialObjectStruct, frozen=True):
     """The fields by which a claim, volume or VolumeAttachment refers to other objects."""
 
-    spec: _PvcPvOrAttachmentSpecFieldSubset = _PvcPvOrAttachmentSpecFieldSubset()
-    status: _PvcPvOrAttachmentStatusFieldSubset = _PvcPvOrAttachmentStatusFieldSubset()
+    spec: _PartialStorageSpec = _PartialStorageSpec()
+    status: _StatusWithPhase = _StatusWithPhase()
 
 
-_POD: Final = new_partial_object_decoder(_PodFieldSubset)
-_STORAGE_OBJECT: Final = new_partial_object_decoder(_PvcPvOrAttachmentFieldSubset, memoize=True)
+_POD: Final = new_partial_object_decoder(_PartialPod)
+_STORAGE_OBJECT: Final = new_partial_object_decoder(_PartialStorageObject, memoize=True)
 
 
-def _volumes_of_pod(pod: CachedObject[Pod]) -> tuple[_PodVolumeFieldSubset, ...]:
+def _volumes_of_pod(pod: CachedObject[Pod]) -> tuple[_PartialPodVolume, ...]:
     try:
         return pod.decode_selected_fields(_POD).spec.volumes or ()
     except msgspec.ValidationError:
@@ -103,7 +103,7 @@ def claim_names_of_pod(pod: CachedObject[Pod]) -> list[str]:
 
 def has_ephemeral_volume(pod: CachedObject[Pod]) -> bool:
     """Return whether a pod has a generic ephemeral volume."""
-    return pod.json_contains(b'"ephemeral"') and any(
+    return pod.raw_json_contains(b'"ephemeral"') and any(
         volume.ephemeral is not None for volume in _volumes_of_pod(pod)
     )
 

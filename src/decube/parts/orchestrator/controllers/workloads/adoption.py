@@ -49,15 +49,15 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.service import Registry
 
 
-class _WorkloadSpecFieldSubset(msgspec.Struct):
+class _PartialWorkloadSpec(msgspec.Struct):
     selector: LabelSelector | None = None
 
 
-class _WorkloadFieldSubset(msgspec.Struct):
-    spec: _WorkloadSpecFieldSubset = msgspec.field(default_factory=_WorkloadSpecFieldSubset)
+class _PartialWorkload(msgspec.Struct):
+    spec: _PartialWorkloadSpec = msgspec.field(default_factory=_PartialWorkloadSpec)
 
 
-_OWNER_SELECTOR: Final = new_partial_object_decoder(_WorkloadFieldSubset)
+_OWNER_SELECTOR: Final = new_partial_object_decoder(_PartialWorkload)
 
 
 def _workload_label_selector(owner: CachedObject) -> Selector:

@@ -17,7 +17,7 @@ _RECENT_OBJECTS_MAX: Final = 128
 _RECENT_OBJECT_BYTES_MAX: Final = 16 * 1024
 
 
-def object_to_json(content: bytes) -> bytes:
+def protobuf_to_json(content: bytes) -> bytes:
     """Convert protobuf to unvalidated JSON. Raises `ValueError`; `KeyError` for an unknown kind."""
     return _protobuf_codec().object_to_json(content)
 

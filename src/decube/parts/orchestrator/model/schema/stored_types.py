@@ -18,17 +18,17 @@ from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.schema.types import GoStructField, json_fields_of_struct
 
 
-class _JsonSchemaPropsFieldSubset(msgspec.Struct, rename="camel", gc=False):
+class _PartialJsonSchemaProps(msgspec.Struct, rename="camel", gc=False):
     """A CRD's `JSONSchemaProps`, declared by hand because the type is recursive."""
 
     type: str = ""
     required: tuple[str, ...] = ()
-    properties: dict[str, _JsonSchemaPropsFieldSubset] = {}
-    items: _JsonSchemaPropsFieldSubset | tuple[_JsonSchemaPropsFieldSubset, ...] = ()
-    additional_properties: _JsonSchemaPropsFieldSubset | bool = False
-    all_of: tuple[_JsonSchemaPropsFieldSubset, ...] = ()
-    any_of: tuple[_JsonSchemaPropsFieldSubset, ...] = ()
-    one_of: tuple[_JsonSchemaPropsFieldSubset, ...] = ()
+    properties: dict[str, _PartialJsonSchemaProps] = {}
+    items: _PartialJsonSchemaProps | tuple[_PartialJsonSchemaProps, ...] = ()
+    additional_properties: _PartialJsonSchemaProps | bool = False
+    all_of: tuple[_PartialJsonSchemaProps, ...] = ()
+    any_of: tuple[_PartialJsonSchemaProps, ...] = ()
+    one_of: tuple[_PartialJsonSchemaProps, ...] = ()
 
 
 _QUANTITY: Final = r"^[+-]?(?:\d+\.?\d*|\.\d+)(?:[numkMGTPE]|[KMGTPE]i|[eE][+-]?\d+)?\Z"
@@ -46,7 +46,7 @@ _FIXED_TYPES: Final[dict[str, Any]] = {
     "micro-time": _TIME | None,
     "duration": str,
     "raw": msgspec.Raw,
-    "apiextensions/v1.JSONSchemaProps": _JsonSchemaPropsFieldSubset,
+    "apiextensions/v1.JSONSchemaProps": _PartialJsonSchemaProps,
 }
 _ADMISSION: Final = "admissionregistration/v1."
 _RULE: Final = ("apiGroups", "apiVersions", "operations", "resources")

@@ -249,7 +249,7 @@ class AdmissionChain:
         elif (
             options.subresource == RESIZE_SUBRESOURCE
             and "LimitRanger" not in self._disabled
-            and (pod := _resized_pod(attributes))
+            and (pod := _pod_of_resize_request(attributes))
         ):
             await set_default_container_resources(pod, self._listers)
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
@@ -272,7 +272,9 @@ class AdmissionChain:
             await validate_pod_certificate_request(attributes, self._listers)
         if options.authorize_grant is not None and attributes.new is not None:
             await options.authorize_grant(attributes.new, attributes.old)
-        if options.subresource == RESIZE_SUBRESOURCE and (pod := _resized_pod(attributes)):
+        if options.subresource == RESIZE_SUBRESOURCE and (
+            pod := _pod_of_resize_request(attributes)
+        ):
             if "LimitRanger" not in self._disabled:
                 await enforce_limit_ranges_on_pod(pod, self._listers)
             if "PodResizeValidator" not in self._disabled:
@@ -291,7 +293,7 @@ class AdmissionChain:
             await self._dynamic.validate(attributes)
 
 
-def _resized_pod(attributes: AdmissionAttributes) -> Pod | None:
+def _pod_of_resize_request(attributes: AdmissionAttributes) -> Pod | None:
     """Return the new pod of a `pods/resize` request if it changes the spec, else None."""
     new, old = attributes.new, attributes.old
     if new is None or old is None or new["spec"] == old["spec"]:

@@ -53,13 +53,13 @@ class KindCatalogue:
         return (kind for group in self.groups().values() for kind in group.by_resource.values())
 
     def invalidate(self) -> None:
-        """Note that a CRD has changed, so that the next lookup asks for the custom kinds."""
+        """Mark the custom kinds stale after a CRD change, so the next lookup reloads them."""
         self._is_stale = True
 
     def groups(self) -> Mapping[str, ApiGroup]:
         """Return the served API groups: the built-in ones, then the others sorted by name."""
         if self._is_stale:
-            self._index_changed_groups(self.custom_kinds_by_group())
+            self._reindex_changed_api_groups(self.custom_kinds_by_group())
             self._is_stale = False
         return self._groups
 
@@ -82,7 +82,7 @@ class KindCatalogue:
         self.groups()
         return self._built_in_by_prefix.get(key_prefix) or self._custom_by_prefix.get(key_prefix)
 
-    def _index_changed_groups(self, custom: KindsByGroup) -> None:
+    def _reindex_changed_api_groups(self, custom: KindsByGroup) -> None:
         groups = {}
         for name, kinds in self._indexed.items():
             if custom.get(name) is not kinds:

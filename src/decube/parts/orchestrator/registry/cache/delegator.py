@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.registry.cache.freshness import CacheFreshness
+from decube.parts.orchestrator.registry.cache.freshness import CacheFreshnessChecker
 from decube.parts.orchestrator.registry.cache.node_listing import (
     PodsOnNodeListIterator,
     is_node_scoped_pod_list,
@@ -52,7 +52,7 @@ _DIRECT_GETS_MAX: Final = 4
 
 
 class CacheDelegator:
-    """Reads objects for API requests, in the version of their watch cache's kind.
+    """Serves GET and LIST requests from the watch cache or from the store.
 
     `revision_min` is the oldest revision that a request accepts; None asks for a consistent read.
     """
@@ -69,7 +69,7 @@ class CacheDelegator:
         self._converter = converter
         self._is_store_remote = is_store_remote
         self._revisions = CurrentRevisionReader(store)
-        self._freshness: dict[WatchCache, CacheFreshness] = {}
+        self._freshness: dict[WatchCache, CacheFreshnessChecker] = {}
         self._gets_in_flight: Counter[WatchCache] = Counter()
         self._reports_progress: bool | None = None
 
@@ -97,7 +97,7 @@ class CacheDelegator:
         finally:
             self._gets_in_flight[watch_cache] -= 1
 
-    def open_list(
+    def new_list_iterator(
         self, watch_cache: WatchCache, query: ListParameters, revision_min: int | None
     ) -> ListIterator:
         """Return an iterator for a LIST. Raises `StatusError` for a bad `continue` token."""
@@ -112,7 +112,7 @@ class CacheDelegator:
         store: Store = self._store
         if self._is_store_remote():
             take_snapshot = partial(self._take_snapshot, watch_cache, revision_min)
-            store = _SnapshotStore(self._store, take_snapshot)
+            store = _WatchCacheSnapshotStore(self._store, take_snapshot)
         return store_with_version_conversion(store, watch_cache.kind, self._converter)
 
     async def _take_snapshot(
@@ -133,7 +133,7 @@ class CacheDelegator:
             # Raises `Compacted`: a token expires at the same time on every server.
             await self._store.range(msgspec.structs.replace(EMPTY_READ, revision=revision))
             needed = revision
-        if not await freshness.catch_up(needed):
+        if not await freshness.wait_until_fresh(needed):
             return None
         return CacheSnapshot(cache, revision or cache.revision)
 
@@ -142,9 +142,9 @@ class CacheDelegator:
             self._reports_progress = (await self._store.status()).reports_progress
         return self._reports_progress
 
-    def _freshness_checker_for(self, watch_cache: WatchCache) -> CacheFreshness:
+    def _freshness_checker_for(self, watch_cache: WatchCache) -> CacheFreshnessChecker:
         if watch_cache not in self._freshness:
-            self._freshness[watch_cache] = CacheFreshness(
+            self._freshness[watch_cache] = CacheFreshnessChecker(
                 watch_cache.cache, self._revisions, on_rollback=self._bypass_all_caches
             )
         return self._freshness[watch_cache]
@@ -155,7 +155,7 @@ class CacheDelegator:
             self._freshness_checker_for(watch_cache).bypass_cache_until_relist()
 
 
-class _SnapshotStore(DelegatingStore):
+class _WatchCacheSnapshotStore(DelegatingStore):
     """Serves one request's reads from a watch cache snapshot, or else from the real store."""
 
     def __init__(

@@ -21,7 +21,7 @@ _PROGRESS_WAITS_S: Final = (0.005, 0.025, 0.22)
 _log = structlog.get_logger("decube.cache")
 
 
-class CacheFreshness:
+class CacheFreshnessChecker:
     """Compares one watch cache with the store, like upstream's `waitUntilFreshAndBlock`."""
 
     def __init__(
@@ -64,7 +64,7 @@ class CacheFreshness:
         """Stop serving reads from the cache's current entries, which the store may have lost."""
         self._rolled_back_load, self._missed_revision = self.cache.loads, Revision(0)
 
-    async def catch_up(self, revision: Revision) -> bool:
+    async def wait_until_fresh(self, revision: Revision) -> bool:
         """Wait briefly for the cache to reach a revision, and return whether it has."""
         for wait_s in _PROGRESS_WAITS_S:
             if self.cache.revision < revision:

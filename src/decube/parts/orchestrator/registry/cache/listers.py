@@ -96,11 +96,11 @@ class ObjectLister:
 
     def get_cached_object(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
         """Return an object's possibly stale key-value pair, if a running watch cache has it."""
-        watch_cache = self._watch_caches.find_started(kind)
+        watch_cache = self._watch_caches.get_cache_if_started(kind)
         entry = None if watch_cache is None else watch_cache.cache.get(kind.key(*key))
         return None if entry is None else entry.row
 
-    async def get_stored_object_after_own_writes(
+    async def get_with_read_your_writes(
         self, kind: ResourceKind, namespace: str, name: str
     ) -> KeyValue | None:
         """Return an object's key-value pair, once the watch cache has this server's own writes."""

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, List
 from decube.store.types import LATEST, KeyValue, RangeResult, Revision
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.cache.freshness import CacheFreshness
+    from decube.parts.orchestrator.registry.cache.freshness import CacheFreshnessChecker
     from decube.parts.orchestrator.registry.storage.listing import ListParameters
     from decube.store.protocol import Store
 
@@ -30,10 +30,15 @@ def is_node_scoped_pod_list(query: ListParameters) -> bool:
 
 
 class PodsOnNodeListIterator(ListIterator):
-    """Lists one node's pods from the watch cache. Unless that `is_fresh`, it catches up first."""
+    """Lists one node's pods from the watch cache, first waiting for it unless `is_fresh`."""
 
     def __init__(
-        self, store: Store, query: ListParameters, freshness: CacheFreshness, *, is_fresh: bool
+        self,
+        store: Store,
+        query: ListParameters,
+        freshness: CacheFreshnessChecker,
+        *,
+        is_fresh: bool,
     ) -> None:
         super().__init__(store, query.selection.kind, query, freshness.cache)
         self._pods = freshness.cache

@@ -60,7 +60,7 @@ class GraphNode(msgspec.Struct, frozen=True, gc=False):
     is_unreadable: bool = False
 
 
-class _ObjectMetaFieldSubset(msgspec.Struct, rename="camel"):
+class _PartialObjectMeta(msgspec.Struct, rename="camel"):
     uid: str = ""
     namespace: str = ""
     owner_references: tuple[OwnerEdge, ...] = ()
@@ -68,24 +68,24 @@ class _ObjectMetaFieldSubset(msgspec.Struct, rename="camel"):
     deletion_timestamp: str = ""
 
 
-class _ObjectFieldSubset(msgspec.Struct):
-    metadata: _ObjectMetaFieldSubset = msgspec.field(default_factory=_ObjectMetaFieldSubset)
+class _PartialObject(msgspec.Struct):
+    metadata: _PartialObjectMeta = msgspec.field(default_factory=_PartialObjectMeta)
 
 
-class _ContainerFieldSubset(msgspec.Struct, frozen=True):
+class _PartialContainer(msgspec.Struct, frozen=True):
     pass
 
 
-class _PodSpecFieldSubset(msgspec.Struct, frozen=True):
-    containers: tuple[_ContainerFieldSubset, ...] | None = ()
+class _PartialPodSpec(msgspec.Struct, frozen=True):
+    containers: tuple[_PartialContainer, ...] | None = ()
 
 
-class _PodFieldSubset(_ObjectFieldSubset):
-    spec: _PodSpecFieldSubset = _PodSpecFieldSubset()
+class _PartialPod(_PartialObject):
+    spec: _PartialPodSpec = _PartialPodSpec()
 
 
-_DECODER: Final = msgspec.json.Decoder(_ObjectFieldSubset)
-_POD_DECODER: Final = msgspec.json.Decoder(_PodFieldSubset)
+_DECODER: Final = msgspec.json.Decoder(_PartialObject)
+_POD_DECODER: Final = msgspec.json.Decoder(_PartialPod)
 _POD_KEY_PREFIX: Final = POD_KEY_PREFIX.encode()
 _NON_OBJECT_PREFIXES: Final = (_KEY_PREFIX + b"reserved/", _KEY_PREFIX + b"servers/")
 _UNREADABLE_INDEX: Final = "unreadable"
@@ -167,7 +167,7 @@ class OwnerGraph:
             await cache.wait_until_loaded()
             await cache.wait_until(revision)
 
-    def belongs_to_served_kind(self, key: bytes) -> bool:
+    def is_key_of_served_kind(self, key: bytes) -> bool:
         """Return whether a storage key belongs to a kind that is currently served."""
         return self._find_kind_of_key(key) is not None
 
@@ -196,7 +196,7 @@ class OwnerGraph:
         """Yield the objects whose `ownerReferences` contain a uid."""
         for cache in self.caches:
             for entry in cache.select("owner", uid):
-                if self.belongs_to_served_kind(entry.row.key):
+                if self.is_key_of_served_kind(entry.row.key):
                     yield entry
         yield from self.aggregated.select("owner", uid)
 
@@ -220,14 +220,14 @@ class OwnerGraph:
         """Yield the storage keys of undecodable objects; none while the graph is not running."""
         for cache in self.caches if self._is_running else ():
             for entry in cache.select(_UNREADABLE_INDEX, ""):
-                if self.belongs_to_served_kind(entry.row.key):
+                if self.is_key_of_served_kind(entry.row.key):
                     yield entry.row.key
 
     def objects_in_namespace(self, namespace: str) -> Iterator[Entry[GraphNode]]:
         """Yield the objects of all stored kinds in a namespace."""
         for cache in self.caches:
             for entry in cache.select("namespace", namespace):
-                if self.belongs_to_served_kind(entry.row.key):
+                if self.is_key_of_served_kind(entry.row.key):
                     yield entry
 
     def objects_of_resource(self, group: str, resource: str) -> Iterator[Entry[GraphNode]]:

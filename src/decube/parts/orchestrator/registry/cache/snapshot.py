@@ -38,7 +38,7 @@ class CacheSnapshot:
         self._deleted: list[bytes] = []
 
     def range(self, request: RangeRequest) -> RangeResult | None:
-        """Return the store's result for a read of rows, or None if only the store knows it."""
+        """Serve a range read from the snapshot; None if the caller must read the store."""
         if self._cache.loads != self._load or self._may_have_undecodable_objects(request.range):
             return None
         try:
@@ -72,7 +72,7 @@ class CacheSnapshot:
         # Fails if the history no longer has the changes that were recorded earlier.
         self._cache.changes_between(self.revision, self.revision)
         for change in self._cache.changes_between(self._recorded_until, self._cache.revision):
-            key = _changed_key(change)
+            key = _storage_key_of_event(change)
             self._first_changed_at.setdefault(key, change.revision)
             if change.before is None:
                 insort(self._created, key)
@@ -85,13 +85,15 @@ class CacheSnapshot:
         if changed_at is None:
             return self._cache.get(key)
         changes = self._cache.changes_between(
-            Revision(changed_at - 1), changed_at, lambda change: _changed_key(change) == key
+            Revision(changed_at - 1),
+            changed_at,
+            lambda change: _storage_key_of_event(change) == key,
         )
         return next(changes).before
 
     def _key_values_in_range(self, keys: KeyRange) -> Iterator[KeyValue]:
         current, deleted = (
-            map(sorted_keys.__getitem__, _indexes_of_key_range(sorted_keys, keys))
+            map(sorted_keys.__getitem__, _bisect_key_range(sorted_keys, keys))
             for sorted_keys in (self._cache.sorted_keys(), self._deleted)
         )
         for key, _ in groupby(heapq.merge(current, deleted)):
@@ -100,15 +102,15 @@ class CacheSnapshot:
 
     def _count_keys_in_range(self, keys: KeyRange) -> int:
         current, created, deleted = (
-            len(_indexes_of_key_range(sorted_keys, keys))
+            len(_bisect_key_range(sorted_keys, keys))
             for sorted_keys in (self._cache.sorted_keys(), self._created, self._deleted)
         )
         return current - created + deleted
 
 
-def _indexes_of_key_range(sorted_keys: Sequence[bytes], keys: KeyRange) -> range:
+def _bisect_key_range(sorted_keys: Sequence[bytes], keys: KeyRange) -> range:
     return range(bisect_left(sorted_keys, keys.key), bisect_left(sorted_keys, keys.end))
 
 
-def _changed_key(change: CacheEvent[IndexedFields]) -> bytes:
+def _storage_key_of_event(change: CacheEvent[IndexedFields]) -> bytes:
     return next(entry.row.key for entry in (change.before, change.after) if entry is not None)

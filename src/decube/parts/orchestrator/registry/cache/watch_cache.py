@@ -68,7 +68,7 @@ class WatchEvent(msgspec.Struct, gc=False):
             return "MODIFIED" if matches_now else "DELETED"
         return "ADDED" if matches_now else ""
 
-    def stored_object_for_event_type(self, event_type: str) -> KeyValue:
+    def stored_object_to_send(self, event_type: str) -> KeyValue:
         """Return the stored object to send in a watch event: for DELETED, its previous state."""
         entry = self.before if event_type == "DELETED" else self.after
         if entry is None:
@@ -163,7 +163,7 @@ class CacheWatcher:
         self.buffered_bytes = 0
 
 
-class _LastReadableObjectCache(Cache[IndexedFields]):
+class _LastKnownGoodCache(Cache[IndexedFields]):
     """A cache that keeps a corrupted object's last valid version instead of dropping the object."""
 
     keeps_last_readable = True
@@ -180,7 +180,7 @@ class WatchCache:
     def __init__(self, store: Store, kind: ResourceKind) -> None:
         self.kind = kind
         self.name = f"{kind.resource}-watch-cache"
-        self.cache: Cache[IndexedFields] = _LastReadableObjectCache(
+        self.cache: Cache[IndexedFields] = _LastKnownGoodCache(
             store,
             KeyRange.prefix(kind.key_prefix.encode()),
             view=_validate_and_decode_indexed_fields,
@@ -283,7 +283,7 @@ class WatchCache:
 
 
 def _watcher_index_keys_of_event(change: CacheEvent[IndexedFields]) -> list[Scope]:
-    """Return the scopes that contain an object before or after a change."""
+    """Return the index keys of the watchers that may match an object before or after a change."""
     scopes = [_ALL]
     for entry in (change.before, change.after):
         if entry is not None:

@@ -40,7 +40,7 @@ class WatchCacheManager:
         """Return the watch cache of a kind, starting it if necessary."""
         return self._by_kind.get(kind) or self._register_kind(kind)
 
-    def find_started(self, kind: ResourceKind) -> WatchCache | None:
+    def get_cache_if_started(self, kind: ResourceKind) -> WatchCache | None:
         """Return the watch cache of a kind if it has been started."""
         return self._by_kind.get(kind)
 
@@ -68,7 +68,7 @@ class WatchCacheManager:
         return {
             key: self.owner_graph.kind_of_storage_key(key)
             for key in keys
-            if self.owner_graph.belongs_to_served_kind(key)
+            if self.owner_graph.is_key_of_served_kind(key)
         }
 
     async def wait_until_synced(self, kind: ResourceKind) -> None:

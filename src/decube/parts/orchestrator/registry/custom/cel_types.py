@@ -36,7 +36,7 @@ def cel_type_of_kind(kind: ResourceKind) -> types.Type:
         return _cel_type_of_go_type(go_struct_name_of_kind(kind.api_version, kind.kind))
     source = get_compiled_schema(kind.custom).structural_schema.source
     schema = CelSchemaNode(source, kind.kind, is_root=True)
-    return types.struct(
+    return types.struct_type(
         kind.kind,
         lambda name: (
             _cel_type_of_go_type(META) if name == "metadata" else schema.find_field_type(name)
@@ -52,7 +52,7 @@ def _cel_type_of_go_type(go_type: str) -> types.Type:
         return types.map_type_of(types.STRING, _cel_type_of_go_type(go_type.removeprefix("map ")))
     if "/" not in go_type:
         return _SCALARS.get(go_type, types.DYN)
-    return types.struct(go_type, partial(_cel_type_of_go_struct_field, go_type))
+    return types.struct_type(go_type, partial(_cel_type_of_go_struct_field, go_type))
 
 
 def _cel_type_of_go_struct_field(struct: str, identifier: str) -> types.Type | None:

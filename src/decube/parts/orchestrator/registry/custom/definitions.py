@@ -96,13 +96,13 @@ class _CrdObjectMeta(msgspec.Struct, rename="camel"):
     deletion_timestamp: str = ""
 
 
-class _CrdFieldSubset(msgspec.Struct):
+class _PartialCrd(msgspec.Struct):
     metadata: _CrdObjectMeta
     spec: _CrdSpec
     status: _CrdStatus = msgspec.field(default_factory=_CrdStatus)
 
 
-_DECODER: Final = msgspec.json.Decoder(_CrdFieldSubset)
+_DECODER: Final = msgspec.json.Decoder(_PartialCrd)
 
 
 class CustomKindProvider:
@@ -230,7 +230,7 @@ def _successor_of_deprecated_version(spec: _CrdSpec, version: _CrdVersion) -> st
 
 
 def _build_custom_resource_version(
-    definition: _CrdFieldSubset, version: _CrdVersion, api_version: str
+    definition: _PartialCrd, version: _CrdVersion, api_version: str
 ) -> CustomResourceVersion:
     warning = ""
     if version.deprecated:

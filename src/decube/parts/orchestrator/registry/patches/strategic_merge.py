@@ -65,11 +65,11 @@ def apply_strategic_merge_patch(
             # Without `$setElementOrder`, the order in the patch applies.
             order = patch.get(f"{_SET_ORDER}{name}", change)
             merged[name] = _patch_field(merged.get(name), change, fields.get(name), order)
-    _reorder_unpatched_lists(merged, patch, fields)
+    _apply_order_only_directives(merged, patch, fields)
     return merged
 
 
-def _reorder_unpatched_lists(
+def _apply_order_only_directives(
     merged: dict[str, Any], patch: dict[str, Any], fields: dict[str, GoStructField]
 ) -> None:
     """Apply `$setElementOrder` to the lists that the patch does not otherwise mention."""

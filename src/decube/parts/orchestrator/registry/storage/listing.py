@@ -109,12 +109,12 @@ class ListIterator:
         size = 0
         while size < CHUNK_BYTES and not self.is_complete:
             result = await self._read_next_range()
-            selected = self._consume_matching_objects(result)
+            selected = self._filter_and_advance_cursor(result)
             rows += selected
             size += sum(len(row.value) for row in selected)
         return rows
 
-    def _consume_matching_objects(self, result: RangeResult) -> list[KeyValue]:
+    def _filter_and_advance_cursor(self, result: RangeResult) -> list[KeyValue]:
         """Return the stored objects that match the selectors, and advance the list's position."""
         selection, limit = self._query.selection, self._query.limit
         rows = []

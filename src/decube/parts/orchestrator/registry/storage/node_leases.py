@@ -49,8 +49,8 @@ _TIMESTAMP_BYTES: Final = len("2026-01-01T00:00:00.000000Z")
 _normalize_timestamp = SCALAR_NORMALIZERS["micro-time"]
 
 
-class ForwardedRenewal(msgspec.Struct, frozen=True, array_like=True):
-    """A renewal of a node's Lease, which is stored at `revision`, as servers send it."""
+class PeerLeaseRenewal(msgspec.Struct, frozen=True, array_like=True):
+    """A node Lease renewal that servers send each other, with the stored Lease's `revision`."""
 
     node: str
     revision: int
@@ -70,7 +70,7 @@ class _InMemoryLeaseRenewal(NamedTuple):
     last_s: float
     unforwarded_since_s: float = math.inf
 
-    def supersedes(self, forwarded: ForwardedRenewal, now_s: float) -> bool:
+    def supersedes(self, forwarded: PeerLeaseRenewal, now_s: float) -> bool:
         """Return whether a forwarded renewal is a duplicate of this one, or was overtaken by it."""
         own, other = (self.revision, self.renew_time), (forwarded.revision, forwarded.renew_time)
         # Not forever: a node's clock can be set back, and so can the revisions of a restored etcd.
@@ -103,7 +103,7 @@ class NodeLeaseStore(DelegatingStore):
             row.key, row.mod_revision, new["spec"]["renewTime"]
         )
 
-    async def renew_in_memory_at_revision(
+    async def renew_in_memory_if_unchanged(
         self, key: bytes, revision: int, renew_time: str
     ) -> KeyValue | None:
         """Record a node's heartbeat without a write to the store, and return the renewed Lease.
@@ -148,23 +148,23 @@ class NodeLeaseStore(DelegatingStore):
             ]
         self._heartbeats[key] = heartbeat
 
-    def renewals_to_forward(self) -> list[ForwardedRenewal]:
+    def renewals_to_forward_to_peers(self) -> list[PeerLeaseRenewal]:
         """Return the unsent renewals that are recent enough to count as a heartbeat."""
         oldest_s = self._clock.monotonic_s() - _IN_MEMORY_S
         return [
-            ForwardedRenewal(key.removeprefix(_KEY_PREFIX).decode(), last.revision, last.renew_time)
+            PeerLeaseRenewal(key.removeprefix(_KEY_PREFIX).decode(), last.revision, last.renew_time)
             for key, last in self._heartbeats.items()
             if last.unforwarded_since_s < math.inf and last.last_s > oldest_s
         ]
 
-    def mark_renewals_forwarded(self, renewals: Iterable[ForwardedRenewal]) -> None:
+    def mark_renewals_forwarded(self, renewals: Iterable[PeerLeaseRenewal]) -> None:
         """Record that renewals were sent, so that the next ones can stay in memory too."""
         for renewal in renewals:
             key = _KEY_PREFIX + renewal.node.encode()
             if self.revision_of_in_memory_renewal(key, renewal.renew_time) == renewal.revision:
                 self._heartbeats[key] = self._heartbeats[key]._replace(unforwarded_since_s=math.inf)
 
-    def merge_forwarded_renewals(self, renewals: Iterable[ForwardedRenewal]) -> None:
+    def merge_renewals_from_peer(self, renewals: Iterable[PeerLeaseRenewal]) -> None:
         """Record the renewals of another server, as heartbeats that arrive now."""
         now_s = self._clock.monotonic_s()
         for renewal in renewals:
@@ -176,7 +176,7 @@ class NodeLeaseStore(DelegatingStore):
                 )
 
     def txn(self, request: Txn) -> Pending[TxnResult]:
-        """Pass a transaction on, without the detour through `_call`."""
+        """Run a transaction directly on the wrapped store, without overlaying `renewTime`."""
         return self._store.txn(request)
 
     async def range(self, request: RangeRequest) -> RangeResult:
@@ -247,7 +247,7 @@ class LeaseRenewalCache:
         revision, digest = self._previous.get(key, (0, b""))
         if digest != request.digest:
             return None
-        return await self._leases.renew_in_memory_at_revision(key, revision, request.renew_time)
+        return await self._leases.renew_in_memory_if_unchanged(key, revision, request.renew_time)
 
     def remember_request_hash(self, key: bytes, request: LeaseRenewalFingerprint) -> None:
         """Remember the hash of a request that only renewed a Lease, to recognize repetitions."""
@@ -263,7 +263,7 @@ def fingerprint_lease_renewal(
     """Extract `renewTime` from a body without decoding it; None for unusual formatting."""
     if content_type == protobuf.MEDIA_TYPE and len(content) <= _LEASE_BYTES_MAX:
         with suppress(ValueError, KeyError):
-            content = protobuf.object_to_json(content)
+            content = protobuf.protobuf_to_json(content)
     start = content.find(_RENEW_TIME) + len(_RENEW_TIME)
     end = start + _TIMESTAMP_BYTES
     if start < len(_RENEW_TIME) or _RENEW_TIME in content[end:] or options.is_dry_run:

@@ -147,12 +147,10 @@ async def read_stored_object(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
     """Read an object's key-value pair. Raises `StatusError` if it is missing or undecodable."""
-    return require_readable_object(
-        kind, await read_stored_object_unchecked(store, kind, namespace, name)
-    )
+    return require_readable_object(kind, await read_raw_stored_object(store, kind, namespace, name))
 
 
-async def read_stored_object_unchecked(
+async def read_raw_stored_object(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
     """Read an object's key-value pair, even if undecodable. Raises `StatusError` if missing."""

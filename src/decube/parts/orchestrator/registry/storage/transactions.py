@@ -68,10 +68,10 @@ async def compare_and_swap(
     writes = (write, *extra.writes)
     request = Txn(compares=compares, success=writes, failure=(read,), beyond_quota=frees_space)
     result = await store.txn(request)
-    return result.revision if result.succeeded else key_value_from_failed_txn(result.results)
+    return result.revision if result.succeeded else conflicting_key_value(result.results)
 
 
-def key_value_from_failed_txn(results: tuple[object, ...]) -> KeyValue | None:
+def conflicting_key_value(results: tuple[object, ...]) -> KeyValue | None:
     """Return the key-value pair that a failed transaction read, None if the key does not exist."""
     (read,) = results
     return read.kvs[0] if isinstance(read, RangeResult) and read.kvs else None

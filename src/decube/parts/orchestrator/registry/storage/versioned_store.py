@@ -46,14 +46,14 @@ def needs_storage_migration(store: Store) -> bool:
     return isinstance(store, VersionConvertingStore) and store.needs_migration
 
 
-async def written_object_in_request_version(store: Store, item: Object) -> Object:
+async def convert_written_object_for_response(store: Store, item: Object) -> Object:
     """Convert a just stored custom resource to the request's API version. Raises `StatusError`."""
     if not isinstance(store, VersionConvertingStore):
         return item
-    return await store.last_write_in_request_version(item["metadata"]["resourceVersion"])
+    return await store.convert_last_written_object(item["metadata"]["resourceVersion"])
 
 
-async def dry_run_object_in_request_version(store: Store, item: Object) -> Object:
+async def convert_dry_run_object_for_response(store: Store, item: Object) -> Object:
     """Convert a dry run's object to the storage version and back. Raises `StatusError`."""
     if not isinstance(store, VersionConvertingStore):
         return item
@@ -130,7 +130,7 @@ class VersionConvertingStore(DelegatingStore):
         self._written = item
         return msgspec.structs.replace(operation, value=encode_for_storage(kind, item))
 
-    async def last_write_in_request_version(self, revision: str) -> Object:
+    async def convert_last_written_object(self, revision: str) -> Object:
         """Convert the last written object back to the requested version. Raises `StatusError`."""
         version = self._kind.api_version
         (item,) = await self._converter.convert(self._kind, [self._written or {}], version)

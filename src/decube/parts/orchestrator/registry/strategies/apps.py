@@ -20,7 +20,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
 )
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
     WorkloadStrategy,
-    format_update_strategy_for_error,
+    update_strategy_as_go_struct,
     validate_long_running_pod_template,
     validate_selector_and_template,
 )
@@ -121,9 +121,7 @@ def _validate_deployment_strategy(
 ) -> None:
     rolling, field_path = strategy.get("rollingUpdate"), f"{path}.rollingUpdate"
     if strategy["type"] not in _DEPLOYMENT_STRATEGY_TYPES:
-        errors.unsupported(
-            path, format_update_strategy_for_error(strategy), _DEPLOYMENT_STRATEGY_TYPES
-        )
+        errors.unsupported(path, update_strategy_as_go_struct(strategy), _DEPLOYMENT_STRATEGY_TYPES)
     elif strategy["type"] != _ROLLING_UPDATE:
         if rolling is not None:
             detail = f"may not be specified when strategy `type` is '{strategy['type']}'"
@@ -185,9 +183,7 @@ def _validate_daemon_set_update_strategy(
     strategy: DaemonSetUpdateStrategy, path: str, errors: FieldErrorList
 ) -> None:
     if strategy["type"] not in _DAEMON_SET_STRATEGY_TYPES:
-        errors.unsupported(
-            path, format_update_strategy_for_error(strategy), _DAEMON_SET_STRATEGY_TYPES
-        )
+        errors.unsupported(path, update_strategy_as_go_struct(strategy), _DAEMON_SET_STRATEGY_TYPES)
     elif strategy["type"] == _ROLLING_UPDATE:
         rolling, field_path = strategy["rollingUpdate"], f"{path}.rollingUpdate"
         surge, unavailable = rolling["maxSurge"], rolling["maxUnavailable"]
@@ -311,7 +307,7 @@ def _validate_stateful_set_update_strategy(
     if strategy["type"] not in ("OnDelete", _ROLLING_UPDATE):
         errors.invalid(
             path,
-            format_update_strategy_for_error(strategy),
+            update_strategy_as_go_struct(strategy),
             "must be 'RollingUpdate' or 'OnDelete'",
         )
     elif rolling is None:

@@ -126,7 +126,7 @@ def validate_selector_matches_template(
     return True
 
 
-def format_update_strategy_for_error(strategy: Mapping[str, object]) -> Object:
+def update_strategy_as_go_struct(strategy: Mapping[str, object]) -> Object:
     """Rename an `updateStrategy`'s keys to Go's field names, to match upstream's error messages."""
     return {"Type": strategy["type"], "RollingUpdate": strategy.get("rollingUpdate")}
 

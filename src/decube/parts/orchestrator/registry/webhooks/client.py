@@ -19,8 +19,8 @@ from decube.client.http_client import Request, Response
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
-    ListerWithPodTunnels,
     ResolvedEndpoint,
+    ServiceResolverBackend,
     resolve_host,
     resolve_service,
 )
@@ -106,7 +106,7 @@ def _http_error_message(response: Response) -> str:
 
 
 async def _resolve_webhook_target(
-    config: WebhookClientConfig, listers: ListerWithPodTunnels
+    config: WebhookClientConfig, listers: ServiceResolverBackend
 ) -> WebhookTarget:
     """Resolve the `url` or `service` of a `clientConfig`. Raises `WebhookFailed`."""
     url = config.get("url", "")

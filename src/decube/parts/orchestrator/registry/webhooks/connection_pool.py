@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from decube.client.destination import Destination
     from decube.client.http_client import Request, Response
     from decube.parts.orchestrator.registry.webhooks.service_resolver import (
-        ListerWithPodTunnels,
         ResolvedEndpoint,
+        ServiceResolverBackend,
     )
 
 _IDLE_CONNECTIONS_MAX: Final = 64
@@ -46,7 +46,7 @@ class _PooledConnection(NamedTuple):
 class WebhookConnectionPool:
     """Sends requests to webhooks over pooled connections, which are reused only during `run`."""
 
-    def __init__(self, backend: ListerWithPodTunnels) -> None:
+    def __init__(self, backend: ServiceResolverBackend) -> None:
         self.backend = backend
         self._idle: list[_PooledConnection] = []
         self._has_idle = asyncio.Event()

@@ -48,7 +48,7 @@ class PodTunnelDialer(Protocol):
         ...
 
 
-class ListerWithPodTunnels(Protocol):
+class ServiceResolverBackend(Protocol):
     """Provides the cached objects and pod tunnels needed to reach a Service."""
 
     tunnels: PodTunnelDialer | None
@@ -73,7 +73,7 @@ class ResolvedEndpoint(NamedTuple):
 
 
 async def resolve_service(
-    listers: ListerWithPodTunnels, namespace: str, name: str, port: int
+    listers: ServiceResolverBackend, namespace: str, name: str, port: int
 ) -> ResolvedEndpoint:
     """Pick a random ready endpoint of a Service's port. Raises `Unavailable`."""
     service = await listers.get_from_cache_or_store(SERVICES, namespace, name)
@@ -116,7 +116,7 @@ async def resolve_host(name: str, port: int, *, allows_loopback: bool) -> Resolv
 
 
 def open_tunnel_to_endpoint(
-    listers: ListerWithPodTunnels, endpoint: ResolvedEndpoint
+    listers: ServiceResolverBackend, endpoint: ResolvedEndpoint
 ) -> AbstractAsyncContextManager[socket.socket | None]:
     """Open a tunnel to an endpoint's pod via its node agent; yield None to connect directly."""
     if endpoint.pod is None or listers.tunnels is None:
@@ -142,7 +142,7 @@ def name_of_service_port(service: Service, port: int) -> str | None:
 
 
 async def _target_pod_of_endpoint(
-    endpoint: Endpoint, namespace: str, listers: ListerWithPodTunnels
+    endpoint: Endpoint, namespace: str, listers: ServiceResolverBackend
 ) -> Pod | None:
     """Return the pod in an endpoint's `targetRef`, if it really has the endpoint's address."""
     reference = endpoint.get("targetRef") or {}

@@ -87,7 +87,7 @@ class NodeTable:
         if taints not in self.taint_sets:
             self.taint_sets.append(taints)
         self.taint_set_index[row] = self.taint_sets.index(taints)
-        self._bump_node_version()
+        self._bump_table_version()
 
     def remove(self, name: str) -> None:
         """Mark a node as deleted."""
@@ -95,7 +95,7 @@ class NodeTable:
         if row is not None and self.exists[row]:
             self.exists[row] = False
             self._replace_node(row, _NO_NODE)
-            self._bump_node_version()
+            self._bump_table_version()
 
     def update_requested(self, pod: PodInfo, row: int, delta: int) -> None:
         """Add a pod's requests to those of its node (`delta` 1), or subtract them (-1)."""
@@ -172,7 +172,7 @@ class NodeTable:
             self.image_sizes.setdefault(name, {})[row] = size_bytes
         self.nodes[row] = node
 
-    def _bump_node_version(self) -> None:
+    def _bump_table_version(self) -> None:
         self.version += 1
         self._domains.clear()
 
@@ -194,7 +194,7 @@ class NodeTable:
             np.pad(table, ((0, extra), (0, 0)))
             for table in (self.allocatable, self.requested, self.non_zero_requested)
         )
-        self._bump_node_version()
+        self._bump_table_version()
 
 
 def _image_sizes_by_name(node: Node) -> dict[str, int]:

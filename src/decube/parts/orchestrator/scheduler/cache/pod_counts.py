@@ -55,7 +55,7 @@ class MatchingPodCounter:
         rows[row] = rows.get(row, 0) + delta
         if not rows[row]:
             del rows[row]
-        for counts in self._selector_counters_for_pod(pod):
+        for counts in self._counts_of_matching_selectors(pod):
             counts[row] += delta
         for term in pod.affinity_terms:
             if term not in self._by_term:
@@ -100,7 +100,7 @@ class MatchingPodCounter:
         """Return whether a pod matches all the selectors."""
         return all(selector.matches(pod, self.namespace_labels) for selector in selectors)
 
-    def _selector_counters_for_pod(self, pod: PodInfo) -> list[NodeValues]:
+    def _counts_of_matching_selectors(self, pod: PodInfo) -> list[NodeValues]:
         """Return the per-node pod counts of each cached label selector that matches a pod."""
         arrays = self._selector_counts_of.get(pod)
         if arrays is None:

@@ -55,16 +55,16 @@ class NodeAffinityPlugin:
         )
         if required.matches_all_nodes:
             return self._nodes.new_node_mask(value=True)
-        return self._evaluate_matcher_on_nodes(required)
+        return self._nodes_matching_selector(required)
 
     def _sum_preferred_affinity_weights(self, pod: PodInfo) -> NodeValues:
         weights = np.zeros(self._nodes.node_array_length, np.int64)
         for term in _preferred_affinity_terms(pod) or ():
             matcher = NodeSelectorTermMatcher(term.get("preference", {}))
-            weights += term.get("weight", 0) * self._evaluate_matcher_on_nodes(matcher)
+            weights += term.get("weight", 0) * self._nodes_matching_selector(matcher)
         return weights
 
-    def _evaluate_matcher_on_nodes(
+    def _nodes_matching_selector(
         self, matcher: RequiredNodeAffinityMatcher | NodeSelectorTermMatcher
     ) -> NodeMask:
         return self._nodes.mask_of_matching_nodes(

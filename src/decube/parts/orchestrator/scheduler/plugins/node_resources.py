@@ -40,7 +40,7 @@ class _PodRequestsForScoring(NamedTuple):
 
 
 @dataclass(slots=True)
-class _CachedFilterAndScores:
+class _CachedFitAndScores:
     """A pod's cached filter and score results: the nodes short of each resource, and the scores."""
 
     nodes_version: int
@@ -58,32 +58,32 @@ class NodeResourcesPlugin:
     def __init__(self, cache: SchedulerCache) -> None:
         self._nodes = cache.nodes
         self._dirty_rows = cache.dirty_rows
-        self._states: WeakKeyDictionary[PodInfo, _CachedFilterAndScores] = WeakKeyDictionary()
+        self._states: WeakKeyDictionary[PodInfo, _CachedFitAndScores] = WeakKeyDictionary()
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject, for each requested resource, the nodes that have too little of it left."""
-        return self._get_filter_and_scores(pod).rejections
+        return self._get_fit_and_scores(pod).rejections
 
     def score(self, pod: PodInfo) -> NodeValues:
         """Return the sum of the least-allocated and the balanced-allocation score of each node."""
-        return self._get_filter_and_scores(pod).scores
+        return self._get_fit_and_scores(pod).scores
 
-    def _get_filter_and_scores(self, pod: PodInfo) -> _CachedFilterAndScores:
+    def _get_fit_and_scores(self, pod: PodInfo) -> _CachedFitAndScores:
         nodes, log = self._nodes, self._dirty_rows
         state = self._states.get(pod)
         if state is None or state.nodes_version != nodes.version or state.log_position < log.start:
-            state = self._states[pod] = self._new_filter_and_scores(pod)
+            state = self._states[pod] = self._compute_fit_and_scores(pod)
         elif state.log_position < log.end_position:
             changed = log.node_indexes_changed_since(state.log_position)
             if len(changed) > _SINGLE_NODES_MAX:
-                self._evaluate_nodes(state, np.array(changed))
+                self._filter_and_score_nodes(state, np.array(changed))
             else:
                 for row in changed:
-                    self._evaluate_node(state, row)
+                    self._filter_and_score_node(state, row)
         state.log_position = log.end_position
         return state
 
-    def _new_filter_and_scores(self, pod: PodInfo) -> _CachedFilterAndScores:
+    def _compute_fit_and_scores(self, pod: PodInfo) -> _CachedFitAndScores:
         nodes, fit_checks, rejections = self._nodes, [], []
         for name, request in pod.requests.items():
             if request:
@@ -97,13 +97,13 @@ class NodeResourcesPlugin:
             pod.requests.get(CPU, 0), pod.requests.get(MEMORY, 0), pod.non_zero_requests
         )
         scores = np.zeros(nodes.node_array_length, np.int64)
-        state = _CachedFilterAndScores(
+        state = _CachedFitAndScores(
             nodes.version, 0, requests, fit_checks, tuple(rejections), scores
         )
-        self._evaluate_nodes(state, slice(None))
+        self._filter_and_score_nodes(state, slice(None))
         return state
 
-    def _evaluate_nodes(self, state: _CachedFilterAndScores, rows: slice | NodeValues) -> None:
+    def _filter_and_score_nodes(self, state: _CachedFitAndScores, rows: slice | NodeValues) -> None:
         """Compute whether a pod's requests fit on the given nodes, and these nodes' scores."""
         nodes = self._nodes
         allocatable, requested = list(nodes.allocatable[rows].T), list(nodes.requested[rows].T)
@@ -114,8 +114,8 @@ class NodeResourcesPlugin:
             state.scored_requests, allocatable, requested, non_zero
         )
 
-    def _evaluate_node(self, state: _CachedFilterAndScores, row: int) -> None:
-        """Do the same for one node, with plain numbers."""
+    def _filter_and_score_node(self, state: _CachedFitAndScores, row: int) -> None:
+        """Compute whether a pod's requests fit on one node, and that node's score."""
         nodes = self._nodes
         allocatable = tuple(nodes.allocatable[row].tolist())
         requested = tuple(nodes.requested[row].tolist())

@@ -54,14 +54,14 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
     containers = _containers_by_field_path(spec, spec_path)
     if not spec.keys().isdisjoint(_SCHEDULING_FIELDS):
         yield from _node_selector_warnings(spec, spec_path)
-        yield from _topology_constraint_warnings(spec, spec_path)
+        yield from _spread_and_affinity_warnings(spec, spec_path)
     if annotations := pod["metadata"].get("annotations"):
         yield from _annotation_warnings(annotations, spec, f"{prefix}metadata.annotations")
     for index, volume in enumerate(spec.get("volumes", ())):
         if not is_token_volume(volume):
             yield from _volume_warnings(volume, f"{spec_path}.volumes[{index}]")
     if "hostAliases" in spec or "dnsConfig" in spec:
-        yield from _address_warnings(spec, spec_path)
+        yield from _host_alias_and_dns_warnings(spec, spec_path)
     if "imagePullSecrets" in spec:
         yield from _image_pull_secret_warnings(spec, spec_path)
     if overhead := spec.get("overhead"):
@@ -100,7 +100,7 @@ def _node_selector_warnings(spec: PodSpec, path: str) -> Iterator[str]:
         yield from node_selector_term_warnings(preferred["preference"], term_path)
 
 
-def _topology_constraint_warnings(spec: PodSpec, path: str) -> Iterator[str]:
+def _spread_and_affinity_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     """Warn about topology spread constraints, and about affinity terms that select no pods."""
     affinity = spec.get("affinity", {})
     for index, constraint in enumerate(spec.get("topologySpreadConstraints", ())):
@@ -137,7 +137,7 @@ def _annotation_warnings(annotations: Mapping[str, str], spec: PodSpec, path: st
             yield f"{path}[{key}]: {message}"
 
 
-def _address_warnings(spec: PodSpec, path: str) -> Iterator[str]:
+def _host_alias_and_dns_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     addresses = (alias["ip"] for alias in spec.get("hostAliases", ()))
     for index, address, is_repeated in enumerate_marking_duplicates(addresses):
         if is_repeated:

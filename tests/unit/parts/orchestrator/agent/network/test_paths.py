@@ -25,7 +25,7 @@ from decube.parts.orchestrator.agent.network.paths.plan import (
     LocalNode,
     plan_routes_to_peers,
 )
-from decube.parts.orchestrator.agent.network.paths.prober import PeerReachabilityTracker
+from decube.parts.orchestrator.agent.network.paths.prober import PeerReachabilityState
 
 LOCAL: Final = LocalNode("172.30.0.1", ("10.240.1.0/24",), ("10.240.0.0/12",), "auto", 1450)
 NEAR: Final = PeerNode("near", ("172.30.0.2",), ("10.240.2.0/24",), "auto")
@@ -102,7 +102,7 @@ def test_no_route_cuts_the_machine_off_from_a_lan_in_the_pod_network() -> None:
 def test_only_repeated_evidence_changes_a_verdict(rounds: str, *, verdict: bool | None) -> None:
     target = plan(NEAR).probe_targets["near"]
     responses = {"both": {target.control, *target.direct}, "control": {target.control}, "none": ()}
-    peer = PeerReachabilityTracker(target, 0.0)
+    peer = PeerReachabilityState(target, 0.0)
     for outcome in rounds.split():
         peer.responses.update(responses[outcome])
         peer.evaluate_probe_round()

@@ -7,10 +7,12 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Literal
 
 from decube.containers.types import ContainerInstance, ContainerUser
-from decube.parts.orchestrator.agent.runtime.reported_state import add_containers_from_pod_status
+from decube.parts.orchestrator.agent.runtime.reported_state import (
+    restore_containers_from_api_status,
+)
 from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState, WaitingReason
 from decube.parts.orchestrator.agent.runtime.status import (
-    PodStatusObservations,
+    PodStatusInputs,
     generate_pod_status,
 )
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -19,7 +21,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, Pod
 
 NOW_NS = 10**18
-INPUTS = PodStatusObservations(["10.0.0.1"], [], {}, frozenset(), frozenset())
+INPUTS = PodStatusInputs(["10.0.0.1"], [], {}, frozenset(), frozenset())
 
 
 def pod(policy: str, *inits: Container) -> Pod:
@@ -50,8 +52,8 @@ def instance(name: str, code: int | None = None, attempt: int = 0) -> ContainerI
     )
 
 
-def synced(old: Pod, *instances: ContainerInstance, inputs: PodStatusObservations = INPUTS) -> Pod:
-    state = add_containers_from_pod_status(old, PodRuntimeState([], [*instances]), NOW_NS)
+def synced(old: Pod, *instances: ContainerInstance, inputs: PodStatusInputs = INPUTS) -> Pod:
+    state = restore_containers_from_api_status(old, PodRuntimeState([], [*instances]), NOW_NS)
     now = datetime.fromtimestamp(NOW_NS // 10**9, UTC)
     return {**old, "status": generate_pod_status(old, state, inputs, now)}
 

@@ -7,11 +7,11 @@ from typing import Any
 
 import pytest
 
-from decube.parts.orchestrator.model.schema.protobuf import object_to_json, object_to_protobuf
+from decube.parts.orchestrator.model.schema.protobuf import object_to_protobuf, protobuf_to_json
 
 
 def decode(content: bytes) -> dict[str, Any]:
-    return json.loads(object_to_json(content))
+    return json.loads(protobuf_to_json(content))
 
 
 def round_trip(item: dict[str, Any]) -> dict[str, Any]:

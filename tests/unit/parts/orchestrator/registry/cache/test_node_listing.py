@@ -51,7 +51,7 @@ def open_list_iterator(
     delegator = CacheDelegator(
         leases, WatchCacheManager(leases), None, is_store_remote=lambda: False
     )
-    return delegator.open_list(watch_cache, query, revision_min=None)
+    return delegator.new_list_iterator(watch_cache, query, revision_min=None)
 
 
 async def names(

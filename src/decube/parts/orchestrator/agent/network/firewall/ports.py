@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
-from decube.parts.orchestrator.agent.network.firewall.nftables import nft_executable_to_suggest
+from decube.parts.orchestrator.agent.network.firewall.nftables import nft_path_for_fix_hint
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -36,7 +36,7 @@ class Port(NamedTuple):
         return f"{self.number}/{self.protocol}"
 
 
-class ClosedPorts(NamedTuple):
+class BlockedPorts(NamedTuple):
     """The ports that one host firewall blocks, and the shell command that opens them."""
 
     firewall: str
@@ -75,9 +75,9 @@ _NFTABLES: Final = _FirewallRuleRegexes(
 _Verdict = Literal["may accept", "drop", "return"]
 
 
-async def find_closed_ports(
+async def find_blocked_ports(
     filters: HostFirewallSnapshot, ports: Sequence[Port], family: IpFamily
-) -> list[ClosedPorts]:
+) -> list[BlockedPorts]:
     """Return the given ports that each host firewall blocks. Raises `Unavailable`."""
     found, nft_family = [], iptables.NFT_FAMILIES[family]
     programs = [program for program, of in iptables.find_iptables_programs(filters) if of == family]
@@ -85,8 +85,8 @@ async def find_closed_ports(
         table = await iptables.read_filter_table(program, family)
         is_policy_drop = table.policies.get("INPUT") == "DROP"
         chains = _ChainEvaluator(table.rules, _IPTABLES)
-        if closed := chains.closed_ports("INPUT", ports, is_policy_drop=is_policy_drop):
-            found.append(_suggest_iptables_open_ports(table, closed))
+        if closed := chains.blocked_ports("INPUT", ports, is_policy_drop=is_policy_drop):
+            found.append(_suggest_iptables_allow_command(table, closed))
     for chain in filters.chains:
         is_read = programs and (chain.family, chain.table, chain.name) == (
             nft_family,
@@ -105,8 +105,8 @@ async def find_closed_ports(
             name: re.findall(r"^\t+(?!\t|type )(.+)", body, re.MULTILINE) for name, body in bodies
         }
         chains = _ChainEvaluator(rules, _NFTABLES)
-        if closed := chains.closed_ports(chain.name, ports, is_policy_drop=chain.is_policy_drop):
-            found.append(_suggest_nftables_open_ports(chain, closed))
+        if closed := chains.blocked_ports(chain.name, ports, is_policy_drop=chain.is_policy_drop):
+            found.append(_suggest_nftables_allow_command(chain, closed))
     return found
 
 
@@ -117,7 +117,7 @@ class _ChainEvaluator:
         self._rules = rules
         self._syntax = syntax
 
-    def closed_ports(
+    def blocked_ports(
         self, chain: str, ports: Sequence[Port], *, is_policy_drop: bool
     ) -> list[Port]:
         """Return the ports to which a base chain accepts no connection."""
@@ -163,25 +163,25 @@ def _port_list_contains(listed: str, number: int) -> bool:
     return any(int(first) <= number <= int(last or first) for first, last in ranges)
 
 
-def _suggest_iptables_open_ports(table: iptables.FilterTable, ports: list[Port]) -> ClosedPorts:
+def _suggest_iptables_allow_command(table: iptables.FilterTable, ports: list[Port]) -> BlockedPorts:
     if iptables.is_managed_by_ufw(table):
-        return ClosedPorts("ufw", ports, " && ".join(f"ufw allow {port}" for port in ports))
+        return BlockedPorts("ufw", ports, " && ".join(f"ufw allow {port}" for port in ports))
     commands = (
         f"{table.program} -I INPUT -p {protocol} --dport {number} -j ACCEPT"
         for number, protocol in ports
     )
-    return ClosedPorts("iptables", ports, " && ".join(commands))
+    return BlockedPorts("iptables", ports, " && ".join(commands))
 
 
-def _suggest_nftables_open_ports(chain: FilterChain, ports: list[Port]) -> ClosedPorts:
+def _suggest_nftables_allow_command(chain: FilterChain, ports: list[Port]) -> BlockedPorts:
     if chain.table == FIREWALLD_TABLE:
         options = " ".join(f"--add-port={port}" for port in ports)
         command = f"firewall-cmd --permanent {options} && firewall-cmd --reload"
-        return ClosedPorts("firewalld", ports, command)
+        return BlockedPorts("firewalld", ports, command)
     place = f"{chain.family} {chain.table} {chain.name}"
     script = "; ".join(
         f"insert rule {place} {protocol} dport {number} accept" for number, protocol in ports
     )
-    return ClosedPorts(
-        f"the nftables chain {place}", ports, f"{nft_executable_to_suggest()} '{script}'"
+    return BlockedPorts(
+        f"the nftables chain {place}", ports, f"{nft_path_for_fix_hint()} '{script}'"
     )

@@ -16,7 +16,7 @@ _Bound = tuple[int, int]
 """An IP as its version and its number, so that both families sort in one list."""
 
 
-class NodeCidrAndKeyConflictResolver:
+class PodCidrAndWireGuardKeyClaims:
     """Resolves conflicts between Nodes: the first to claim a pod CIDR or WireGuard key owns it.
 
     This node's own pod CIDRs come before all others, because its bridge has their routes.
@@ -30,7 +30,7 @@ class NodeCidrAndKeyConflictResolver:
         self._key_owners: dict[bytes, str] = {}
 
     def claim_pod_cidrs(self, peer: PeerNode) -> str:
-        """Grant a peer all its pod CIDRs and return "", or else none and the reason."""
+        """Reserve all of a peer node's pod CIDRs, or none. Return a conflict message or ""."""
         for cidr in peer.pod_cidrs:
             first, last = _first_and_last_ip_of_cidr(cidr)
             index = bisect_left(self._ranges, first, key=lambda granted: granted[1])
@@ -43,7 +43,7 @@ class NodeCidrAndKeyConflictResolver:
         return ""
 
     def claim_public_key(self, peer: PeerNode) -> str:
-        """Grant a peer its WireGuard key and return "", or else the reason."""
+        """Reserve a WireGuard key for a peer node. Return the conflict message, "" if none."""
         if not peer.public_key:
             remedy = "its conditions say why" if peer.mode else "start or upgrade its agent"
             return f"it has no WireGuard key: {remedy}"

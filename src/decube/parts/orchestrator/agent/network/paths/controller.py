@@ -43,7 +43,7 @@ _UNREACHABLE: Final = NodeProblem(NETWORK_DEGRADED, "NodesUnreachable")
 _log = structlog.get_logger("decube.agent")
 
 
-class NodeTopologySnapshot(NamedTuple):
+class InterNodeRoutingInputs(NamedTuple):
     """This node's IPs and pod CIDRs, the tunnel mode and the peer nodes, for planning routes."""
 
     addresses: tuple[str, ...]
@@ -73,22 +73,22 @@ class InterNodeRouteController:
         self._problems = problems
         self._configured_mtu = configured_mtu
         self._prober = PeerReachabilityProber(self._handle_probe_round_results, clock)
-        self._inputs: NodeTopologySnapshot | None = None
+        self._inputs: InterNodeRoutingInputs | None = None
         self._plan: InterNodeRoutingPlan | None = None
         self._verdicts: dict[str, bool] = {}
         self._underlay_mtu = mtu.ETHERNET_MTU
         self._applied_pod_mtu = 0
         impact = "the pods of some nodes cannot be reached"
-        reconciler.add(
+        reconciler.add_desired_state_provider(
             DesiredNetworkProvider(
                 _ROUTES_FAILED,
                 impact,
                 self._plan_inter_node_routes,
-                self._apply_mtu_wireguard_and_peer_checks,
+                self._sync_prober_mtu_and_wireguard,
             )
         )
 
-    def update(self, inputs: NodeTopologySnapshot) -> None:
+    def update(self, inputs: InterNodeRoutingInputs) -> None:
         """Store the current state of this node and its peers, and request a sync of the routes."""
         for name, peer in self._inputs.peers.items() if self._inputs else ():
             if not peer.is_ready:
@@ -144,13 +144,13 @@ class InterNodeRouteController:
         )
         return self._plan.network
 
-    async def _apply_mtu_wireguard_and_peer_checks(self, observed: ObservedNetwork) -> None:
+    async def _sync_prober_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
         """Update probe targets, pod MTU and WireGuard once routes are set. Raises `Unavailable`."""
         if (plan := self._plan) is None:
             return
         self._prober.set_targets(plan.probe_targets)
         errors = {f"node {name}": error for name, error in plan.errors.items()}
-        self._problems.report_failing_objects_in_condition(_NO_PATH, errors)
+        self._problems.report_affected_objects(_NO_PATH, errors)
         await self._update_pod_interface_mtu(observed)
         if not any(link.name == WIREGUARD_LINK for link in plan.network.links):
             return
@@ -190,4 +190,4 @@ class InterNodeRouteController:
             if name in peers and peers[name].is_ready
         }
         remedy = f"allow UDP port {tunnel_port(self._tunnel_mode or 'auto')} between the nodes"
-        self._problems.report_failing_objects_in_condition(_UNREACHABLE, silent, remedy)
+        self._problems.report_affected_objects(_UNREACHABLE, silent, remedy)

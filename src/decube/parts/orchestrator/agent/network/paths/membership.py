@@ -94,9 +94,7 @@ class PeerNodeTracker:
                     peers[name] = peer
                 else:
                     peers.pop(name, None)
-            self._problems.report_failing_objects_in_condition(
-                _INVALID_ADDRESS, self._invalid_nodes
-            )
+            self._problems.report_affected_objects(_INVALID_ADDRESS, self._invalid_nodes)
             self._has_listed_nodes = True
             if peers != before:
                 self.peers = before = dict(sorted(peers.items()))

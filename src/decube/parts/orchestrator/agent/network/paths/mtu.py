@@ -78,7 +78,7 @@ def set_pod_interface_mtu(ports: Iterable[str], mtu: int) -> None:
             if not pairs:
                 return
             with suppress(OSError), path.open("rb") as namespace:  # Pods and processes end.
-                if pair := pairs.pop(_read_namespace_id(kernel, namespace.fileno()), None):
+                if pair := pairs.pop(_read_netns_id(kernel, namespace.fileno()), None):
                     with entered_network_namespace(f"/proc/self/fd/{namespace.fileno()}"):
                         inside = NetlinkClient(NETLINK_ROUTE)
                     with inside:
@@ -100,7 +100,7 @@ def _list_network_namespaces() -> Iterator[Path]:
             yield path
 
 
-def _read_namespace_id(kernel: NetlinkClient, descriptor: int) -> bytes:
+def _read_netns_id(kernel: NetlinkClient, descriptor: int) -> bytes:
     request = _NSID_HEADER + encode_u32_attribute(_NETNSA_FD, descriptor)
     (response,) = kernel.request(_RTM_GETNSID, request)
     return decode_attributes(response, len(_NSID_HEADER))[_NETNSA_NSID]

@@ -26,8 +26,8 @@ from decube.parts.orchestrator.agent.network.desired import (
     Route,
     VxlanConfig,
 )
-from decube.parts.orchestrator.agent.network.paths.claims import NodeCidrAndKeyConflictResolver
-from decube.parts.orchestrator.agent.network.uplink import CidrOverlapWithHostChecker
+from decube.parts.orchestrator.agent.network.paths.claims import PodCidrAndWireGuardKeyClaims
+from decube.parts.orchestrator.agent.network.uplink import HostIpConflictChecker
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -105,10 +105,10 @@ def plan_routes_to_peers(
 
     Of two peers with overlapping pod CIDRs or the same WireGuard key, only the older gets a path.
     """
-    errors, claims, reachable = {}, NodeCidrAndKeyConflictResolver(local.pod_cidrs), []
-    uplink = CidrOverlapWithHostChecker([local.address], observed)
+    errors, claims, reachable = {}, PodCidrAndWireGuardKeyClaims(local.pod_cidrs), []
+    uplink = HostIpConflictChecker([local.address], observed)
     for peer in sorted(peers, key=lambda peer: (peer.creation_timestamp, peer.name)):
-        if error := _validate_and_reserve_peer(local, peer, claims, uplink):
+        if error := _admit_peer_node(local, peer, claims, uplink):
             errors[peer.name] = error
         else:
             reachable.append(peer)
@@ -122,11 +122,11 @@ def tunnel_port(mode: TunnelMode) -> int:
     return WIREGUARD_PORT if mode == "wireguard" else VXLAN_PORT
 
 
-def _validate_and_reserve_peer(
+def _admit_peer_node(
     local: LocalNode,
     peer: PeerNode,
-    claims: NodeCidrAndKeyConflictResolver,
-    uplink: CidrOverlapWithHostChecker,
+    claims: PodCidrAndWireGuardKeyClaims,
+    uplink: HostIpConflictChecker,
 ) -> str:
     """Validate and reserve a peer's pod CIDRs and WireGuard key. Return an error message or ""."""
     for cidr in peer.pod_cidrs:

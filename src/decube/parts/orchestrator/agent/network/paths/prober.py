@@ -48,7 +48,7 @@ _NONCE_BYTES: Final = 8
 
 
 @dataclass
-class PeerReachabilityTracker:
+class PeerReachabilityState:
     """The results so far of the reachability probes to one peer node."""
 
     target: ProbeTarget
@@ -83,9 +83,9 @@ class PeerReachabilityProber:
         self._clock = clock
         self._socket = ProbeSocket(self._handle_received_probe)
         self._nonce = os.urandom(_NONCE_BYTES)
-        self._peers: dict[str, PeerReachabilityTracker] = {}
+        self._peers: dict[str, PeerReachabilityState] = {}
         """The peer whose turn is next comes first."""
-        self._by_source: dict[str, tuple[PeerReachabilityTracker, ReachabilityProbeAddresses]] = {}
+        self._by_source: dict[str, tuple[PeerReachabilityState, ReachabilityProbeAddresses]] = {}
         self._has_urgent_peer = asyncio.Event()
 
     def set_targets(self, targets: Mapping[str, ProbeTarget]) -> None:
@@ -96,7 +96,7 @@ class PeerReachabilityProber:
             peer = self._peers.get(name)
             if peer is None or peer.target != target:
                 verdict = None if peer is None else peer.is_direct_working
-                peer = PeerReachabilityTracker(target, self._clock.monotonic_s(), verdict)
+                peer = PeerReachabilityState(target, self._clock.monotonic_s(), verdict)
                 self._peers[name] = peer
                 self._has_urgent_peer.set()
             for route in (target.control, *target.direct):

@@ -32,7 +32,7 @@ from decube.parts.orchestrator.cel.language.types import (
     Type,
     list_type_of,
     map_type_of,
-    struct,
+    struct_type,
 )
 from decube.parts.orchestrator.cel.language.values import EvaluationError
 
@@ -65,7 +65,9 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 def _declare_cel_object_type(name: str, strings: str, **fields: Type) -> Type:
-    return struct(f"kubernetes.{name}", {**dict.fromkeys(strings.split(), STRING), **fields}.get)
+    return struct_type(
+        f"kubernetes.{name}", {**dict.fromkeys(strings.split(), STRING), **fields}.get
+    )
 
 
 _STRINGS: Final = list_type_of(STRING)
@@ -205,7 +207,7 @@ class ExpressionCompiler:
     def _build_cel_environment(self, role: Role, variables: Mapping[str, Type]) -> Environment:
         declared = self._declared if role == "message" else self._declared | _AUTHORIZERS
         if role != "matchCondition":
-            declared = {**declared, "variables": struct("kubernetes.variables", variables.get)}
+            declared = {**declared, "variables": struct_type("kubernetes.variables", variables.get)}
         environment = BASE_ENVIRONMENT.with_variables(declared)
         return with_mutation_types(environment) if role in _MUTATIONS else environment
 

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.cel.kubernetes.environment import (
 )
 from decube.parts.orchestrator.cel.kubernetes.mutations import mutation_result_to_json
 from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
-from decube.parts.orchestrator.cel.language.types import DYN, struct
+from decube.parts.orchestrator.cel.language.types import DYN, struct_type
 from decube.parts.orchestrator.cel.language.values import (
     EvaluationError,
     MapWithCustomOperators,
@@ -154,7 +154,7 @@ def _cel_value_to_expression_result(value: Value, role: Role) -> ExpressionResul
 class _LazyPolicyVariables(MapWithCustomOperators):
     """A policy's CEL `variables` map: evaluates each variable lazily, within a cost budget."""
 
-    cel_type = struct("kubernetes.variables")
+    cel_type = struct_type("kubernetes.variables")
 
     def __init__(
         self, programs: Mapping[str, Program | str], inputs: Mapping[str, Value], budget: int

@@ -39,7 +39,7 @@ async def set_default_container_resources(pod: Pod, listers: ObjectLister | None
     for limit_range in await _list_limit_ranges(pod, listers):
         limits = limit_range["spec"].get("limits") or ()
         await offload(
-            await _estimate_limit_check_cpu_cost(pod, limit_range),
+            await _estimate_limit_range_check_cost(pod, limit_range),
             _set_default_requests_and_limits,
             pod,
             limits,
@@ -55,7 +55,7 @@ async def enforce_limit_ranges_on_pod(pod: Pod, listers: ObjectLister | None) ->
             for violation in _pod_limit_violations(pod, limit)
         )
         if violations := await offload(
-            await _estimate_limit_check_cpu_cost(pod, limit_range),
+            await _estimate_limit_range_check_cost(pod, limit_range),
             _truncate_violation_list,
             all_violations,
         ):
@@ -90,7 +90,7 @@ async def _list_limit_ranges(item: AnyObject, listers: ObjectLister | None) -> l
     return await listers.list_objects(LIMIT_RANGES, namespace_of(item))
 
 
-async def _estimate_limit_check_cpu_cost(pod: Pod, limit_range: LimitRange) -> int:
+async def _estimate_limit_range_check_cost(pod: Pod, limit_range: LimitRange) -> int:
     """Estimate the CPU cost of checking a pod's containers against a LimitRange's limits."""
     containers = len(pod["spec"]["containers"] or ()) + len(pod["spec"].get("initContainers", ()))
     limits = await estimate_validation_cpu_cost(LIMIT_RANGES, {"spec": limit_range["spec"]})

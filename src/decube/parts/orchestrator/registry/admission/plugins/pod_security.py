@@ -90,7 +90,7 @@ async def validate_pod_security(
     if attributes.kind is NAMESPACES:
         await _validate_namespace_security_labels(attributes, item, listers)
         return
-    row = await listers.get_stored_object_after_own_writes(NAMESPACES, "", attributes.namespace)
+    row = await listers.get_with_read_your_writes(NAMESPACES, "", attributes.namespace)
     if row is None or _PREFIX.encode() not in row.value:
         return
     old = attributes.old

@@ -71,7 +71,7 @@ class _PodSecurityInspector:
             if value is not None and is_forbidden(value)
         }
         names = ["pod"] * len(values) + (
-            [_format_noun_with_names("container", forbidden)] if forbidden else []
+            [_pluralize_and_quote_names("container", forbidden)] if forbidden else []
         )
         return names, [*values, *forbidden.values()]
 
@@ -91,7 +91,7 @@ class _PodSecurityInspector:
         self, is_forbidden: Callable[[Container | EphemeralContainer], object]
     ) -> str:
         """Name the containers that match a predicate, as in `containers "a", "b"`; "" for none."""
-        return _format_noun_with_names(
+        return _pluralize_and_quote_names(
             "container",
             [container["name"] for container in self.containers if is_forbidden(container)],
         )
@@ -118,7 +118,7 @@ def _join_quoted_names(names: Iterable[str]) -> str:
     return ", ".join(f'"{name}"' for name in names)
 
 
-def _format_noun_with_names(noun: str, names: Iterable[str]) -> str:
+def _pluralize_and_quote_names(noun: str, names: Iterable[str]) -> str:
     listed = list(names)
     return f"{noun}{'s' * (len(listed) > 1)} {_join_quoted_names(listed)}" if listed else ""
 
@@ -181,7 +181,7 @@ def _check_host_namespaces(pod: _PodSecurityInspector) -> Iterator[PodSecurityVi
 
 def _check_host_path_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     if names := [volume["name"] for volume in pod.spec.get("volumes", ()) if "hostPath" in volume]:
-        yield PodSecurityViolation("hostPath volumes", _format_noun_with_names("volume", names))
+        yield PodSecurityViolation("hostPath volumes", _pluralize_and_quote_names("volume", names))
 
 
 def _check_host_ports(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -215,7 +215,7 @@ def _check_probe_hosts(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolat
         yield PodSecurityViolation(
             reason,
             f"{_append_use_or_uses(pod.describe_matching_containers(hosts))} "
-            f"{_format_noun_with_names(reason, names)}",
+            f"{_pluralize_and_quote_names(reason, names)}",
         )
 
 
@@ -243,7 +243,7 @@ def _check_selinux(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]
         ),
     )
     if setters:
-        types = _format_noun_with_names(
+        types = _pluralize_and_quote_names(
             "type", sorted({option.get("type", "") for option in options} - allowed)
         )
         names = [name for name in ("user", "role") if any(option.get(name) for option in options)]
@@ -305,10 +305,10 @@ def _check_restricted_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurit
         volume["name"]: volume.keys() - _RESTRICTED_VOLUME_FIELDS
         for volume in pod.spec.get("volumes", ())
     }
-    if volumes := _format_noun_with_names(
+    if volumes := _pluralize_and_quote_names(
         "volume", [name for name, types in forbidden_types.items() if types]
     ):
-        used = _format_noun_with_names(
+        used = _pluralize_and_quote_names(
             "restricted volume type", sorted(set().union(*forbidden_types.values()))
         )
         yield PodSecurityViolation(

@@ -26,14 +26,14 @@ _TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S1
 _MOUNT_PATH: Final = itemgetter("mountPath")
 
 
-class _ServiceAccountFieldSubset(TypedDict, total=False):
+class _PartialServiceAccount(TypedDict, total=False):
     """The fields of a ServiceAccount that affect its pods. Decoding skips all others."""
 
     automountServiceAccountToken: Any
     imagePullSecrets: Any
 
 
-_ACCOUNT_DECODER: Final = msgspec.json.Decoder(_ServiceAccountFieldSubset)
+_ACCOUNT_DECODER: Final = msgspec.json.Decoder(_PartialServiceAccount)
 
 
 async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
@@ -46,7 +46,7 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
         return
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = _DEFAULT_ACCOUNT
-    account: _ServiceAccountFieldSubset | ServiceAccount
+    account: _PartialServiceAccount | ServiceAccount
     if listers is None:
         account = {}
     elif row := await listers.get_stored_object(

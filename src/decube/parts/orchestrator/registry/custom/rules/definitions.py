@@ -129,7 +129,7 @@ class _CelRuleChecker:
         except InvalidExpression as error:
             self.errors.invalid(path, _format_rule_for_error(rule), str(error))
             return None
-        cost = min(checked.estimate_cost(schema.size_range_at_field_path) * count_max, UNBOUNDED)
+        cost = min(checked.estimate_cost(schema.estimate_field_size) * count_max, UNBOUNDED)
         self._costs[path] = cost
         if cost > _EXPRESSION_COST_MAX:
             self.errors.forbidden(

@@ -203,7 +203,10 @@ class CelRuleValidator:
         variables: _SelfAndOldSelfVariables,
     ) -> str:
         """Return the error message of a failed CEL rule, preferring its `messageExpression`."""
-        default = rule.source.get("message", "").strip() or f"failed rule: {_rule_error_text(rule)}"
+        default = (
+            rule.source.get("message", "").strip()
+            or f"failed rule: {_rule_message_or_expression(rule)}"
+        )
         if rule.message.program is None:
             return default
         value, error, cost = rule.message.program.evaluate(variables, CALL_COST_MAX)
@@ -227,7 +230,7 @@ class CelRuleValidator:
     def _add_evaluation_error(
         self, field: _FieldUnderValidation, rule: CompiledValidationRule, error: Exception
     ) -> None:
-        name = _rule_error_text(rule)
+        name = _rule_message_or_expression(rule)
         if isinstance(error, CostLimitExceeded):
             self._add_invalid_field_error(
                 field, f"'{error}': {_STOPPED} due to call cost exceeds limit for rule: {name}"
@@ -268,7 +271,7 @@ def _build_child_field(
     )
 
 
-def _rule_error_text(rule: CompiledValidationRule) -> str:
+def _rule_message_or_expression(rule: CompiledValidationRule) -> str:
     return str(rule.source.get("message") or rule.source["rule"]).strip()
 
 

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorL
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.string_formats import (
     FORMAT_CHECKS,
-    compile_regex_search,
+    compile_schema_pattern,
     normalize_format_name,
     regex_program_size,
 )
@@ -110,7 +110,7 @@ class SchemaValidator:
         elif len(value) < min_length:
             detail = f"{path} in body should be at least {min_length} chars long"
             self._errors.invalid(field, value, detail)
-        elif pattern and compile_regex_search(pattern)(value) is None:
+        elif pattern and compile_schema_pattern(pattern)(value) is None:
             self._errors.invalid(field, value, f"{path} in body should match '{pattern}'")
         format_name = schema.get("format", "")
         check = FORMAT_CHECKS.get(normalize_format_name(format_name))

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.registry.custom.schema.structural import (
 )
 from decube.parts.orchestrator.validation.string_formats import (
     UNSUPPORTED_FORMATS,
-    compile_regex_search,
+    compile_schema_pattern,
     normalize_format_name,
 )
 
@@ -217,7 +217,7 @@ def _validate_pattern_and_combinators(
     """Validate the `pattern`, `allOf`, `anyOf`, `oneOf` and `not` of a CRD's schema."""
     if pattern := schema.get("pattern"):
         try:
-            compile_regex_search(pattern)
+            compile_schema_pattern(pattern)
         except ValueError as error:
             detail = f"must be a valid regular expression, but isn't: {error}"
             errors.invalid(f"{path}.pattern", pattern, detail)

@@ -80,7 +80,7 @@ class ApplyResult(NamedTuple):
     entries: list[ManagedEntry]
 
 
-def apply_configuration(
+def apply_to_live_object(
     live: Object,
     config: Object,
     object_type: KindMergeSchema,
@@ -193,12 +193,12 @@ def apply_with_client_side_migration(
     Raises `ApplyConflict` and `InvalidApplyConfiguration`.
     """
     if writer.manager not in (_KUBECTL, _DECUBE):
-        return apply_configuration(live, config, object_type, writer, is_forced=is_forced)
+        return apply_to_live_object(live, config, object_type, writer, is_forced=is_forced)
     own_managers: tuple[str, ...] = ()
     if writer.manager == _DECUBE:
         live, own_managers = _migrate_client_side_apply_fields(live, writer), (_DECUBE,)
     try:
-        result = apply_configuration(live, config, object_type, writer, is_forced=is_forced)
+        result = apply_to_live_object(live, config, object_type, writer, is_forced=is_forced)
     except ApplyConflict as conflicts:
         allowed = _fields_matching_last_applied(live, object_type.shape)
         remaining = [
@@ -208,7 +208,7 @@ def apply_with_client_side_migration(
         ]
         if remaining:
             raise ApplyConflict(remaining) from None
-        result = apply_configuration(live, config, object_type, writer, is_forced=True)
+        result = apply_to_live_object(live, config, object_type, writer, is_forced=True)
     annotations = annotations_of(result.item)
     if not annotations.get(LAST_APPLIED_ANNOTATION):
         return result

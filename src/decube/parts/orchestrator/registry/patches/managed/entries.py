@@ -20,7 +20,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
 )
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     diff_fields,
-    with_sorted_path_elements,
+    sorted_field_set,
     without_unmanaged_fields,
 )
 
@@ -99,10 +99,7 @@ def parse_managed_fields_from_client(entries: list[ManagedEntry]) -> Managers:
 def sorted_managed_fields(managers: Managers) -> list[ManagedEntry]:
     """Return `managedFields` entries in the order in which Kubernetes stores them."""
     return sorted(
-        (
-            {**entry, "fieldsV1": with_sorted_path_elements(entry["fieldsV1"])}
-            for entry in managers.values()
-        ),
+        ({**entry, "fieldsV1": sorted_field_set(entry["fieldsV1"])} for entry in managers.values()),
         key=lambda entry: (
             entry["operation"],
             entry.get("time") or "",
@@ -156,9 +153,7 @@ def set_managed_fields_on_create(
     metadata.pop("managedFields", None)
     diff = diff_fields(object_type.empty_part, without_unmanaged_fields(item), object_type.shape)
     if fields := recursive_difference(diff.added_or_modified, writer.ignored):
-        metadata["managedFields"] = [
-            writer.managed_fields_entry(UPDATE, with_sorted_path_elements(fields))
-        ]
+        metadata["managedFields"] = [writer.managed_fields_entry(UPDATE, sorted_field_set(fields))]
 
 
 def set_managed_fields_on_update(

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     FieldSet,
     difference,
     format_paths,
-    is_node_in_set,
+    is_trie_node_member,
     recursive_difference,
     union,
 )
@@ -89,7 +89,7 @@ def diff_fields(old_map: Object, new_map: Object, shape: MergeSchema) -> FieldDi
     return FieldDiff(*_native.diff_fields(old_map, new_map, shape))
 
 
-def with_sorted_path_elements(fields: FieldSet) -> FieldSet:
+def sorted_field_set(fields: FieldSet) -> FieldSet:
     """Return a `FieldsV1` set with its keys in upstream's order, since clients compare the JSON."""
     return _native.with_sorted_keys(fields)
 
@@ -123,7 +123,7 @@ class AppliedFieldCollector:
             child_fields = self.collect_fields(item, child, child_path)
             if child_fields:
                 fields[f"f:{name}"] = child_fields if field else {SELF: MEMBER, **child_fields}
-            elif field is None or not _is_granular_container(item, child):
+            elif field is None or not _is_granular_map_or_list(item, child):
                 fields[f"f:{name}"] = MEMBER
         return fields
 
@@ -143,7 +143,7 @@ class AppliedFieldCollector:
         return fields
 
 
-def _is_granular_container(value: JsonValue, shape: MergeSchema) -> bool:
+def _is_granular_map_or_list(value: JsonValue, shape: MergeSchema) -> bool:
     """Return whether field managers own a value's fields or items instead of the whole value."""
     if shape.is_atomic:
         return False
@@ -246,7 +246,7 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
             if (node := nodes[name]) is None
             else remove_fields(item, node, children[name])
             for name, item in value.items()
-            if (node := nodes[name]) is None or not is_node_in_set(node)
+            if (node := nodes[name]) is None or not is_trie_node_member(node)
         } or None
     if shape.keys is None:
         return None
@@ -254,5 +254,5 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
     return [
         item if node is None else remove_fields(item, node, shape.item_schema)
         for item, node in with_nodes
-        if node is None or not is_node_in_set(node)
+        if node is None or not is_trie_node_member(node)
     ] or None

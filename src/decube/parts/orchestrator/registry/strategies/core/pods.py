@@ -188,7 +188,7 @@ def _drop_non_ephemeral_container_updates(pod: Pod, old: Pod) -> None:
     spec.pop("ephemeralContainers", None)
     if containers:
         spec["ephemeralContainers"] = containers
-    _reset_to_old_pod_except_spec(pod, old, spec)
+    _drop_non_spec_updates(pod, old, spec)
 
 
 def _drop_non_resize_updates(pod: Pod, old: Pod) -> None:
@@ -206,10 +206,10 @@ def _drop_non_resize_updates(pod: Pod, old: Pod) -> None:
         spec["resources"] = sent["resources"]
     if spec != old["spec"]:
         set_default_pod_level_resources(spec)
-    _reset_to_old_pod_except_spec(pod, old, spec)
+    _drop_non_spec_updates(pod, old, spec)
 
 
-def _reset_to_old_pod_except_spec(pod: Pod, old: Pod, spec: PodSpec) -> None:
+def _drop_non_spec_updates(pod: Pod, old: Pod, spec: PodSpec) -> None:
     """Overwrite `pod` with `old`, but use `spec` and keep `pod`'s own `managedFields`."""
     metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}
     fields = cast("Object", pod)
