@@ -46,7 +46,7 @@ class AccessPart(Part):
         self._exposure = exposure
 
     async def wait_until_ready(self) -> None:
-        """Wait for the tokens and roles, except on a standby, which may start before its primary."""
+        """Wait for the tokens and roles, except on a standby: its primary may be down."""
         if not self._control.is_standby():
             await self._control.wait_for_initial_sync()
 
