@@ -15,7 +15,7 @@ from decube.parts.orchestrator.cel.kubernetes.environment import CALL_COST_MAX
 from decube.parts.orchestrator.cel.kubernetes.schema_types import CelSchemaNode
 from decube.parts.orchestrator.cel.kubernetes.schema_values import to_cel_value
 from decube.parts.orchestrator.registry.custom.rules.compiler import (
-    InvalidExpression,
+    InvalidRuleExpression,
     RuleCompiler,
     compile_expression,
 )
@@ -93,7 +93,7 @@ def estimate(rule: Json, field: str = "rule") -> int | None:
     schema = CelSchemaNode(SPEC)
     try:
         return compile_expression(rule, field, schema)[0].estimate_cost(schema.estimate_field_size)
-    except InvalidExpression:
+    except InvalidRuleExpression:
         return None
 
 

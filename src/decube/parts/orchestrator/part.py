@@ -20,7 +20,7 @@ from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
 from decube.parts.orchestrator.apiserver.rest_api_pod_writer import RestApiPodWriter
 from decube.parts.orchestrator.apiserver.router import Router
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import AgentConnectionBroker
-from decube.parts.orchestrator.apiserver.streaming.tunnels import PodTunnelDialer
+from decube.parts.orchestrator.apiserver.streaming.tunnels import AgentTunnelDialer
 from decube.parts.orchestrator.bootstrap import bootstrap_cluster, create_system_objects
 from decube.parts.orchestrator.controllers.api_server import new_api_server_controllers
 from decube.parts.orchestrator.controllers.config import ControllerConfig
@@ -104,7 +104,7 @@ class KubernetesControlPlanePart(Part):
         self.health = ControlPlaneHealthReporter(self._watch_caches, self._supervisor)
         links = AgentConnectionBroker(RandomIds())
         self._listers = ObjectLister(
-            self._leases, self._watch_caches, self._clock, PodTunnelDialer(links)
+            self._leases, self._watch_caches, self._clock, AgentTunnelDialer(links)
         )
         registry = self._registry = self._new_registry(self._leases)
         self._token_key = options.token_key or derive_token_signing_key(identity.secret)

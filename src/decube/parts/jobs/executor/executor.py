@@ -42,7 +42,7 @@ _SUPERSEDED_POLLS_MAX: Final = 4
 _log = structlog.get_logger("decube.executor")
 
 
-class Executor:
+class ExecutorWorker:
     """Long-polls a server for runs and executes them in a runtime, until it is drained."""
 
     def __init__(

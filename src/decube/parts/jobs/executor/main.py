@@ -18,7 +18,7 @@ from decube.kit.log_file import Rotation, reopen_logs
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.jobs.executor.client import ExecutorClient, TokenSource
 from decube.parts.jobs.executor.data_directory import lock_data_directory
-from decube.parts.jobs.executor.executor import Executor
+from decube.parts.jobs.executor.executor import ExecutorWorker
 from decube.parts.jobs.executor.runtimes.simulated import SimulatedJobRuntime
 from decube.parts.jobs.executor.runtimes.supervised import (
     containerd_runtime,
@@ -76,7 +76,7 @@ async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser 
         labels = {"runtime": options.runtime, **options.labels}
         info = ExecutorInfo(instance + suffix, labels, options.capacity, options.runtime, features)
         client = ExecutorClient(http, token, options.name + suffix)
-        executors.append(Executor(client, runtime, info, runtime.recent.by_run))
+        executors.append(ExecutorWorker(client, runtime, info, runtime.recent.by_run))
     signals = 0
 
     def stop() -> None:

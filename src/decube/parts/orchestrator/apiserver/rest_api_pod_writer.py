@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.model.pod_writes import PodPatch, PodReference
-    from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+    from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
@@ -48,7 +48,7 @@ class RestApiPodWriter:
     """Updates and deletes Kubernetes pods for DeCube's own REST API. Raises `DecubeError`."""
 
     def __init__(
-        self, access: AccessControl, registry: Registry, watch_caches: WatchCacheManager
+        self, access: ApiServerAccessControl, registry: Registry, watch_caches: WatchCacheManager
     ) -> None:
         self._access = access
         self._registry = registry

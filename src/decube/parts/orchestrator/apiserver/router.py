@@ -12,7 +12,7 @@ from decube.access.users import ADMINISTRATORS, ANONYMOUS, User
 from decube.kit.durations import parse_duration
 from decube.kit.errors import DecubeError
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
 from decube.parts.orchestrator.apiserver.auth.escalation import RbacEscalationChecker
 from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
 from decube.parts.orchestrator.apiserver.auth.signers import CERTIFICATES_GROUP
@@ -149,7 +149,7 @@ class Router:
         )
         self._token_key = token_key
         self._token_requests = TokenRequestHandler(token_key, listers, clock, RandomIds())
-        self.access = AccessControl(guard, accounts, NodeAuthorizer(watch_caches))
+        self.access = ApiServerAccessControl(guard, accounts, NodeAuthorizer(watch_caches))
         self._escalation = RbacEscalationChecker(guard, registry, listers)
         self._node_join = NodeJoinHandler(
             self.access, certificates, registry, listers, clock, registrar=registrar

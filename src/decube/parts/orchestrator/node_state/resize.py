@@ -35,7 +35,7 @@ _PENDING: Final = "PodResizePending"
 _IN_PROGRESS: Final = "PodResizeInProgress"
 
 
-class PodResourceAllocation(NamedTuple):
+class PodWithAllocatedRequests(NamedTuple):
     """A pod, whose spec has the desired resources, and the requests the kubelet has allocated."""
 
     pod: Pod
@@ -57,7 +57,7 @@ class PodResizeState(NamedTuple):
 
 
 def resize_deferral_reason(
-    pod: Pod, allocations: Collection[PodResourceAllocation], allocatable: Mapping[str, str]
+    pod: Pod, allocations: Collection[PodWithAllocatedRequests], allocatable: Mapping[str, str]
 ) -> str:
     """Return why a pod's desired requests do not fit now, or "". Like `retryPendingResizes`.
 
@@ -87,7 +87,9 @@ def resize_deferral_reason(
     return ""
 
 
-def _pending_resize_sort_key(allocation: PodResourceAllocation) -> tuple[int, bool, bool, str, str]:
+def _pending_resize_sort_key(
+    allocation: PodWithAllocatedRequests,
+) -> tuple[int, bool, bool, str, str]:
     pod = allocation.pod
     status = pod.get("status", {})
     since = find_condition(status.get("conditions"), _PENDING).get("lastTransitionTime") or ""

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.node_state.admission import pod_requests_with_pod_count
 from decube.parts.orchestrator.node_state.resize import (
     PodResizeState,
-    PodResourceAllocation,
+    PodWithAllocatedRequests,
     pod_status_with_resize_state,
 )
 
@@ -31,13 +31,13 @@ _STATUS_LISTS: Final = ("initContainerStatuses", "containerStatuses")
 _POD_LEVEL_FIELDS: Final = ("allocatedResources", "resources")
 
 
-def pod_with_allocated_requests(pod: Pod) -> PodResourceAllocation:
+def pod_with_allocated_requests(pod: Pod) -> PodWithAllocatedRequests:
     """Return a pod with the requests that its status reports as allocated."""
     requests = pod_requests_with_pod_count(pod)
     if _may_have_pending_resize(pod):
         allocated = parse_resources(pod["status"].get("allocatedResources"))
         requests = dict.fromkeys(requests, 0) | resource_list_to_integers(allocated)
-    return PodResourceAllocation(pod, requests)
+    return PodWithAllocatedRequests(pod, requests)
 
 
 def does_resize_increase_requests(pod: Pod) -> bool:

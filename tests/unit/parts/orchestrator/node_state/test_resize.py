@@ -7,7 +7,7 @@ from typing import Any
 
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.node_state.resize import (
-    PodResourceAllocation,
+    PodWithAllocatedRequests,
     resize_deferral_reason,
 )
 from decube.parts.orchestrator.simulation.pod_lifecycle import next_pod_transition
@@ -27,7 +27,7 @@ def pod(uid: str, cpu: int, priority: int = 0, **status: object) -> Object:
 
 def granted(*pods: Object, cpus: int = 4) -> list[str]:
     """Return the pods whose desired CPUs fit, if each has been allocated one."""
-    allocations = [PodResourceAllocation(item, {"cpu": 1000}) for item in pods]
+    allocations = [PodWithAllocatedRequests(item, {"cpu": 1000}) for item in pods]
     fitting = (
         item for item in pods if not resize_deferral_reason(item, allocations, {"cpu": str(cpus)})
     )

@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from decube.containers.cgroup_stats import CgroupStats
     from decube.parts.orchestrator.agent.kubelet_api.usage import (
         InterfaceStats,
-        NodeUsage,
-        PodUsage,
+        MeasuredNodeStats,
+        MeasuredPodStats,
         UsageCollector,
     )
     from decube.parts.orchestrator.agent.kubelet_api.volume_stats import (
@@ -92,7 +92,7 @@ class SummaryProvider:
             "pods": [builder.build_pod_stats(pod) for pod in usage.pods],
         }
 
-    async def _measure_disk_usage(self, usage: NodeUsage) -> _DiskUsage:
+    async def _measure_disk_usage(self, usage: MeasuredNodeStats) -> _DiskUsage:
         node, logs, volumes = self._node, {}, {}
         for pod, sandbox, *_ in usage.pods:
             for container in (*pod["spec"].get("initContainers", ()), *pod["spec"]["containers"]):
@@ -119,7 +119,9 @@ class SummaryProvider:
 class _SummaryBuilder:
     """Builds `/stats/summary` from one usage sample; without `disks`, only CPU and memory."""
 
-    def __init__(self, usage: NodeUsage, baseline: _CpuSample, disks: _DiskUsage | None) -> None:
+    def __init__(
+        self, usage: MeasuredNodeStats, baseline: _CpuSample, disks: _DiskUsage | None
+    ) -> None:
         self._usage = usage
         self._baseline = baseline
         self._disks = disks
@@ -142,7 +144,7 @@ class _SummaryBuilder:
             },
         }
 
-    def build_pod_stats(self, pod: PodUsage) -> _Json:
+    def build_pod_stats(self, pod: MeasuredPodStats) -> _Json:
         sandbox = pod.sandbox
         containers = [
             {"name": instance.name, **self._build_cgroup_stats(cgroup, stats, instance.started_ns)}
@@ -210,7 +212,7 @@ class _SummaryBuilder:
         default = next((entry for entry in entries if entry["name"] == "eth0"), entries[0])
         return {"network": {"time": self._time, **default, "interfaces": entries}}
 
-    def _build_volume_stats(self, pod: PodUsage, disks: _DiskUsage) -> list[_Json]:
+    def _build_volume_stats(self, pod: MeasuredPodStats, disks: _DiskUsage) -> list[_Json]:
         entries: list[_Json] = []
         for volume in pod.pod["spec"].get("volumes", ()):
             key, entry = (pod.sandbox.uid, volume["name"]), {"name": volume["name"]}
@@ -234,7 +236,7 @@ class _SummaryBuilder:
         }
 
 
-def _ephemeral_storage_bytes(pod: PodUsage, disks: _DiskUsage) -> int:
+def _ephemeral_storage_bytes(pod: MeasuredPodStats, disks: _DiskUsage) -> int:
     """Return what counts against a pod's limit: writable layers, logs, and `emptyDir` on disk."""
     uid = pod.sandbox.uid
     logs = (disks.logs.get((uid, usage.instance.name)) for usage in pod.containers)
@@ -243,7 +245,7 @@ def _ephemeral_storage_bytes(pod: PodUsage, disks: _DiskUsage) -> int:
     return layers + sum(stats.used_bytes for stats in (*logs, *volumes) if stats)
 
 
-def _sample_cpu_times(usage: NodeUsage) -> _CpuSample:
+def _sample_cpu_times(usage: MeasuredNodeStats) -> _CpuSample:
     cpu_ns = {"/": usage.stats.cpu_ns}
     for pod in usage.pods:
         cpu_ns[pod.cgroup] = pod.stats.cpu_ns

@@ -45,7 +45,7 @@ class InterfaceStats(NamedTuple):
     transmit_packets_dropped: int
 
 
-class ContainerUsage(NamedTuple):
+class MeasuredContainerStats(NamedTuple):
     """The usage of a running container. `disk_bytes` is the size of its writable layer."""
 
     instance: ContainerInstance
@@ -60,7 +60,7 @@ class ContainerUsage(NamedTuple):
         return self.instance.annotations.get(IMAGE_ANNOTATION, self.instance.image_id)
 
 
-class PodUsage(NamedTuple):
+class MeasuredPodStats(NamedTuple):
     """The resource usage of a running pod. A `hostNetwork` pod has no interface stats."""
 
     pod: Pod
@@ -68,17 +68,17 @@ class PodUsage(NamedTuple):
     cgroup: str
     sandbox_cgroup: str
     stats: CgroupStats
-    containers: list[ContainerUsage]
+    containers: list[MeasuredContainerStats]
     interfaces: list[InterfaceStats]
 
 
-class NodeUsage(NamedTuple):
+class MeasuredNodeStats(NamedTuple):
     """The usage of the whole machine and of its pods at one time."""
 
     time_ns: int
     stats: CgroupStats
     interfaces: list[InterfaceStats]
-    pods: list[PodUsage]
+    pods: list[MeasuredPodStats]
 
 
 class UsageCollector:
@@ -90,21 +90,23 @@ class UsageCollector:
         self._running: dict[str, ContainerInstance] = {}
         """By id. Their start times need one call each, and never change."""
 
-    async def measure(self) -> NodeUsage:
+    async def measure(self) -> MeasuredNodeStats:
         """Return the current usage. Raises `DecubeError` if the runtime does not respond."""
         runtime, pods = self._node.runtime, {uid_of(pod): pod for pod in self._list_pods()}
         sandboxes = await runtime.list_sandboxes({})
         instances = await self._list_running_containers_by_sandbox()
         reported = {stats.id: stats for stats in await runtime.list_stats()}
 
-        def read_kernel_counters() -> NodeUsage:
+        def read_kernel_counters() -> MeasuredNodeStats:
             time_ns, node_stats = self._node.now_ns(), _read_node_stats()
             usage = [
                 _measure_pod(pods[sandbox.uid], sandbox, instances.get(sandbox.id, ()), reported)
                 for sandbox in sandboxes
                 if sandbox.is_ready and sandbox.uid in pods
             ]
-            return NodeUsage(time_ns, node_stats, _read_network_interface_stats("self"), usage)
+            return MeasuredNodeStats(
+                time_ns, node_stats, _read_network_interface_stats("self"), usage
+            )
 
         return await asyncio.to_thread(read_kernel_counters)
 
@@ -126,7 +128,7 @@ def _measure_pod(
     sandbox: Sandbox,
     instances: Sequence[ContainerInstance],
     reported: Mapping[str, ContainerStats],
-) -> PodUsage:
+) -> MeasuredPodStats:
     candidates = [CgroupReader(path) for path in PodCgroup(sandbox.uid).paths()]
     cgroup = next(filter(CgroupReader.exists, candidates), candidates[0])
     measured = (_measure_container_usage(item, cgroup, reported.get(item.id)) for item in instances)
@@ -137,7 +139,7 @@ def _measure_pod(
     )
     pause = cgroup.find_child(sandbox.id)
     pids = pause.read_process_ids() if pause and not pod["spec"].get("hostNetwork") else []
-    return PodUsage(
+    return MeasuredPodStats(
         pod,
         sandbox,
         f"/{cgroup.path}",
@@ -150,16 +152,16 @@ def _measure_pod(
 
 def _measure_container_usage(
     instance: ContainerInstance, parent: CgroupReader, reported: ContainerStats | None
-) -> ContainerUsage | None:
+) -> MeasuredContainerStats | None:
     """Return a container's usage, or None if it has just exited."""
     disk_bytes = reported.disk_bytes if reported else 0
     if (cgroup := parent.find_child(instance.id)) and (stats := cgroup.read_stats()):
         process_count = len(cgroup.read_process_ids())
-        return ContainerUsage(instance, f"/{cgroup.path}", stats, process_count, disk_bytes)
+        return MeasuredContainerStats(instance, f"/{cgroup.path}", stats, process_count, disk_bytes)
     if reported is None or not reported.time_ns:
         return None
     stats = CgroupStats(cpu_ns=reported.cpu_ns, working_set_bytes=reported.memory_bytes)
-    return ContainerUsage(instance, f"/{instance.id}", stats, None, disk_bytes)
+    return MeasuredContainerStats(instance, f"/{instance.id}", stats, None, disk_bytes)
 
 
 def _read_node_stats() -> CgroupStats:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     from decube.containers.cgroup_stats import CgroupStats
     from decube.containers.types import Sandbox
-    from decube.parts.orchestrator.agent.kubelet_api.usage import NodeUsage
+    from decube.parts.orchestrator.agent.kubelet_api.usage import MeasuredNodeStats
 
 _NANO: Final = 10**9
 _NS_PER_MS: Final = 10**6
@@ -71,7 +71,7 @@ class _CadvisorLabels(NamedTuple):
         return format_labels({**own, "namespace": namespace, "pod": pod})
 
 
-def cadvisor_metrics_page(usage: NodeUsage) -> MetricsPage:
+def cadvisor_metrics_page(usage: MeasuredNodeStats) -> MetricsPage:
     """Return the metrics of cAdvisor that dashboards and alerts use."""
     page, time_ms = MetricsPage(), usage.time_ns // _NS_PER_MS
     root = _CadvisorLabels("/").format()
@@ -150,7 +150,7 @@ def _add_network_metrics(
         page.add(f"container_network_{field}_total", help_text, samples, time_ms)
 
 
-def resource_metrics_page(usage: NodeUsage) -> MetricsPage:
+def resource_metrics_page(usage: MeasuredNodeStats) -> MetricsPage:
     """Return `/metrics/resource`, with the timestamps that metrics-server needs."""
     page, time_ms = MetricsPage(), usage.time_ns // _NS_PER_MS
     pods = [(format_labels(_pod_metric_labels(pod.sandbox)), pod.stats) for pod in usage.pods]
@@ -170,7 +170,9 @@ def resource_metrics_page(usage: NodeUsage) -> MetricsPage:
     return page
 
 
-def _container_stats_with_labels(usage: NodeUsage) -> Iterator[tuple[str, CgroupStats, int]]:
+def _container_stats_with_labels(
+    usage: MeasuredNodeStats,
+) -> Iterator[tuple[str, CgroupStats, int]]:
     for pod in usage.pods:
         for container in pod.containers:
             labels = {"container": container.instance.name, **_pod_metric_labels(pod.sandbox)}

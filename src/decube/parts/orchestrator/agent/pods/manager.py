@@ -31,7 +31,7 @@ from decube.parts.orchestrator.node_state.admission import (
     pod_requests_with_pod_count,
 )
 from decube.parts.orchestrator.node_state.resize import (
-    PodResourceAllocation,
+    PodWithAllocatedRequests,
     resize_deferral_reason,
 )
 
@@ -143,7 +143,7 @@ class PodManager:
     def _reason_to_defer_resize(self, pod: Pod) -> str:
         """Return why a pod's desired resources do not fit next to the other pods, or ""."""
         allocations = [
-            PodResourceAllocation(worker.pod, pod_requests_with_pod_count(worker.allocated_pod))
+            PodWithAllocatedRequests(worker.pod, pod_requests_with_pod_count(worker.allocated_pod))
             for worker in self._workers.values()
             if worker.is_active
         ]

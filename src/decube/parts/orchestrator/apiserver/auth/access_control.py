@@ -48,7 +48,7 @@ _EVERYTHING: Final = Attributes(Permission(cast("Verb", ALL), ALL, ALL))
 _NAME_SELECTOR: Final = re.compile(r"metadata\.name==?([^=]+)")
 
 
-class AccessControl:
+class ApiServerAccessControl:
     """Authenticates requests, and authorizes them with RBAC and the node authorizer."""
 
     def __init__(

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.parts.orchestrator.aggregation.connection import Connection
     from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
-    from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+    from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.responses import Headers
     from decube.serving.rest.asgi import Scope
@@ -69,7 +69,7 @@ _START, _BODY = "http.response.start", "http.response.body"
 class AggregatedApiHandler:
     """Authorizes requests for the group versions of APIServices, and proxies them."""
 
-    def __init__(self, access: AccessControl) -> None:
+    def __init__(self, access: ApiServerAccessControl) -> None:
         self._access = access
         self._limiter = InFlightLimiter(
             "requests to extension servers", _REQUESTS_MAX, _REQUESTS_PER_USER_MAX

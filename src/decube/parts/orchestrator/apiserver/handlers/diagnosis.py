@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.model.problems import Problem
-    from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+    from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -36,7 +36,7 @@ class ObjectTroubleshootingHandler:
     """Explains why an object is unhealthy, using only the objects that the user may read."""
 
     def __init__(
-        self, watch_caches: WatchCacheManager, access: AccessControl, clock: Clock
+        self, watch_caches: WatchCacheManager, access: ApiServerAccessControl, clock: Clock
     ) -> None:
         self._catalogue = watch_caches.catalogue
         self._access = access

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+    from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
     from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.history.types import Timeline
@@ -68,7 +68,7 @@ class HistoryHandler:
         watch_caches: WatchCacheManager,
         *,
         listers: ObjectLister,
-        access: AccessControl,
+        access: ApiServerAccessControl,
         writes: WriteHandler,
         write_options: Callable[[ResourceRequest, ApiRequest, User], WriteOptions],
         clock: Clock,

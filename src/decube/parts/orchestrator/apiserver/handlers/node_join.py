@@ -37,7 +37,7 @@ from decube.parts.orchestrator.validation.formats import subdomain
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
+    from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
@@ -73,7 +73,7 @@ class NodeJoinHandler:
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
-        access: AccessControl,
+        access: ApiServerAccessControl,
         certificates: NodeCertificateSigner,
         registry: Registry,
         listers: ObjectLister,

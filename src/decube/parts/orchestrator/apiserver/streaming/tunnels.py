@@ -34,7 +34,7 @@ class _TunnelErrorResponse(msgspec.Struct):
     message: str
 
 
-class PodTunnelDialer:
+class AgentTunnelDialer:
     """Opens TCP connections to the ports of pods, tunnelled through their node agents."""
 
     def __init__(self, links: AgentConnectionBroker) -> None:

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     Constant,
     FieldSelection,
     Identifier,
-    Node,
+    SyntaxNode,
     VariableBinding,
     dotted_name,
 )
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.cel.language.declarations import Environment
 
 
-def check_types(root: Node, environment: Environment) -> list[CompileIssue]:
+def check_types(root: SyntaxNode, environment: Environment) -> list[CompileIssue]:
     """Annotate a syntax tree with types, and return its errors."""
     issues = _TypeChecker(environment).type_check_syntax_tree(root)
     if issues or not environment.checks_literals:
@@ -44,16 +44,16 @@ class _TypeChecker:
         self._environment = environment
         self._unifier = TypeUnifier()
         self._locals: dict[str, Type] = {}
-        self._unresolved: list[Node] = []
+        self._unresolved: list[SyntaxNode] = []
         self._issues: list[CompileIssue] = []
 
-    def type_check_syntax_tree(self, root: Node) -> list[CompileIssue]:
+    def type_check_syntax_tree(self, root: SyntaxNode) -> list[CompileIssue]:
         self._type_check_node(root)
         for node in self._unresolved:
             node.type = self._unifier.substitute_type_variables(node.type, is_final=True)
         return self._issues
 
-    def _type_check_node(self, node: Node) -> Type:
+    def _type_check_node(self, node: SyntaxNode) -> Type:
         match node:
             case Identifier():
                 node.type = self._resolve_identifier_type(
@@ -87,7 +87,7 @@ class _TypeChecker:
             self._unresolved.append(node)
         return node.type
 
-    def _resolve_identifier_type(self, node: Node) -> Type | None:
+    def _resolve_identifier_type(self, node: SyntaxNode) -> Type | None:
         """Return the type of the variable or type that a dotted name refers to, if any."""
         name = dotted_name(node)
         if name.partition(".")[0] in self._locals:
@@ -105,7 +105,7 @@ class _TypeChecker:
         selected = self._infer_selected_field_type(node, node.operand, node.field)
         return BOOL if node.is_presence_test else selected
 
-    def _infer_selected_field_type(self, node: Node, operand: Node, name: str) -> Type:
+    def _infer_selected_field_type(self, node: SyntaxNode, operand: SyntaxNode, name: str) -> Type:
         """Return the type of `operand.name`, which is optional if the operand is."""
         declared = self._unifier.substitute_type_variables(self._type_check_node(operand))
         target = declared.parameters[0] if declared.is_optional else declared
@@ -121,7 +121,7 @@ class _TypeChecker:
         is_optional = declared.is_optional or isinstance(node, Call)
         return types.optional_type_of(selected) if is_optional else selected
 
-    def _find_struct_field_type(self, node: Node, struct: Type, name: str) -> Type:
+    def _find_struct_field_type(self, node: SyntaxNode, struct: Type, name: str) -> Type:
         if struct.find_field is None:
             return self._report_type_error(node, f"unexpected failed resolution of '{struct.name}'")
         return struct.find_field(name) or self._report_type_error(node, f"undefined field '{name}'")
@@ -242,25 +242,25 @@ class _TypeChecker:
         self._report_type_error(loop.range, f"expression of type '{items}' {message}")
         return ERROR, ERROR
 
-    def _require_type(self, node: Node, expected: Type) -> bool:
+    def _require_type(self, node: SyntaxNode, expected: Type) -> bool:
         is_valid = self._unifier.unify_types([expected], [node.type])
         if not is_valid:
             self._issues.append(_type_mismatch_error(node, expected, node.type))
         return is_valid
 
-    def _report_undeclared_reference(self, node: Node, name: str) -> Type:
+    def _report_undeclared_reference(self, node: SyntaxNode, name: str) -> Type:
         return self._report_type_error(node, f"undeclared reference to '{name}' (in container '')")
 
-    def _report_type_error(self, node: Node, message: str) -> Type:
+    def _report_type_error(self, node: SyntaxNode, message: str) -> Type:
         self._issues.append(CompileIssue(node.offset, message))
         return ERROR
 
 
-def _type_mismatch_error(node: Node, expected: Type, actual: Type) -> CompileIssue:
+def _type_mismatch_error(node: SyntaxNode, expected: Type, actual: Type) -> CompileIssue:
     return CompileIssue(node.offset, f"expected type '{expected}' but found '{actual}'")
 
 
-def _run_ast_validators(root: Node, environment: Environment) -> Iterator[CompileIssue]:
+def _run_ast_validators(root: SyntaxNode, environment: Environment) -> Iterator[CompileIssue]:
     """Yield the errors of cel-go's `ASTValidator`s: invalid literal operands, and mixed types."""
     pending = [(root, False)]
     while pending:

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.cel.language.values import UINT_MAX
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.parts.orchestrator.cel.language.syntax import Node
+    from decube.parts.orchestrator.cel.language.syntax import SyntaxNode
     from decube.parts.orchestrator.cel.language.values import Value
 
 UNBOUNDED: Final = UINT_MAX
@@ -52,7 +52,7 @@ UNKNOWN_SIZE: Final = SizeRange(0, UNBOUNDED)
 class ArgumentSizeEstimate(NamedTuple):
     """A function argument's syntax node and size range, for cost estimation."""
 
-    node: Node
+    node: SyntaxNode
     known_size: SizeRange | None
     item_size: Callable[[], SizeRange]
 

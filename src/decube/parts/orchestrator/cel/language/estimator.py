@@ -28,7 +28,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     Comprehension,
     Constant,
     FieldSelection,
-    Node,
+    SyntaxNode,
     VariableBinding,
 )
 from decube.parts.orchestrator.cel.language.types import SCALARS
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 _ONE: Final = SizeRange(1, 1)
 
 
-def estimate_cost(root: Node, environment: Environment, size_of_path: SizeOfPath) -> int:
+def estimate_cost(root: SyntaxNode, environment: Environment, size_of_path: SizeOfPath) -> int:
     """Return the worst-case cost of a CEL expression, capped at `UNBOUNDED`."""
     return min(_CostEstimator(environment, size_of_path).cost(root), UNBOUNDED)
 
@@ -94,11 +94,11 @@ class _CostEstimator:
         self._environment = environment
         self._size_of_path = size_of_path
         self._locals: dict[str, _VariableSizeEstimate] = {}
-        self._paths: dict[Node, _FieldPath] = {}
-        self._sizes: dict[Node, SizeRange | None] = {}
-        self._entries: dict[Node, _KeyAndValueSizes | None] = {}
+        self._paths: dict[SyntaxNode, _FieldPath] = {}
+        self._sizes: dict[SyntaxNode, SizeRange | None] = {}
+        self._entries: dict[SyntaxNode, _KeyAndValueSizes | None] = {}
 
-    def cost(self, node: Node) -> int:
+    def cost(self, node: SyntaxNode) -> int:
         """Return the worst-case cost of a syntax node, and record its field path and size range."""
         if node.reference:
             local = self._locals.get(node.reference)
@@ -228,23 +228,23 @@ class _CostEstimator:
             steps = [steps[is_list]]
         return [_VariableSizeEstimate(path.child(step), size) for step, size in steps]
 
-    def _estimate_bound_variable_size(self, value: Node) -> _VariableSizeEstimate:
+    def _estimate_bound_variable_size(self, value: SyntaxNode) -> _VariableSizeEstimate:
         return _VariableSizeEstimate(
             self._field_path_of_node(value),
             self._estimate_value_size(value),
             self._estimate_key_and_value_sizes(value),
         )
 
-    def _copy_size_estimates(self, target: Node, source: Node) -> None:
+    def _copy_size_estimates(self, target: SyntaxNode, source: SyntaxNode) -> None:
         self._sizes[target], self._entries[target] = (
             self._estimate_value_size(source),
             self._estimate_key_and_value_sizes(source),
         )
 
-    def _field_path_of_node(self, node: Node) -> _FieldPath:
+    def _field_path_of_node(self, node: SyntaxNode) -> _FieldPath:
         return self._paths.get(node, _NO_PATH)
 
-    def _estimate_value_size(self, node: Node) -> SizeRange | None:
+    def _estimate_value_size(self, node: SyntaxNode) -> SizeRange | None:
         """Return the size range of a node's value, or None if unknown. Like `computeSize`."""
         if (size := self._sizes.get(node)) is not None:
             return size
@@ -263,16 +263,16 @@ class _CostEstimator:
         local = self._locals.get(node.reference)
         return None if local is None else local.size
 
-    def _estimate_list_item_size(self, node: Node) -> SizeRange:
+    def _estimate_list_item_size(self, node: SyntaxNode) -> SizeRange:
         segments = self._field_path_of_node(node).segments
         return (self._size_of_path([*segments, "@items"]) if segments else None) or UNKNOWN_SIZE
 
-    def _estimate_key_and_value_sizes(self, node: Node) -> _KeyAndValueSizes | None:
+    def _estimate_key_and_value_sizes(self, node: SyntaxNode) -> _KeyAndValueSizes | None:
         local = self._locals.get(node.reference)
         return self._entries.get(node) if local is None else local.entries
 
     def _union_of_key_and_value_sizes(
-        self, first_node: Node, second_node: Node
+        self, first_node: SyntaxNode, second_node: SyntaxNode
     ) -> _KeyAndValueSizes | None:
         first, second = (
             self._estimate_key_and_value_sizes(first_node),

@@ -25,7 +25,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     FieldSelection,
     Identifier,
     LoopKind,
-    Node,
+    SyntaxNode,
     VariableBinding,
     dotted_name,
 )
@@ -42,12 +42,12 @@ _NOT_A_NAME: Final = "argument must be a simple name"
 class MacroError(Exception):
     """A macro call is malformed, such as `has(1)`, whose argument is not a field selection."""
 
-    def __init__(self, argument: Node, message: str) -> None:
+    def __init__(self, argument: SyntaxNode, message: str) -> None:
         super().__init__(message)
         self.issue = CompileIssue(argument.offset, message)
 
 
-def expand_macro(call: Call) -> Node:
+def expand_macro(call: Call) -> SyntaxNode:
     """Expand a call if it is a macro, and else return it unchanged. Raises `MacroError`."""
     if not call.is_member:
         return (
@@ -57,14 +57,16 @@ def expand_macro(call: Call) -> Node:
     return call if expand is None else expand(call)
 
 
-def _expand_has_macro(call: Call) -> Node:
+def _expand_has_macro(call: Call) -> SyntaxNode:
     (argument,) = call.operands
     if not isinstance(argument, FieldSelection):
         raise MacroError(argument, "invalid argument to has() macro")
     return FieldSelection(call.offset, argument.operand, argument.field, is_presence_test=True)
 
 
-def _loop_variable_names(arguments: list[Node], message: str = _NOT_A_NAME) -> tuple[str, ...]:
+def _loop_variable_names(
+    arguments: list[SyntaxNode], message: str = _NOT_A_NAME
+) -> tuple[str, ...]:
     names: list[str] = []
     for argument in arguments:
         if not isinstance(argument, Identifier):
@@ -77,13 +79,13 @@ def _loop_variable_names(arguments: list[Node], message: str = _NOT_A_NAME) -> t
     return tuple(names)
 
 
-def _expand_all_or_exists_macro(kind: LoopKind, call: Call) -> Node:
+def _expand_all_or_exists_macro(kind: LoopKind, call: Call) -> SyntaxNode:
     """Expand `all`, `exists` or `exists_one`, with one or two variables."""
     at, (items, *variables, predicate) = call.offset, call.operands
     accumulator = partial(Identifier, at, ACCUMULATOR)
     initial: bool | int
-    condition: Node
-    result: Node = accumulator()
+    condition: SyntaxNode
+    result: SyntaxNode = accumulator()
     if kind == "all":
         initial, condition = True, Call(at, NOT_STRICTLY_FALSE, [accumulator()])
         step = Call(at, AND, [accumulator(), predicate])
@@ -101,7 +103,7 @@ def _expand_all_or_exists_macro(kind: LoopKind, call: Call) -> Node:
     )
 
 
-def _expand_map_or_transform_macro(kind: LoopKind, variable_count: int, call: Call) -> Node:
+def _expand_map_or_transform_macro(kind: LoopKind, variable_count: int, call: Call) -> SyntaxNode:
     """Expand the macros `map` and `transform…`, which take an optional filter predicate."""
     at, (items, *arguments, transform) = call.offset, call.operands
     message = "argument is not an identifier" if variable_count == 1 else _NOT_A_NAME
@@ -130,14 +132,14 @@ def _expand_map_or_transform_macro(kind: LoopKind, variable_count: int, call: Ca
     )
 
 
-def _expand_filter_macro(call: Call) -> Node:
+def _expand_filter_macro(call: Call) -> SyntaxNode:
     variable = call.operands[1]
     return _expand_map_or_transform_macro(
         "list", 1, Call(call.offset, "map", [*call.operands, variable])
     )
 
 
-def _expand_sort_by_macro(call: Call) -> Node:
+def _expand_sort_by_macro(call: Call) -> SyntaxNode:
     at, (items, *arguments) = call.offset, call.operands
     if isinstance(items, Constant) or (
         isinstance(items, CollectionLiteral) and items.kind != "list"
@@ -154,7 +156,7 @@ def _expand_sort_by_macro(call: Call) -> Node:
     return VariableBinding(at, _SORTED_LIST, items, sort)
 
 
-def _expand_optional_map_macro(call: Call) -> Node:
+def _expand_optional_map_macro(call: Call) -> SyntaxNode:
     """Expand `optMap` or `optFlatMap`, which evaluate their receiver twice."""
     at, (optional, variable, body) = call.offset, call.operands
     message = f"{call.function}() variable name must be a simple identifier"
@@ -164,14 +166,14 @@ def _expand_optional_map_macro(call: Call) -> Node:
         raise MacroError(optional, f"the receiver of {call.function}() is too large")
     charge_cpu_budget(node_count * _STEPS_PER_COPIED_NODE)
     value = Call(at, "value", [copy.deepcopy(optional)], is_member=True)
-    mapped: Node = VariableBinding(at, name, value, body)
+    mapped: SyntaxNode = VariableBinding(at, name, value, body)
     if call.function == "optMap":
         mapped = Call(at, "optional.of", [mapped])
     has_value = Call(at, "hasValue", [optional], is_member=True)
     return Call(at, CONDITIONAL, [has_value, mapped, Call(at, "optional.none", [])])
 
 
-def _expand_bind_macro(call: Call) -> Node:
+def _expand_bind_macro(call: Call) -> SyntaxNode:
     namespace, variable, value, body = call.operands
     if dotted_name(namespace) != "cel":
         return call
@@ -193,7 +195,7 @@ _TRANSFORMS: Final[Mapping[str, tuple[LoopKind, int]]] = {
     "transformMap": ("map", 2),
     "transformMapEntry": ("map_entries", 2),
 }
-_MEMBER_MACROS: Final[Mapping[tuple[str, int], Callable[[Call], Node]]] = {
+_MEMBER_MACROS: Final[Mapping[tuple[str, int], Callable[[Call], SyntaxNode]]] = {
     **{
         (name, variable_count + 1): partial(_expand_all_or_exists_macro, kind)
         for name, kind in _QUANTIFIERS.items()

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     Constant,
     FieldSelection,
     Identifier,
-    Node,
+    SyntaxNode,
 )
 from decube.parts.orchestrator.cel.language.values import INT_MAX, INT_MIN, UINT_MAX, Uint
 
@@ -48,7 +48,7 @@ _EXPRESSION_STARTS: Final = (
 )
 
 
-def parse(source: str) -> Node:
+def parse(source: str) -> SyntaxNode:
     """Return the syntax tree of an expression, with its macros expanded. Raises `CompileError`."""
     if len(source) > _LENGTH_MAX:
         message = (
@@ -70,12 +70,12 @@ class _Parser:
         self._position = 0
         self._next = self._tokens[0]
 
-    def parse_whole_expression(self) -> Node:
+    def parse_whole_expression(self) -> SyntaxNode:
         node = self._parse_expression()
         self._expect_token(END)
         return node
 
-    def _parse_expression(self) -> Node:
+    def _parse_expression(self) -> SyntaxNode:
         condition = self._parse_binary_operators(1)
         if self._next.kind != "?":
             return condition
@@ -83,7 +83,7 @@ class _Parser:
         self._expect_token(":")
         return Call(offset, syntax.CONDITIONAL, [condition, if_true, self._parse_expression()])
 
-    def _parse_binary_operators(self, precedence_min: int) -> Node:
+    def _parse_binary_operators(self, precedence_min: int) -> SyntaxNode:
         """Parse binary operators by precedence climbing. A chain of `&&` or `||` is one call."""
         node = self._parse_unary_operators()
         while (precedence := _PRECEDENCE.get(self._next.kind, 0)) >= precedence_min:
@@ -97,7 +97,7 @@ class _Parser:
             node = Call(operator.offset, function, operands)
         return node
 
-    def _parse_unary_operators(self) -> Node:
+    def _parse_unary_operators(self) -> SyntaxNode:
         operator, count = self._next, 0
         is_sign = operator.kind == "-" and self._peek_token(1).kind in ("int", "double")
         while (
@@ -115,7 +115,7 @@ class _Parser:
             )
         return Call(operator.offset, f"{operator.kind}_", [node]) if count % 2 else node
 
-    def _parse_field_selection(self, operand: Node) -> Node:
+    def _parse_field_selection(self, operand: SyntaxNode) -> SyntaxNode:
         dot, is_optional = self._consume_token(), self._consume_token_if_matches("?")
         if self._next.kind not in ("name", "quoted_name"):
             text = "" if self._next.kind == END else self._next.text
@@ -132,14 +132,14 @@ class _Parser:
         operands = [operand, *self._parse_comma_separated_items(self._parse_expression, ")")]
         return expand_macro(Call(offset, name.text, operands, is_member=True))
 
-    def _parse_index_access(self, operand: Node) -> Node:
+    def _parse_index_access(self, operand: SyntaxNode) -> SyntaxNode:
         offset = self._consume_token().offset
         function = syntax.OPTIONAL_INDEX if self._consume_token_if_matches("?") else syntax.INDEX
         index = self._parse_expression()
         self._expect_token("]")
         return Call(offset, function, [operand, index])
 
-    def _parse_primary_expression(self) -> Node:
+    def _parse_primary_expression(self) -> SyntaxNode:
         if self._next.kind in ("name", "."):
             return self._parse_identifier_call_or_struct()
         token = self._consume_token()
@@ -172,7 +172,7 @@ class _Parser:
         message = f"Syntax error: mismatched input '{token.text}' expecting {_EXPRESSION_STARTS}"
         raise ValueError(message)
 
-    def _parse_identifier_call_or_struct(self) -> Node:
+    def _parse_identifier_call_or_struct(self) -> SyntaxNode:
         """Parse an identifier, a call of a global function, or a struct literal."""
         prefix = "." if self._consume_token_if_matches(".") else ""
         first, length = self._next, 1

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     Comprehension,
     Constant,
     FieldSelection,
-    Node,
+    SyntaxNode,
     VariableBinding,
 )
 from decube.parts.orchestrator.cel.language.values import (
@@ -60,7 +60,7 @@ _OPERATORS: Final[Mapping[str, Callable[[list[CompiledExpression]], CompiledExpr
 }
 
 
-class ExpressionCompiler:
+class ClosureCompiler:
     """Compiles a type-checked syntax tree to closures, and counts its nodes and local variables."""
 
     def __init__(self, environment: Environment) -> None:
@@ -71,7 +71,7 @@ class ExpressionCompiler:
         self.variables: set[str] = set()
         """The variables of the environment that the expression reads."""
 
-    def plan(self, node: Node) -> CompiledExpression:
+    def plan(self, node: SyntaxNode) -> CompiledExpression:
         """Compile a node to a closure. Raises `EvaluationError` if constant folding fails."""
         self.node_count += 1
         if node.reference:
@@ -191,7 +191,7 @@ class ExpressionCompiler:
 
 
 def _compile_index_operator(
-    operand_node: Node, operand: CompiledExpression, index: CompiledExpression
+    operand_node: SyntaxNode, operand: CompiledExpression, index: CompiledExpression
 ) -> CompiledExpression:
     if operand_node.type.is_optional:
         return attributes.compile_optional_index_access(operand, index)

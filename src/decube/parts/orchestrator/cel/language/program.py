@@ -19,7 +19,7 @@ from decube.parts.orchestrator.cel.language.meter import (
     charge_cpu_budget,
 )
 from decube.parts.orchestrator.cel.language.parser import parse
-from decube.parts.orchestrator.cel.language.planner import ExpressionCompiler
+from decube.parts.orchestrator.cel.language.planner import ClosureCompiler
 from decube.parts.orchestrator.cel.language.plans import EvaluationState
 from decube.parts.orchestrator.cel.language.syntax import CompileError, CompileIssue
 from decube.parts.orchestrator.cel.language.types import TypeTooLarge
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.cel.language.declarations import Environment
     from decube.parts.orchestrator.cel.language.estimator import SizeOfPath
-    from decube.parts.orchestrator.cel.language.syntax import Node
+    from decube.parts.orchestrator.cel.language.syntax import SyntaxNode
     from decube.parts.orchestrator.cel.language.values import Value
 
 _DEPTH_MAX: Final = 200
@@ -45,7 +45,7 @@ _TOO_DEEP: Final = "max recursion depth exceeded"
 class TypeCheckedExpression(NamedTuple):
     """An expression without syntax and type errors."""
 
-    root: Node
+    root: SyntaxNode
     environment: Environment
 
     def estimate_cost(self, size_of_path: SizeOfPath) -> int:
@@ -72,7 +72,7 @@ def parse_and_type_check(source: str, environment: Environment) -> TypeCheckedEx
     return TypeCheckedExpression(root, environment)
 
 
-def _is_nested_too_deeply(root: Node) -> bool:
+def _is_nested_too_deeply(root: SyntaxNode) -> bool:
     level = [root]
     for _ in range(_DEPTH_MAX):
         if not (level := [child for node in level for child in node.children()]):
@@ -97,7 +97,7 @@ class Program:
     __slots__ = ("_local_count", "_plan", "_steps", "result_type", "variables")
 
     def __init__(self, checked: TypeCheckedExpression) -> None:
-        planner = ExpressionCompiler(checked.environment)
+        planner = ClosureCompiler(checked.environment)
         self._plan = planner.plan(checked.root)
         self._local_count = planner.local_count
         self._steps = _STEPS_PER_EVALUATION + planner.node_count

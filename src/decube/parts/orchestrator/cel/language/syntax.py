@@ -29,7 +29,7 @@ _SNIPPET_LENGTH_MAX: Final = 16384
 
 
 @dataclass(slots=True, eq=False)
-class Node:
+class SyntaxNode:
     """A node of a CEL syntax tree. `offset` is its position in the source, for error messages."""
 
     offset: int
@@ -37,56 +37,56 @@ class Node:
     reference: str = field(default="", kw_only=True)
     """The variable or type that an `Identifier` or a dotted name refers to."""
 
-    def children(self) -> Sequence[Node]:
+    def children(self) -> Sequence[SyntaxNode]:
         """Return the direct subexpressions."""
         return ()
 
-    def descendants(self) -> Iterator[Node]:
+    def descendants(self) -> Iterator[SyntaxNode]:
         """Yield this expression and all expressions in it."""
-        pending: list[Node] = [self]
+        pending: list[SyntaxNode] = [self]
         while pending:
             yield (node := pending.pop())
             pending += node.children()
 
 
 @dataclass(slots=True, eq=False)
-class Constant(Node):
+class Constant(SyntaxNode):
     """A literal such as `1`, `'a'` or `null`."""
 
     value: Value
 
 
 @dataclass(slots=True, eq=False)
-class Identifier(Node):
+class Identifier(SyntaxNode):
     """A name in a CEL expression, such as the variable `self` or the type `int`."""
 
     name: str
 
 
 @dataclass(slots=True, eq=False)
-class FieldSelection(Node):
+class FieldSelection(SyntaxNode):
     """The syntax node of `operand.field`, or of the presence test `has(operand.field)`."""
 
-    operand: Node
+    operand: SyntaxNode
     field: str
     is_presence_test: bool = False
 
-    def children(self) -> Sequence[Node]:
+    def children(self) -> Sequence[SyntaxNode]:
         """Return the operand."""
         return (self.operand,)
 
 
 @dataclass(slots=True, eq=False)
-class Call(Node):
+class Call(SyntaxNode):
     """A call of a function or operator. The receiver of a member call is the first operand."""
 
     function: str
-    operands: list[Node]
+    operands: list[SyntaxNode]
     is_member: bool = False
     candidates: tuple[int, ...] = ()
     """The positions of the function's overloads that match the types of the operands."""
 
-    def children(self) -> Sequence[Node]:
+    def children(self) -> Sequence[SyntaxNode]:
         """Return the operands."""
         return self.operands
 
@@ -94,33 +94,33 @@ class Call(Node):
 class CollectionLiteralEntry(NamedTuple):
     """An item of a list literal, or an entry of a map or struct literal, maybe marked with `?`."""
 
-    key: Node | None
-    value: Node
+    key: SyntaxNode | None
+    value: SyntaxNode
     is_optional: bool = False
 
 
 @dataclass(slots=True, eq=False)
-class CollectionLiteral(Node):
+class CollectionLiteral(SyntaxNode):
     """A list, map or struct literal. The keys of a struct are constants with its fields' names."""
 
     kind: Literal["list", "map", "struct"]
     entries: list[CollectionLiteralEntry]
     struct_name: str = ""
 
-    def children(self) -> Sequence[Node]:
+    def children(self) -> Sequence[SyntaxNode]:
         """Return the keys and values."""
         return [node for key, value, _ in self.entries for node in (key, value) if node is not None]
 
 
 @dataclass(slots=True, eq=False)
-class VariableBinding(Node):
+class VariableBinding(SyntaxNode):
     """The syntax node of `cel.bind(name, value, body)`, which defines a lazy local variable."""
 
     name: str
-    value: Node
-    body: Node
+    value: SyntaxNode
+    body: SyntaxNode
 
-    def children(self) -> Sequence[Node]:
+    def children(self) -> Sequence[SyntaxNode]:
         """Return the value and the body."""
         return self.value, self.body
 
@@ -130,7 +130,7 @@ ACCUMULATOR: Final = "@result"
 
 
 @dataclass(slots=True, eq=False)
-class Comprehension(Node):
+class Comprehension(SyntaxNode):
     """A loop that a macro expands to.
 
     `initial`, `condition`, `step` and `result` are cel-go's `AccuInit`, `LoopCondition`, `LoopStep`
@@ -140,20 +140,20 @@ class Comprehension(Node):
 
     kind: LoopKind
     variables: tuple[str, ...]
-    range: Node
-    predicate: Node | None
-    transform: Node | None
-    initial: Node
-    condition: Node
-    step: Node
-    result: Node
+    range: SyntaxNode
+    predicate: SyntaxNode | None
+    transform: SyntaxNode | None
+    initial: SyntaxNode
+    condition: SyntaxNode
+    step: SyntaxNode
+    result: SyntaxNode
 
-    def children(self) -> Sequence[Node]:
+    def children(self) -> Sequence[SyntaxNode]:
         """Return the iterated collection, the initializer, condition, loop step and result."""
         return self.range, self.initial, self.condition, self.step, self.result
 
 
-def dotted_name(node: Node) -> str:
+def dotted_name(node: SyntaxNode) -> str:
     """Return the qualified name, such as `a.b.c`, that a syntax node spells, or ""."""
     fields = []
     while isinstance(node, FieldSelection) and not node.is_presence_test:

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     CollectionLiteral,
     CompileIssue,
     Constant,
-    Node,
+    SyntaxNode,
 )
 from decube.parts.orchestrator.cel.language.types import (
     BOOL,
@@ -197,7 +197,7 @@ def _type_check_format_call(call: Call) -> CompileIssue | None:
     return CompileIssue(call.offset, message) if used_count < len(nodes) else None
 
 
-def _find_unformattable_argument(verb: _FormatVerb, node: Node) -> Node | None:
+def _find_unformattable_argument(verb: _FormatVerb, node: SyntaxNode) -> SyntaxNode | None:
     if not verb.accepts_type(node.type):
         return node
     children = node.children() if isinstance(node, CollectionLiteral) else ()

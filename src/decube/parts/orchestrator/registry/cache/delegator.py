@@ -27,7 +27,7 @@ from decube.parts.orchestrator.registry.cache.node_listing import (
     PodsOnNodeListIterator,
     is_node_scoped_pod_list,
 )
-from decube.parts.orchestrator.registry.cache.snapshot import CacheSnapshot
+from decube.parts.orchestrator.registry.cache.snapshot import WatchCacheSnapshot
 from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
 from decube.parts.orchestrator.registry.storage.listing import ListIterator
 from decube.parts.orchestrator.registry.storage.rows import read_stored_object
@@ -117,11 +117,11 @@ class CacheDelegator:
 
     async def _take_snapshot(
         self, watch_cache: WatchCache, revision_min: int | None, revision: Revision
-    ) -> CacheSnapshot | None:
+    ) -> WatchCacheSnapshot | None:
         """Return a snapshot for a read at `revision`, or None if the cache lags."""
         cache, freshness = watch_cache.cache, self._freshness_checker_for(watch_cache)
         if revision == LATEST and self.serves_from_cache(watch_cache, revision_min):
-            return CacheSnapshot(cache, cache.revision)
+            return WatchCacheSnapshot(cache, cache.revision)
         if (
             not freshness.is_cache_likely_to_catch_up
             or not await self._store_supports_progress_notify()
@@ -135,7 +135,7 @@ class CacheDelegator:
             needed = revision
         if not await freshness.wait_until_fresh(needed):
             return None
-        return CacheSnapshot(cache, revision or cache.revision)
+        return WatchCacheSnapshot(cache, revision or cache.revision)
 
     async def _store_supports_progress_notify(self) -> bool:
         if self._reports_progress is None:
@@ -161,13 +161,13 @@ class _WatchCacheSnapshotStore(DelegatingStore):
     def __init__(
         self,
         store: NodeLeaseStore,
-        take_snapshot: Callable[[Revision], Awaitable[CacheSnapshot | None]],
+        take_snapshot: Callable[[Revision], Awaitable[WatchCacheSnapshot | None]],
     ) -> None:
         super().__init__(store)
         self._leases = store
         self._take_snapshot = take_snapshot
         self._is_first_read = True
-        self._snapshot: CacheSnapshot | None = None
+        self._snapshot: WatchCacheSnapshot | None = None
 
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read a range of keys. Later pages must ask for the revision of the first one."""

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from decube.store.types import KeyRange, KeyValue, RangeRequest
 
 
-class CacheSnapshot:
+class WatchCacheSnapshot:
     """The objects of a watch cache as of one revision, so that the pages of a list agree."""
 
     def __init__(self, cache: Cache[IndexedFields], revision: Revision) -> None:

@@ -11,7 +11,7 @@ from tests.support.store.backends import embedded
 from decube.kit.tasks import cancel_and_wait
 from decube.objects.cache_history import EVENTS_MAX
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
-from decube.parts.orchestrator.registry.cache.snapshot import CacheSnapshot
+from decube.parts.orchestrator.registry.cache.snapshot import WatchCacheSnapshot
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
@@ -46,10 +46,10 @@ class Cached:
         self.store = store
         self.cache = WatchCache(store, CONFIG_MAPS).cache
 
-    async def write(self, *operations: Operation) -> CacheSnapshot:
+    async def write(self, *operations: Operation) -> WatchCacheSnapshot:
         revision = (await self.store.txn(Txn(success=operations))).revision
         await self.cache.wait_until(revision)
-        return CacheSnapshot(self.cache, revision)
+        return WatchCacheSnapshot(self.cache, revision)
 
 
 @pytest.fixture

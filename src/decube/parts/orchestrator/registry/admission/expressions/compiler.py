@@ -118,11 +118,11 @@ _UNTYPED: Final = with_mutation_types(UNTYPED_ENVIRONMENT).with_variables(
 )
 
 
-class InvalidExpression(Exception):
+class InvalidAdmissionExpression(Exception):
     """A CEL expression does not compile, or has the wrong result type."""
 
 
-class ExpressionCompiler:
+class AdmissionExpressionCompiler:
     """Compiles the CEL expressions and `variables` of one admission policy or webhook."""
 
     def __init__(
@@ -147,13 +147,13 @@ class ExpressionCompiler:
         self._stored: dict[tuple[str, Role], Program | str] = {}
 
     def compile(self, source: str, role: Role) -> Program:
-        """Compile and type-check a CEL expression. Raises `InvalidExpression`."""
+        """Compile and type-check a CEL expression. Raises `InvalidAdmissionExpression`."""
         return _compile_and_check_result_type(
             source, self._build_cel_environment(role, self._variable_types), _RESULT_TYPES[role]
         )
 
     def declare_variable(self, name: str, source: str) -> None:
-        """Compile a policy variable and declare it for later use. Raises `InvalidExpression`."""
+        """Compile a policy variable and declare it for later use. Raises `InvalidAdmissionExpression`."""
         declared = DYN
         try:
             declared = _cel_type_of_policy_variable(self.compile(source, "variable").result_type)
@@ -195,13 +195,13 @@ class ExpressionCompiler:
             return _compile_and_check_result_type(
                 source, self._build_cel_environment(role, variables), _RESULT_TYPES[role]
             )
-        except InvalidExpression as error:
+        except InvalidAdmissionExpression as error:
             _log.warning(
                 "a stored expression is invalid: correct it", owner=self._owner, error=str(error)
             )
             try:
                 return _compile_and_check_result_type(source, _UNTYPED, ())
-            except InvalidExpression:
+            except InvalidAdmissionExpression:
                 return str(error)
 
     def _build_cel_environment(self, role: Role, variables: Mapping[str, Type]) -> Environment:
@@ -220,14 +220,14 @@ def _compile_and_check_result_type(
         if result_types and checked.root.type not in result_types:
             names = " ".join(allowed.full_name for allowed in result_types)
             expected = f"one of [{names}]" if len(result_types) > 1 else names
-            raise InvalidExpression(
+            raise InvalidAdmissionExpression(
                 f"must evaluate to {expected} but got {checked.root.type.full_name}"
             )
         return Program(checked)
     except CompileError as error:
-        raise InvalidExpression(f"compilation failed: {error}") from error
+        raise InvalidAdmissionExpression(f"compilation failed: {error}") from error
     except EvaluationError as error:
-        raise InvalidExpression(f"program instantiation failed: {error}") from error
+        raise InvalidAdmissionExpression(f"program instantiation failed: {error}") from error
 
 
 def _cel_type_of_policy_variable(result: Type) -> Type:

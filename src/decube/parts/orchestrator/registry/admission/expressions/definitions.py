@@ -9,8 +9,8 @@ from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
 from decube.parts.orchestrator.cel.language.types import DYN, Type
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.registry.admission.expressions.compiler import (
-    ExpressionCompiler,
-    InvalidExpression,
+    AdmissionExpressionCompiler,
+    InvalidAdmissionExpression,
     Role,
 )
 
@@ -32,14 +32,14 @@ _MUTATIONS: Final[tuple[Role, ...]] = ("applyConfiguration", "jsonPatch")
 def find_cel_compile_errors(item: Object) -> FieldErrorList:
     """Return the CEL compile errors of an admission policy or a webhook configuration."""
     errors, spec = FieldErrorList(), item.get("spec") or {}
-    compiler = ExpressionCompiler("", params_type=DYN if spec.get("paramKind") else None)
+    compiler = AdmissionExpressionCompiler("", params_type=DYN if spec.get("paramKind") else None)
     for path, source, role, name in _cel_expressions_with_paths(item):
         try:
             if role == "variable":
                 compiler.declare_variable(name, source)
             else:
                 compiler.compile(source, role)
-        except InvalidExpression as error:
+        except InvalidAdmissionExpression as error:
             errors.invalid(path, source, str(error))
         except CostLimitExceeded:
             errors.forbidden(
@@ -53,7 +53,7 @@ def find_policy_type_check_errors(
     policy: AnyObject, object_type: Type, params_type: Type | None
 ) -> Mapping[str, str]:
     """Type-check a policy's CEL validations against one kind; return the errors by field path."""
-    compiler, errors = ExpressionCompiler("", (), params_type, object_type), {}
+    compiler, errors = AdmissionExpressionCompiler("", (), params_type, object_type), {}
     with suppress(CostLimitExceeded):
         for path, source, role, name in _cel_expressions_with_paths(dict(policy)):
             try:
@@ -61,7 +61,7 @@ def find_policy_type_check_errors(
                     compiler.declare_variable(name, source)
                 elif role in ("validation", "message"):
                     compiler.compile(source, "variable")  # the result may have any type
-            except InvalidExpression as error:
+            except InvalidAdmissionExpression as error:
                 if role != "variable":
                     errors[path] = str(error.__cause__)
     return errors

@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.admission.expressions.authorization impo
     cel_authorizer_variables,
 )
 from decube.parts.orchestrator.registry.admission.expressions.compiler import (
-    ExpressionCompiler,
+    AdmissionExpressionCompiler,
     Role,
 )
 
@@ -62,7 +62,7 @@ class ExpressionEvaluator:
         has_params: bool = False,
     ) -> None:
         self._guard = guard
-        self._compiler = ExpressionCompiler(owner, variables, DYN if has_params else None)
+        self._compiler = AdmissionExpressionCompiler(owner, variables, DYN if has_params else None)
 
     def cel_variables_for_request(
         self,

@@ -35,21 +35,21 @@ _FIELDS: Final = {
 """The result type of each field of a rule that holds an expression, and the words of its errors."""
 
 
-class InvalidExpression(Exception):
+class InvalidRuleExpression(Exception):
     """The `rule` or `messageExpression` of a validation rule does not compile."""
 
 
 def compile_expression(
     rule: Object, field: str, schema: CelSchemaNode | None
 ) -> tuple[TypeCheckedExpression, Program]:
-    """Compile a CRD validation rule's `rule` or `messageExpression`. Raises `InvalidExpression`.
+    """Compile a CRD validation rule's `rule` or `messageExpression`. Raises `InvalidRuleExpression`.
 
     Like `compileRule`. Without a schema, `self` is `dyn`, and the result may have any type.
     """
     result_type, compilation, wrong_result, program = _FIELDS[field]
     self_type = DYN if schema is None else schema.type
     if self_type is None:
-        raise InvalidExpression("compilation failed: rules need a schema with a type")
+        raise InvalidRuleExpression("compilation failed: rules need a schema with a type")
     old_type = optional_type_of(self_type) if rule.get("optionalOldSelf") else self_type
     environment = UNTYPED_ENVIRONMENT if schema is None else BASE_ENVIRONMENT
     try:
@@ -57,12 +57,12 @@ def compile_expression(
             rule[field], environment.with_variables({"self": self_type, "oldSelf": old_type})
         )
         if schema is not None and checked.root.type != result_type:
-            raise InvalidExpression(wrong_result)
+            raise InvalidRuleExpression(wrong_result)
         return checked, Program(checked)
     except CompileError as error:
-        raise InvalidExpression(f"{compilation} failed: {error}") from error
+        raise InvalidRuleExpression(f"{compilation} failed: {error}") from error
     except EvaluationError as error:
-        raise InvalidExpression(f"{program} instantiation failed: {error}") from error
+        raise InvalidRuleExpression(f"{program} instantiation failed: {error}") from error
 
 
 class CompiledRuleExpression(NamedTuple):
@@ -119,8 +119,8 @@ def _compile_with_untyped_fallback(
         return CompiledRuleExpression(None)
     try:
         return CompiledRuleExpression(compile_expression(rule, field, schema)[1])
-    except InvalidExpression as error:
+    except InvalidRuleExpression as error:
         try:
             return CompiledRuleExpression(compile_expression(rule, field, None)[1], str(error))
-        except InvalidExpression:
+        except InvalidRuleExpression:
             return CompiledRuleExpression(None, str(error))

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.cel.language.costs import UNBOUNDED
 from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.registry.custom.rules.compiler import (
-    InvalidExpression,
+    InvalidRuleExpression,
     RuleCompiler,
     compile_expression,
 )
@@ -126,7 +126,7 @@ class _CelRuleChecker:
         path = f"{rule_path}.{field}"
         try:
             checked, program = compile_expression(rule, field, schema)
-        except InvalidExpression as error:
+        except InvalidRuleExpression as error:
             self.errors.invalid(path, _format_rule_for_error(rule), str(error))
             return None
         cost = min(checked.estimate_cost(schema.estimate_field_size) * count_max, UNBOUNDED)
