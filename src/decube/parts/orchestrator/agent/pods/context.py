@@ -120,7 +120,7 @@ class PodWorkerDependencies:
         self._exited: dict[str, ContainerInstance] = {}
 
     @property
-    def address(self) -> str:
+    def primary_node_ip(self) -> str:
         """The node's current primary address."""
         return self.addresses.primary_ip
 

@@ -442,7 +442,7 @@ class PodWorker:
 
     def _sync_probes(self, state: PodRuntimeState) -> tuple[frozenset[str], frozenset[str]]:
         """Update the pod's probes. Return the ids of the started and of the ready containers."""
-        pod_ip = next(iter(self._cached_pod_ips()), self._node.address)
+        pod_ip = next(iter(self._cached_pod_ips()), self._node.primary_node_ip)
         return self._node.prober.sync_probes_of_pod(
             self.pod, state, pod_ip, is_stopping=self.is_stopping
         )

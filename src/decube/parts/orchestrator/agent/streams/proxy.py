@@ -137,7 +137,7 @@ async def _connect_to_port(
     request: PodStreamRequest, node: PodWorkerDependencies
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Connect to the requested port of a pod or of the node. Raises `DecubeError`."""
-    address = node.address if request.kind == "node" else await _fetch_pod_ip(request, node)
+    address = node.primary_node_ip if request.kind == "node" else await _fetch_pod_ip(request, node)
     parsed = ip_address(address)
     if parsed.is_loopback or parsed.is_link_local or parsed.is_unspecified:
         raise Denied(
@@ -161,7 +161,7 @@ async def _fetch_pod_ip(request: PodStreamRequest, node: PodWorkerDependencies) 
     state = await node.read_pod_runtime_state(request.pod["uid"])
     if state.ready_sandbox is None:
         raise Unavailable(f"pod {request.pod['name']} does not run")
-    return next(iter(await node.runtime.sandbox_ips(state.ready_sandbox.id)), node.address)
+    return next(iter(await node.runtime.sandbox_ips(state.ready_sandbox.id)), node.primary_node_ip)
 
 
 async def proxy_to_cri_streaming_server(
