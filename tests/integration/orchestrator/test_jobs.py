@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.orchestrator.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.controllers.job.outcome import job_finished_condition
 from decube.parts.orchestrator.model.kinds import JOBS, PODS
+from decube.parts.orchestrator.model.workloads import job_finished_condition
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -97,5 +97,7 @@ async def _last_warning(api: "KubernetesClient", namespace: str, name: str) -> s
 
 
 def _condition(obj: "Object", name: str) -> dict[str, str]:
-    conditions = obj.get("status", {}).get("conditions") or ()
-    return next((condition for condition in conditions if condition["type"] == name), {})
+    from decube.parts.orchestrator.model.conditions import find_condition
+
+    conditions: list[dict[str, str]] | None = obj.get("status", {}).get("conditions")
+    return find_condition(conditions, name)

@@ -14,11 +14,6 @@ from zoneinfo import ZoneInfo
 from typing_extensions import override
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.controllers.job.outcome import (
-    JOB_COMPLETE,
-    JOB_FAILED,
-    job_finished_condition,
-)
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     CreateStep,
@@ -42,6 +37,11 @@ from decube.parts.orchestrator.model.metadata import (
     new_controller_reference,
     object_reference,
     uid_of,
+)
+from decube.parts.orchestrator.model.workloads import (
+    JOB_COMPLETE,
+    JOB_FAILED,
+    job_finished_condition,
 )
 from decube.parts.orchestrator.registry.strategies.batch.schedules import CronJobSchedule
 

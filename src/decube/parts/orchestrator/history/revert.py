@@ -21,6 +21,7 @@ from decube.parts.orchestrator.model.errors import StatusError, conflict
 from decube.parts.orchestrator.model.kinds import JOBS
 from decube.parts.orchestrator.model.metadata import annotations_of, labels_of
 from decube.parts.orchestrator.model.volumes import BIND_COMPLETED, BOUND_BY_CONTROLLER
+from decube.parts.orchestrator.model.workloads import JOB_UID_LABELS
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
 from decube.store.types import RangeRequest, Revision
@@ -44,7 +45,6 @@ _ASSIGNED_FIELDS: Final = {
     "pods": ("nodeName", "ephemeralContainers"),
 }
 """The fields of `spec` that are set after the creation, and that an update must not take back."""
-_JOB_UID_LABELS: Final = ("controller-uid", "batch.kubernetes.io/controller-uid")
 
 
 class ObjectReverter:
@@ -182,7 +182,7 @@ def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
         obj["spec"].pop("ephemeralContainers", None)
     if kind is JOBS and not obj["spec"].get("manualSelector"):
         obj["spec"].pop("selector", None)
-        for name in _JOB_UID_LABELS:
+        for name in JOB_UID_LABELS:
             labels_of(obj).pop(name, None)
             labels_of(obj["spec"]["template"]).pop(name, None)
     return obj

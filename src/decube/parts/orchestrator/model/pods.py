@@ -25,6 +25,12 @@ TERMINAL_PHASES: Final = ("Succeeded", "Failed")
 DEFAULT_SCHEDULER: Final = "default-scheduler"
 MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
 """Marks a mirror pod, which represents a node's static pod in the API."""
+DELETION_COST_ANNOTATION: Final = "controller.kubernetes.io/pod-deletion-cost"
+APP_ARMOR_ANNOTATION_PREFIX: Final = "container.apparmor.security.beta.kubernetes.io/"
+"""Followed by a container's name: the deprecated way to set its AppArmor profile."""
+SIDECAR_RESTART_POLICY: Final = "Always"
+"""The `restartPolicy` that makes an init container a sidecar."""
+PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
 SYSTEM_CRITICAL_PRIORITY: Final = 2_000_000_000
 """The lowest priority of critical pods, which a kubelet neither rejects nor evicts."""
 
@@ -71,7 +77,7 @@ def has_no_containers(pod: Pod) -> bool:
 
 def is_sidecar(init_container: Container) -> bool:
     """Return whether an init container keeps running, like `podutil.IsRestartableInitContainer`."""
-    return init_container.get("restartPolicy") == "Always"
+    return init_container.get("restartPolicy") == SIDECAR_RESTART_POLICY
 
 
 def init_and_regular_containers(spec: PodSpec) -> list[Container]:

@@ -105,11 +105,11 @@ def pod_level_requests(spec: PodSpec) -> ResourceList:
     total. Any other missing request defaults to its pod-level limit.
     """
     limits = _parse_limits(spec)
-    if not limits and not _parse_requests(spec):
+    if not limits and not parse_resource_requests(spec):
         return {}
     totals = aggregate_container_requests(spec)
     of_containers = {name: totals[name] for name in (CPU, MEMORY) if name in totals}
-    return limits | of_containers | _parse_requests(spec)
+    return limits | of_containers | parse_resource_requests(spec)
 
 
 def aggregate_container_requests(spec: PodSpec) -> ResourceList:
@@ -168,10 +168,11 @@ def _aggregate_container_resources(
 
 
 def _defaulted_container_requests(container: Container) -> ResourceList:
-    return _parse_limits(container) | _parse_requests(container)
+    return _parse_limits(container) | parse_resource_requests(container)
 
 
-def _parse_requests(owner: Container | PodSpec) -> ResourceList:
+def parse_resource_requests(owner: Container | PodSpec) -> ResourceList:
+    """Return the `resources.requests` of a container, or the pod-level ones of a pod spec."""
     return parse_resources(owner.get("resources", {}).get("requests"))
 
 

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Final
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Job, JobCondition, JobStatus
 
 TRACKING_FINALIZER: Final = "batch.kubernetes.io/job-tracking"
 """Keeps a Job's pod until the Job controller has counted it."""
@@ -10,6 +13,22 @@ DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
 """The annotation that counts the changes of a DaemonSet's pod template."""
 REVISION_ANNOTATION: Final = "deployment.kubernetes.io/revision"
 TEMPLATE_HASH_LABEL: Final = "pod-template-hash"
+JOB_UID_LABELS: Final = ("controller-uid", "batch.kubernetes.io/controller-uid")
+"""The labels with a Job's uid on its pods: the legacy one and the current one."""
+JOB_COMPLETE: Final = "Complete"
+JOB_FAILED: Final = "Failed"
+
+
+def true_job_conditions(status: JobStatus) -> dict[str, JobCondition]:
+    """Return the conditions of a Job that have the status "True", by type."""
+    conditions = status.get("conditions") or ()
+    return {item["type"]: item for item in conditions if item["status"] == "True"}
+
+
+def job_finished_condition(job: Job) -> JobCondition:
+    """Return the true `Complete` or `Failed` condition of a Job, or {} if it is not finished."""
+    conditions = true_job_conditions(job.get("status", {}))
+    return conditions.get(JOB_COMPLETE) or conditions.get(JOB_FAILED, {})
 
 
 def parse_completion_indexes(text: str, completions: int) -> set[int]:

@@ -6,14 +6,17 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.metadata import annotations_of
-from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, all_containers
+from decube.parts.orchestrator.model.pods import (
+    APP_ARMOR_ANNOTATION_PREFIX,
+    DELETION_COST_ANNOTATION,
+    MIRROR_ANNOTATION,
+    all_containers,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod, PodTemplateSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 
-_DELETION_COST: Final = "controller.kubernetes.io/pod-deletion-cost"
-_APP_ARMOR_PREFIX: Final = "container.apparmor.security.beta.kubernetes.io/"
 _APP_ARMOR_PROFILE: Final = re.compile(r"|runtime/default|unconfined|localhost/.*")
 _INTEGER: Final = re.compile(r"0|-[0-9]{1,10}|[1-9][0-9]{0,9}")
 
@@ -26,14 +29,14 @@ def validate_pod_annotations(pod: Pod | PodTemplateSpec, path: str, errors: Fiel
     if MIRROR_ANNOTATION in annotations and not spec.get("nodeName"):
         detail = "must set spec.nodeName if mirror pod annotation is set"
         errors.invalid(f"{path}[{MIRROR_ANNOTATION}]", annotations[MIRROR_ANNOTATION], detail)
-    cost = annotations.get(_DELETION_COST, "0")
+    cost = annotations.get(DELETION_COST_ANNOTATION, "0")
     if not (_INTEGER.fullmatch(cost) and -(2**31) <= int(cost) < 2**31):
-        errors.invalid(f"{path}[{_DELETION_COST}]", cost, "must be a 32bit integer")
+        errors.invalid(f"{path}[{DELETION_COST_ANNOTATION}]", cost, "must be a 32bit integer")
     names = {container["name"] for container in all_containers(spec)}
     for key, profile in annotations.items():
-        if not key.startswith(_APP_ARMOR_PREFIX):
+        if not key.startswith(APP_ARMOR_ANNOTATION_PREFIX):
             continue
-        if (name := key.removeprefix(_APP_ARMOR_PREFIX)) not in names:
+        if (name := key.removeprefix(APP_ARMOR_ANNOTATION_PREFIX)) not in names:
             errors.invalid(f"{path}[{key}]", name, "container not found")
         if not _APP_ARMOR_PROFILE.fullmatch(profile):
             errors.invalid(f"{path}[{key}]", profile, f'invalid AppArmor profile name: "{profile}"')
@@ -46,7 +49,7 @@ def validate_pod_annotations_update(pod: Pod, old_pod: Pod, errors: FieldErrorLi
         return
     for key in sorted(new.keys() | old.keys()):
         if new.get(key) != old.get(key) and (
-            key == MIRROR_ANNOTATION or key.startswith(_APP_ARMOR_PREFIX)
+            key == MIRROR_ANNOTATION or key.startswith(APP_ARMOR_ANNOTATION_PREFIX)
         ):
             change = "remove or update" if key in old else "add"
             subject = (

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Literal
 
-from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER, all_containers
+from decube.parts.orchestrator.model.pods import (
+    DEFAULT_SCHEDULER,
+    PREEMPTION_POLICIES,
+    all_containers,
+)
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.containers import (
     ContainerValidationContext,
@@ -37,7 +41,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 
 _RESTART_POLICIES: Final = ("Always", "OnFailure", "Never")
-_PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
 CONTAINER_LISTS: Final[tuple[Literal["containers", "initContainers"], ...]] = (
     "containers",
     "initContainers",
@@ -118,8 +121,8 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
         detail = f"must be between 1 and {_DEADLINE_MAX_S}, inclusive"
         errors.invalid(f"{path}.activeDeadlineSeconds", deadline_s, detail)
     policy = spec.get("preemptionPolicy", "Never")
-    if policy not in _PREEMPTION_POLICIES:
-        errors.unsupported(f"{path}.preemptionPolicy", policy, _PREEMPTION_POLICIES)
+    if policy not in PREEMPTION_POLICIES:
+        errors.unsupported(f"{path}.preemptionPolicy", policy, PREEMPTION_POLICIES)
     if "os" in spec:
         _validate_os(spec, path, errors)
 

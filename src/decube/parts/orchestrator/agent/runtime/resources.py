@@ -13,6 +13,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     CPU,
     MEMORY,
     huge_page_bytes_by_page_size,
+    parse_resource_requests,
     parse_resources,
     pod_cgroup_limits,
     pod_requests,
@@ -40,7 +41,7 @@ def pod_cgroup_resources(pod: Pod) -> Resources:
 def container_cgroup_resources(pod: Pod, container: Container) -> Resources:
     """Return the settings of a container's cgroup, like `generateLinuxContainerResources`."""
     limits = parse_resources(effective_container_limits(pod, container))
-    return _to_cgroup_resources(limits | _parse_resource_requests(container), limits)
+    return _to_cgroup_resources(limits | parse_resource_requests(container), limits)
 
 
 def oom_score_adj(pod: Pod, container: Container, node_memory_bytes: int) -> int:
@@ -73,9 +74,5 @@ def _to_cgroup_resources(requests: ResourceList, limits: ResourceList) -> Resour
     )
 
 
-def _parse_resource_requests(owner: Container | PodSpec) -> ResourceList:
-    return parse_resources(owner.get("resources", {}).get("requests"))
-
-
 def _memory_request_bytes(owner: Container | PodSpec) -> int:
-    return _parse_resource_requests(owner).get(MEMORY, _ZERO).value
+    return parse_resource_requests(owner).get(MEMORY, _ZERO).value

@@ -6,7 +6,10 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.containers.types import SecurityOptions
 from decube.parts.orchestrator.agent.references import PodConfigError
-from decube.parts.orchestrator.model.pods import init_and_regular_containers
+from decube.parts.orchestrator.model.pods import (
+    APP_ARMOR_ANNOTATION_PREFIX,
+    init_and_regular_containers,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
@@ -17,7 +20,6 @@ if TYPE_CHECKING:
         SecurityContext,
     )
 
-_APP_ARMOR_ANNOTATION_PREFIX: Final = "container.apparmor.security.beta.kubernetes.io/"
 _APP_ARMOR_NAMES_BY_ANNOTATION: Final = {"runtime/default": "default", "unconfined": "unconfined"}
 _APP_ARMOR_NAMES_BY_TYPE: Final = {"RuntimeDefault": "default", "Unconfined": "unconfined"}
 
@@ -131,7 +133,7 @@ def _app_armor_profile_name(pod: Pod, container: Container) -> str:
     """
     if "appArmorProfile" not in container.get("securityContext", {}):
         annotations = pod["metadata"].get("annotations", {})
-        annotation = annotations.get(_APP_ARMOR_ANNOTATION_PREFIX + container["name"], "")
+        annotation = annotations.get(APP_ARMOR_ANNOTATION_PREFIX + container["name"], "")
         if annotation.startswith("localhost/"):
             return annotation.removeprefix("localhost/")
         if annotation in _APP_ARMOR_NAMES_BY_ANNOTATION:

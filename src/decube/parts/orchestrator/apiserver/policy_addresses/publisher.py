@@ -20,7 +20,7 @@ from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
     PolicyPeerIndex,
 )
 from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS, ResourceKind
-from decube.parts.orchestrator.model.pods import TERMINAL_PHASES
+from decube.parts.orchestrator.model.pods import SIDECAR_RESTART_POLICY, TERMINAL_PHASES
 from decube.parts.orchestrator.policies.rules import peer_pod_selectors
 
 if TYPE_CHECKING:
@@ -216,7 +216,9 @@ def _decode_policy_peer_pod(entry: Entry[IndexedFields]) -> NetworkPolicyPeerPod
     ips = [pod_ip.ip for pod_ip in status.pod_ips]
     if spec.host_network or status.phase in TERMINAL_PHASES:
         ips = []
-    sidecars = (init for init in spec.init_containers if init.restart_policy == "Always")
+    sidecars = (
+        init for init in spec.init_containers if init.restart_policy == SIDECAR_RESTART_POLICY
+    )
     containers = (*spec.containers, *sidecars)
     ports = (port for container in containers for port in container.ports if port.name)
     return NetworkPolicyPeerPod(

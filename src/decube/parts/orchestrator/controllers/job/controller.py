@@ -12,10 +12,8 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.job.outcome import (
     COMPLETIONS_REACHED,
-    JOB_COMPLETE,
     JobOutcome,
     early_termination_outcome,
-    job_finished_condition,
     outcome_from_conditions,
     seconds_until_active_deadline,
 )
@@ -66,7 +64,11 @@ from decube.parts.orchestrator.model.metadata import (
     without_finalizer,
 )
 from decube.parts.orchestrator.model.pods import is_ready
-from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
+from decube.parts.orchestrator.model.workloads import (
+    JOB_COMPLETE,
+    TRACKING_FINALIZER,
+    job_finished_condition,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -19,13 +19,14 @@ from decube.parts.orchestrator.controllers.job.tracking import (
 )
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.pods import is_terminal
-from decube.parts.orchestrator.model.workloads import parse_completion_indexes
+from decube.parts.orchestrator.model.workloads import (
+    JOB_COMPLETE,
+    JOB_FAILED,
+    parse_completion_indexes,
+)
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Job, JobCondition, JobStatus, SuccessPolicyRule
-
-JOB_COMPLETE: Final = "Complete"
-JOB_FAILED: Final = "Failed"
+    from decube.parts.orchestrator.model.api import JobStatus, SuccessPolicyRule
 
 
 class JobOutcome(NamedTuple):
@@ -44,14 +45,6 @@ class JobOutcome(NamedTuple):
 COMPLETIONS_REACHED: Final = JobOutcome(
     SUCCESS_CRITERIA_MET, "CompletionsReached", "Reached expected number of succeeded pods"
 )
-
-
-def job_finished_condition(job: Job) -> JobCondition:
-    """Return the true `Complete` or `Failed` condition of a Job, or {} if it is not finished."""
-    for condition in job.get("status", {}).get("conditions", ()):
-        if condition["type"] in (JOB_COMPLETE, JOB_FAILED) and condition["status"] == "True":
-            return condition
-    return {}
 
 
 def outcome_from_conditions(status: JobStatus) -> JobOutcome | None:

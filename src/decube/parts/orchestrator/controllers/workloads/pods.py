@@ -22,7 +22,12 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     new_controller_reference,
 )
-from decube.parts.orchestrator.model.pods import is_ready, phase_of, ready_condition
+from decube.parts.orchestrator.model.pods import (
+    DELETION_COST_ANNOTATION,
+    is_ready,
+    phase_of,
+    ready_condition,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ObjectMeta, Pod, PodTemplateSpec
@@ -30,7 +35,6 @@ if TYPE_CHECKING:
 BURST_REPLICAS: Final = 500
 """The maximum number of pods that one plan creates or deletes."""
 _PHASE_ORDER: Final = ("Pending", "Unknown", "Running")
-_DELETION_COST: Final = "controller.kubernetes.io/pod-deletion-cost"
 _CREATED: Final = EventToRecord("SuccessfulCreate", "Created pod: {name}")
 _DELETED: Final = EventToRecord("SuccessfulDelete", "Deleted pod: {name}")
 
@@ -110,7 +114,7 @@ def sort_for_scale_down(pods: list[Pod]) -> list[Pod]:
 
 
 def _deletion_cost(pod: Pod) -> int:
-    cost = annotations_of(pod).get(_DELETION_COST, "0")
+    cost = annotations_of(pod).get(DELETION_COST_ANNOTATION, "0")
     return int(cost) if cost.lstrip("-").isdecimal() else 0
 
 

@@ -6,7 +6,7 @@ from typing import Final
 
 from decube.parts.orchestrator.model.api import PriorityClass
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
-from decube.parts.orchestrator.model.pods import SYSTEM_CRITICAL_PRIORITY
+from decube.parts.orchestrator.model.pods import PREEMPTION_POLICIES, SYSTEM_CRITICAL_PRIORITY
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation.values import validate_enum
 
@@ -17,7 +17,6 @@ SYSTEM_PRIORITIES: Final = {
 """The values of the built-in classes, by name."""
 _SYSTEM_PREFIX: Final = "system-"
 _USER_PRIORITY_MAX: Final = 1_000_000_000
-_PREEMPTION_POLICIES: Final = ("PreemptLowerPriority", "Never")
 
 
 class PriorityClassStrategy(Strategy[PriorityClass]):
@@ -38,7 +37,7 @@ class PriorityClassStrategy(Strategy[PriorityClass]):
             detail = f"maximum allowed value of a user defined priority is {_USER_PRIORITY_MAX}"
             errors.forbidden("value", detail)
         policy = priority_class["preemptionPolicy"]
-        validate_enum(policy, _PREEMPTION_POLICIES, "preemptionPolicy", errors)
+        validate_enum(policy, PREEMPTION_POLICIES, "preemptionPolicy", errors)
 
     def validate_against_old_object(
         self, priority_class: PriorityClass, old: PriorityClass, errors: FieldErrorList

@@ -5,7 +5,10 @@ from __future__ import annotations
 from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.model.pods import init_and_regular_containers
+from decube.parts.orchestrator.model.pods import (
+    APP_ARMOR_ANNOTATION_PREFIX,
+    init_and_regular_containers,
+)
 from decube.parts.orchestrator.model.service_accounts import is_token_volume
 from decube.parts.orchestrator.validation.scheduling import POD_AFFINITIES, PREFERRED, REQUIRED
 from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates
@@ -129,9 +132,7 @@ def _annotation_warnings(annotations: Mapping[str, str], spec: PodSpec, path: st
         if "seccompProfile" not in context:
             deprecated.append((f"container.seccomp.security.alpha.kubernetes.io/{name}", _SECCOMP))
         if "appArmorProfile" not in context and "appArmorProfile" not in pod_context:
-            deprecated.append(
-                (f"container.apparmor.security.beta.kubernetes.io/{name}", _APP_ARMOR)
-            )
+            deprecated.append((f"{APP_ARMOR_ANNOTATION_PREFIX}{name}", _APP_ARMOR))
     for key, message in deprecated:
         if key in annotations:
             yield f"{path}[{key}]: {message}"

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.parts.orchestrator.model.metadata import JsonValue, annotations_of
-from decube.parts.orchestrator.model.pods import all_containers
+from decube.parts.orchestrator.model.pods import APP_ARMOR_ANNOTATION_PREFIX, all_containers
 from decube.parts.orchestrator.model.sysctls import SAFE_SYSCTLS_SINCE
 
 if TYPE_CHECKING:
@@ -30,7 +30,6 @@ _SELINUX_TYPES_SINCE: Final = {
     "container_t": 0, "container_init_t": 0, "container_kvm_t": 0, "container_engine_t": 31
 }  # fmt: skip
 _ALLOWED_PROFILES: Final = ("RuntimeDefault", "Localhost")
-_APP_ARMOR: Final = "container.apparmor.security.beta.kubernetes.io/"
 _SECCOMP: Final = "securityContext.seccompProfile.type"
 
 
@@ -142,7 +141,7 @@ def _check_app_armor(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolatio
     annotated = sorted(
         f'{key}="{value}"'
         for key, value in pod.annotations.items()
-        if key.startswith(_APP_ARMOR)
+        if key.startswith(APP_ARMOR_ANNOTATION_PREFIX)
         and value not in ("", "runtime/default")
         and not value.startswith("localhost/")
     )

@@ -7,8 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.api import Job
-from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.conditions import is_condition_true
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
+from decube.parts.orchestrator.model.workloads import JOB_UID_LABELS
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_or_remove_field
 from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
     validate_pod_failure_policy,
@@ -42,7 +43,6 @@ if TYPE_CHECKING:
 
 _INT32_MAX: Final = 2**31 - 1
 _NAME_LABELS: Final = ("job-name", "batch.kubernetes.io/job-name")
-_UID_LABELS: Final = ("controller-uid", "batch.kubernetes.io/controller-uid")
 _NON_NEGATIVE_FIELDS: Final = (
     "parallelism",
     "completions",
@@ -89,11 +89,11 @@ class JobStrategy(Strategy[Job]):
         if spec["manualSelector"]:
             return
         labels = spec["template"]["metadata"].setdefault("labels", {})
-        for names, value in ((_NAME_LABELS, job_name), (_UID_LABELS, metadata["uid"])):
+        for names, value in ((_NAME_LABELS, job_name), (JOB_UID_LABELS, metadata["uid"])):
             for name in names:
                 labels.setdefault(name, value)
         selected = spec.setdefault("selector", {}).setdefault("matchLabels", {})
-        selected.setdefault(_UID_LABELS[1], metadata["uid"])
+        selected.setdefault(JOB_UID_LABELS[1], metadata["uid"])
         _set_default_job_labels(job)
 
     def validate_create(self, job: Job, errors: FieldErrorList) -> None:
@@ -102,13 +102,13 @@ class JobStrategy(Strategy[Job]):
         job_name = metadata.get("name", "")
         if not spec["manualSelector"]:
             labels = spec["template"]["metadata"]["labels"]
-            for names, value in ((_NAME_LABELS, job_name), (_UID_LABELS, metadata["uid"])):
+            for names, value in ((_NAME_LABELS, job_name), (JOB_UID_LABELS, metadata["uid"])):
                 for name in names:
                     if labels[name] != value:
                         path = f"spec.template.metadata.labels[{name}]"
                         errors.invalid(path, dict(sorted(labels.items())), f"must be '{value}'")
             generated = dict.fromkeys(_NAME_LABELS, job_name)
-            generated |= dict.fromkeys(_UID_LABELS, metadata["uid"])
+            generated |= dict.fromkeys(JOB_UID_LABELS, metadata["uid"])
             if not read_selector(spec["selector"]).matches(generated):
                 errors.invalid("spec.selector", spec["selector"], "`selector` not auto-generated")
         self.validate(job, errors)
@@ -261,7 +261,7 @@ def _copy_mutable_template_fields(job: Job, old: Job) -> PodTemplateSpec:
     """
     template, old_template = job["spec"]["template"], old["spec"]["template"]
     status = old.get("status", {})
-    was_suspended = find_condition(status.get("conditions"), "Suspended").get("status") == "True"
+    was_suspended = is_condition_true(status.get("conditions"), "Suspended")
     is_idle = not status.get("active") and (was_suspended or not status.get("startTime"))
     if not old["spec"].get("suspend") or not is_idle:
         return old_template
