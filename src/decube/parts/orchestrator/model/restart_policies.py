@@ -11,6 +11,10 @@ if TYPE_CHECKING:
 
 RESTART_ALL_CONTAINERS: Final = "RestartAllContainers"
 RESTART_ACTIONS: Final = ("Restart", RESTART_ALL_CONTAINERS)
+BACKOFF_RESET_S: Final = 600
+"""A container that runs this long resets its crash loop backoff."""
+_BACKOFF_INITIAL_S: Final = 10
+_BACKOFF_S_MAX: Final = 300
 
 
 def has_restart_all_containers_rule(pod: Pod) -> bool:
@@ -37,3 +41,10 @@ def restart_action_for_exit_code(container: Container, exit_code: int) -> str:
         if (exit_code in codes.get("values", ())) == (codes.get("operator") == "In"):
             return rule.get("action", "")
     return ""
+
+
+def crash_loop_backoff_s(consecutive_exits: int) -> int:
+    """Return the delay before a restart, like the kubelet's `doBackOff`: 0, 10, 20 ... 300 s."""
+    if consecutive_exits <= 1:
+        return 0
+    return min(_BACKOFF_INITIAL_S << (consecutive_exits - 2), _BACKOFF_S_MAX)

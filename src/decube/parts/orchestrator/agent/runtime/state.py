@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.pods import is_sidecar
+from decube.parts.orchestrator.model.restart_policies import BACKOFF_RESET_S, crash_loop_backoff_s
 
 if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance, Sandbox
@@ -20,9 +21,7 @@ IMAGE_ANNOTATION: Final = "agent.decube.io/image"
 """On a container instance: the `image` in the pod spec when it started."""
 RECURSIVE_READ_ONLY_ANNOTATION: Final = "agent.decube.io/recursive-read-only"
 """On a container instance: present if the runtime applies `recursiveReadOnly` to its mounts."""
-_BACKOFF_RESET_NS: Final = 600 * 10**9
-"""An instance that runs this long resets the crash loop backoff."""
-_BACKOFF_INITIAL_S, _BACKOFF_MAX_S = 10, 300
+_BACKOFF_RESET_NS: Final = BACKOFF_RESET_S * 10**9
 
 
 class PodRuntimeState(NamedTuple):
@@ -96,8 +95,7 @@ def count_consecutive_container_exits(instance: ContainerInstance) -> int:
 
 def restart_backoff_s(instance: ContainerInstance) -> int:
     """Return the `CrashLoopBackOff` delay after an instance has exited: 0, 10, 20 ... 300 s."""
-    failures = count_consecutive_container_exits(instance)
-    return 0 if failures <= 1 else min(_BACKOFF_INITIAL_S * 2 ** (failures - 2), _BACKOFF_MAX_S)
+    return crash_loop_backoff_s(count_consecutive_container_exits(instance))
 
 
 def containers_in_termination_order(

@@ -16,13 +16,16 @@ from decube.parts.orchestrator.agent.runtime.state import (
     restart_backoff_s,
 )
 from decube.parts.orchestrator.model.conditions import (
-    find_condition,
     is_condition_true,
-    with_condition,
 )
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
-from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar, is_terminal, phase_of
+from decube.parts.orchestrator.model.pods import is_sidecar, is_terminal, phase_of
 from decube.parts.orchestrator.model.restart_policies import has_restart_all_containers_rule
+from decube.parts.orchestrator.node_state.pod_status import (
+    ConditionUpdate,
+    apply_condition_updates,
+    kubelet_owned_pod_conditions,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -45,8 +48,6 @@ _PRESERVED_FIELDS: Final = ("startTime", "qosClass", "conditions", "nominatedNod
 """The fields that are copied from the old status, because they are set once or by others."""
 _PRESERVED_TERMINAL_FIELDS: Final = (*_PRESERVED_FIELDS, "reason", "message")
 _RESTARTING_ALL: Final = WaitingReason("RestartingAllContainers", "")
-_ConditionUpdate = tuple[str, bool, "PodCondition"]
-"""The type of a condition, whether it is true, and its `reason` and `message`."""
 
 
 class PodStatusInputs(NamedTuple):
@@ -109,10 +110,12 @@ def generate_pod_status(
         status["podIP"], status["podIPs"] = ips[0], [{"ip": ip} for ip in ips]
     elif "podIP" in old:
         status["podIP"], status["podIPs"] = old["podIP"], old["podIPs"]
-    updates = _kubelet_owned_pod_conditions(pod, status, state, incomplete)
+    updates = kubelet_owned_pod_conditions(
+        pod, status, incomplete, is_sandbox_ready=state.ready_sandbox is not None
+    )
     if has_restart_all_containers_rule(pod):
         updates.append(_all_containers_restarting_condition(state, restarting))
-    status["conditions"] = _apply_condition_updates(pod, updates, now)
+    status["conditions"] = apply_condition_updates(pod, updates, now)
     return status
 
 
@@ -288,29 +291,9 @@ def _nanoseconds_to_rfc3339(nanoseconds: int) -> str:
     return rfc3339(datetime.fromtimestamp(nanoseconds // _NS_PER_S, UTC))
 
 
-def _kubelet_owned_pod_conditions(
-    pod: Pod, status: PodStatus, state: PodRuntimeState, incomplete_init_containers: list[str]
-) -> list[_ConditionUpdate]:
-    """Return the conditions that the kubelet sets on every pod."""
-    has_sandbox = state.ready_sandbox is not None and status["phase"] not in TERMINAL_PHASES
-    uninitialized: PodCondition = {}
-    if incomplete_init_containers:
-        message = f"containers with incomplete status: [{' '.join(incomplete_init_containers)}]"
-        uninitialized = {"reason": "ContainersNotInitialized", "message": message}
-    containers_unready = _containers_not_ready_reason(pod, status)
-    unready = containers_unready or _unmet_readiness_gates_reason(pod)
-    return [
-        ("PodReadyToStartContainers", has_sandbox, {}),
-        ("Initialized", not uninitialized, uninitialized),
-        ("Ready", not unready, unready),
-        ("ContainersReady", not containers_unready, containers_unready),
-        ("PodScheduled", True, {}),
-    ]
-
-
 def _all_containers_restarting_condition(
     state: PodRuntimeState, restarting: list[str]
-) -> _ConditionUpdate:
+) -> ConditionUpdate:
     """Return the condition that is true until `RestartAllContainers` has stopped all containers."""
     running = {instance.name for instance in state.containers if instance.state == "running"}
     if running.isdisjoint(restarting):
@@ -320,47 +303,3 @@ def _all_containers_restarting_condition(
         "message": "container exited with restart policy rule",
     }
     return "AllContainersRestarting", True, details
-
-
-def _apply_condition_updates(
-    pod: Pod, updates: list[_ConditionUpdate], now: datetime
-) -> list[PodCondition]:
-    conditions = pod.get("status", {}).get("conditions") or []
-    for condition_type, is_true, details in updates:
-        condition: PodCondition = {
-            "type": condition_type,
-            "status": str(is_true),
-            "lastTransitionTime": rfc3339(now),
-        }
-        if generation := pod["metadata"].get("generation"):
-            condition["observedGeneration"] = generation
-        conditions = with_condition(conditions, condition | details)
-    return conditions
-
-
-def _containers_not_ready_reason(pod: Pod, status: PodStatus) -> PodCondition:
-    """Return `reason` and `message` of a false `ContainersReady` condition, {} if it is true."""
-    if status["phase"] in TERMINAL_PHASES:
-        return {"reason": "PodCompleted" if status["phase"] == "Succeeded" else "PodFailed"}
-    sidecars = {init["name"] for init in pod["spec"].get("initContainers", ()) if is_sidecar(init)}
-    statuses = [
-        *status["containerStatuses"],
-        *(init for init in status.get("initContainerStatuses", ()) if init["name"] in sidecars),
-    ]
-    if unready := [container["name"] for container in statuses if not container["ready"]]:
-        message = f"containers with unready status: [{' '.join(unready)}]"
-        return {"reason": "ContainersNotReady", "message": message}
-    return {}
-
-
-def _unmet_readiness_gates_reason(pod: Pod) -> PodCondition:
-    """Return `reason` and `message` for the unmet readiness gates, {} if all are met."""
-    messages = []
-    for gate in pod["spec"].get("readinessGates", ()):
-        subject = f'pod readiness gate "{gate["conditionType"]}"'
-        condition = find_condition(pod.get("status", {}).get("conditions"), gate["conditionType"])
-        if not condition:
-            messages.append(f"corresponding condition of {subject} does not exist.")
-        elif condition["status"] != "True":
-            messages.append(f'the status of {subject} is not "True", but {condition["status"]}')
-    return {"reason": "ReadinessGatesNotReady", "message": ", ".join(messages)} if messages else {}
