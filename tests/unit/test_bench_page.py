@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from tools.bench import aging, clients, reads, sizes
+from tools.bench import aging, clients, reads, sizes, small_machine
 from tools.bench.figures import Bench, Section, Sizes
 from tools.bench.kubesim import Load
 from tools.bench.report import page
@@ -43,8 +43,9 @@ def test_the_summary_quotes_sections_of_different_runs() -> None:
     rounds = [aging.Point(3000 * number, 401 - number, 2, 200) for number in range(1, 101)]
     text = written(
         clients_section(4),
-        aging.section(BENCH, rounds, {10: 20, 1000: 30}),
-        sizes.section(BENCH, steps(20, 1500), {"server": 150, "agent": 60}),
+        aging.section(BENCH, rounds),
+        sizes.section(BENCH, steps(20, 1500)),
+        small_machine.section({"server": 150, "agent": 60}),
         before=(ROOT / "docs" / "benchmarks.md").read_text(),
     )
     rows = [row.split(" | ", 1)[1] for row in summary_rows(text)]
@@ -82,7 +83,7 @@ def test_only_a_run_of_the_full_size_meets_the_target(
     pods: int, completed: int, result: str
 ) -> None:
     bench = Bench(Path("unused"), rounds=1, quick=False, sizes=Sizes(pods=pods))
-    section = sizes.section(bench, steps(*[20] * completed, pods=pods // 10), {})
+    section = sizes.section(bench, steps(*[20] * completed, pods=pods // 10))
     assert f"150,000 pods: {result})" in written(section)
     assert f"up to {pods:,} pods" in section.about
 

@@ -24,6 +24,7 @@ from tools.bench import (
     clients,
     clusters,
     command_line,
+    crds,
     crowd,
     disk,
     envtest,
@@ -39,6 +40,7 @@ from tools.bench import (
     scale,
     service_proxy,
     sizes,
+    small_machine,
     snapshots,
     start,
     store,
@@ -83,6 +85,8 @@ SECTIONS: dict[str, Callable[[Bench], Section]] = {
     "nodes": nodes.measure,
     "service_proxy": service_proxy.measure,
     "web_page": web_page.measure,
+    "small_machine": small_machine.measure,
+    "crds": crds.measure,
     "sizes": sizes.measure,
     "aging": aging.measure,
 }
@@ -107,7 +111,7 @@ def options() -> argparse.Namespace:
     )
     for option, default, what in (
         ("--aging-pods", Sizes.aging_pods, "aging: pods that come and go"),
-        ("--crds", Sizes.crds, "aging: the largest number of CRDs"),
+        ("--crds", Sizes.crds, "crds: their largest number"),
         ("--nodes", Sizes.nodes, "sizes: nodes of the large cluster"),
         ("--pods", Sizes.pods, "sizes: pods of its last step"),
     ):

@@ -1,4 +1,4 @@
-"""Whether a server slows with age: pods that come and go, and a growing number of CRDs."""
+"""Whether a server slows with age, as pods come and go."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ import math
 from statistics import median
 from typing import TYPE_CHECKING, NamedTuple
 
-from tools.bench import crds, kubesim, planes
+from tools.bench import kubesim, planes
 from tools.bench.figures import Bench, Section, amount, table, verdict
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
 TITLE = "Aging"
 ABOUT = """\
@@ -38,8 +38,7 @@ class Point(NamedTuple):
 
 
 def measure(bench: Bench) -> Section:
-    """Measure CRDs and pods, each on a new server."""
-    crd_cpu_ms = crds.measure(bench)
+    """Run all rounds on one new server."""
     pods, rounds = bench.sized(PODS_PER_ROUND), []
     count = max(math.ceil(bench.sized(bench.sizes.aging_pods) / pods), 2)
     with (
@@ -52,10 +51,10 @@ def measure(bench: Bench) -> Section:
             load = cluster.load("schedule", pods=pods)
             rounds.append(Point(number * pods, load.rate, load.server_cpu_ms, plane.memory_mib()))
             print(f"  round {number} of {count}: {' '.join(_cells(rounds[-1]))}", flush=True)
-    return section(bench, rounds, crd_cpu_ms)
+    return section(bench, rounds)
 
 
-def section(bench: Bench, rounds: Sequence[Point], crd_cpu_ms: Mapping[int, float]) -> Section:
+def section(bench: Bench, rounds: Sequence[Point]) -> Section:
     """Format the results of at least two rounds."""
     window = min(WINDOW, len(rounds) // 2)
     points = _curve(rounds, window)
@@ -77,8 +76,6 @@ def section(bench: Bench, rounds: Sequence[Point], crd_cpu_ms: Mapping[int, floa
         ),
         "",
         *table(("pods so far", "pods/s", "CPU per pod, ms", "memory, MiB"), map(_cells, points)),
-        "",
-        *crds.lines(crd_cpu_ms),
     ]
     about = ABOUT.format(
         nodes=bench.sized(NODES), pods=rounds[0].pods, window=window, retention=RETENTION

@@ -11,7 +11,7 @@ from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.parts.orchestrator.model.conditions import is_condition_true
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from tools.bench import planes
-from tools.bench.figures import amount, table, verdict
+from tools.bench.figures import Section, amount, table, verdict
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -19,19 +19,20 @@ if TYPE_CHECKING:
     from tools.bench.figures import Bench
     from tools.bench.planes import Plane
 
+TITLE = "Many CRDs"
 COUNTS = (10, 200)
 """Numbers of CRDs at which the cost is measured, before the largest of the run."""
 PER_GROUP, FIELDS = 10, 50
 RATIO_MAX = 1.1
 ESTABLISHED_S_MAX = 60.0
 ABOUT = f"""\
-On another server, CRDs of {FIELDS} fields accumulate, {PER_GROUP} in each API group. For each of
+On one server, CRDs of {FIELDS} fields accumulate, {PER_GROUP} in each API group. For each of
 the next {PER_GROUP}, kubectl applies it, waits until it is established, and applies an object of
 the new kind, for which it reads discovery and OpenAPI."""
 
 
-def measure(bench: Bench) -> dict[int, float]:
-    """Return the CPU time in milliseconds for one more CRD, by the number that exist."""
+def measure(bench: Bench) -> Section:
+    """Measure the CPU time for one more CRD, by the number that exist."""
     largest = max(bench.sized(bench.sizes.crds), COUNTS[0])
     counts = [*(count for count in COUNTS if count + PER_GROUP < largest), largest]
     cpu_ms, existing = {}, 0
@@ -47,17 +48,18 @@ def measure(bench: Bench) -> dict[int, float]:
             planes.wait_until_idle(plane)
             cpu_ms[count] = 1000 * (plane.cpu_s() - before_s) / PER_GROUP
             print(f"  with {count:,} CRDs: {cpu_ms[count]:.0f} ms", flush=True)
-    return cpu_ms
+    return section(cpu_ms)
 
 
-def lines(cpu_ms: Mapping[int, float]) -> list[str]:
+def section(cpu_ms: Mapping[int, float]) -> Section:
     """Format the results."""
     first, rows = min(cpu_ms), []
     for count, used_ms in cpu_ms.items():
         ratio = used_ms / cpu_ms[first]
         compared = ("", "") if count == first else (f"**{ratio:.2f}x**", verdict(RATIO_MAX, ratio))
         rows.append((f"{count:,}", amount(used_ms), *compared))
-    return [ABOUT, "", *table(("CRDs", "server CPU for one more, ms", "ratio", "target"), rows)]
+    head = ("CRDs", "server CPU for one more, ms", "ratio", "target")
+    return Section(TITLE, ABOUT, lines=table(head, rows))
 
 
 async def _create(plane: Plane, numbers: range) -> None:

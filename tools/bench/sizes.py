@@ -1,17 +1,17 @@
-"""The ends of the range: a cluster of Kubernetes' largest size, and one small machine."""
+"""A cluster of Kubernetes' largest size."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from tools.bench import kubesim, planes, small_machine
+from tools.bench import kubesim, planes
 from tools.bench.figures import MET, MISSED, Bench, Section, amount, table
 from tools.bench.programs import FailedError
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Sequence
 
-TITLE = "Large clusters and small machines"
+TITLE = "Large clusters"
 ABOUT = """\
 One server with the embedded store and {nodes:,} kubesim nodes. Clients create {rate} pods a second,
 in {steps} steps up to {pods:,} pods. Kubernetes' objective is a p99 below 1 s for each kind of
@@ -49,9 +49,8 @@ class Step(NamedTuple):
 
 
 def measure(bench: Bench) -> Section:
-    """Measure the small machine, which needs root and a container runtime, and then the cluster."""
-    megabytes = small_machine.measure(bench)
-    return section(bench, _grow(bench), megabytes)
+    """Grow a cluster until it has its full size or misses the objective."""
+    return section(bench, _grow(bench))
 
 
 def _grow(bench: Bench) -> list[Step]:
@@ -89,7 +88,7 @@ def _grow(bench: Bench) -> list[Step]:
     return steps
 
 
-def section(bench: Bench, steps: Sequence[Step], megabytes: Mapping[str, float]) -> Section:
+def section(bench: Bench, steps: Sequence[Step]) -> Section:
     """Format the results."""
     nodes, pods = bench.sized(bench.sizes.nodes), bench.sized(bench.sizes.pods)
     head = (
@@ -107,7 +106,7 @@ def section(bench: Bench, steps: Sequence[Step], megabytes: Mapping[str, float])
             f"- step {len(steps) + 1} did not finish: a create failed, or pods did not run"
         )
     about = ABOUT.format(nodes=nodes, rate=RATE, steps=STEPS, pods=pods)
-    return Section(TITLE, about, lines=[*lines, "", *small_machine.lines(megabytes)])
+    return Section(TITLE, about, lines=lines)
 
 
 def _limit(nodes: int, steps: Sequence[Step]) -> str:

@@ -11,13 +11,14 @@ from typing import TYPE_CHECKING
 
 from tests.support.nodes.agent import cluster_of_one
 
-from tools.bench.figures import MET, MISSED
+from tools.bench.figures import MET, MISSED, Section
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from tools.bench.figures import Bench
 
+TITLE = "A small machine"
 PODS = 20
 MEMORY_MB_MAX = 256
 SETTLE_S = 15.0
@@ -26,8 +27,8 @@ The small machine runs a server, an agent and containerd with {PODS} pods. Memor
 proportional set size (PSS) of all its processes outside the pods, so a shared page counts once."""
 
 
-def measure(bench: Bench) -> dict[str, float]:
-    """Return the megabytes of each program, in a network of their own."""
+def measure(bench: Bench) -> Section:
+    """Measure the programs in a network of their own. Needs root and a container runtime."""
     directory = bench.directory / "small-machine"
     directory.mkdir()
     names = [f"web-{number}" for number in range(PODS)]
@@ -38,21 +39,19 @@ def measure(bench: Bench) -> dict[str, float]:
             server.wait_for_ready_pods(name)
         time.sleep(SETTLE_S)  # noqa: TID251 - until the programs have freed their memory
         megabytes = _megabytes_in_network({server.pid: "server", server.agents[0].pid: "agent"})
-    print(f"  small machine: {megabytes}", flush=True)
-    return megabytes
+    return section(megabytes)
 
 
-def lines(megabytes: Mapping[str, float]) -> list[str]:
+def section(megabytes: Mapping[str, float]) -> Section:
     """Format the results."""
     total = round(sum(megabytes.values()))
     target = f"{MEMORY_MB_MAX} MB: {MET if total <= MEMORY_MB_MAX else MISSED}"
     shares = ", ".join(f"{name} {used:.0f}" for name, used in megabytes.items())
-    return [
-        ABOUT,
-        "",
+    lines = [
         f"- small machine with {PODS} pods: {total:,} MB (target: {target})",
         f"- of which, in MB: {shares}",
     ]
+    return Section(TITLE, ABOUT, lines=lines)
 
 
 def _megabytes_in_network(names: Mapping[int, str]) -> dict[str, float]:

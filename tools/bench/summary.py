@@ -38,7 +38,6 @@ def _beside_kubernetes(what: str, first_cell: str, unit: str) -> Headline:
 
 
 _CLIENTS = "Orchestrator with client-go"
-_SIZES = "Large clusters and small machines"
 HEADLINES = (
     _beside_kubernetes("Pods started", "pods per second", "/s"),
     Headline(
@@ -57,13 +56,13 @@ HEADLINES = (
     ),
     Headline(
         "Memory of server, agent and containerd",
-        _SIZES,
+        "A small machine",
         r"- small machine (with \d+ pods): (.*) \(target: (.*)\)",
         (r"\2 \1", "", "", r"\3"),
     ),
     Headline(
         "Largest cluster with a p99 of writes below 1 s",
-        _SIZES,
+        "Large clusters",
         r"- largest size within the objective: (.*) \(target: (.*)\)",
         (r"\1", "", "", r"\2"),
     ),
