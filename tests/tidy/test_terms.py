@@ -5,6 +5,7 @@ Only names and phrases that a pattern finds without mistakes are here.
 
 from __future__ import annotations
 
+import ast
 import re
 from pathlib import Path
 
@@ -31,6 +32,7 @@ PATTERNS = {
         r"(?i)processor time|\bfounding|(?<![a-z-])upkeep"
     ),
 }
+VARIABLE_NAMES = {"each", "wanted"}
 # These list the terms.
 EXEMPT = {Path(__file__), ROOT / "CONTRIBUTING.md"}
 
@@ -58,3 +60,26 @@ def test_substitutes_are_found() -> None:
     assert len(findings(python)) == 5
     assert len(findings("pub(crate) struct Known {\n")) == 1
     assert findings("class KnownClusters:  # true for one in three\n") == []
+
+
+def lines_with_vague_variables(source: str) -> list[int]:
+    return [
+        node.lineno
+        for node in ast.walk(ast.parse(source))
+        if (isinstance(node, ast.Name) and node.id in VARIABLE_NAMES)
+        or (isinstance(node, ast.arg) and node.arg in VARIABLE_NAMES)
+    ]
+
+
+def test_variables_of_the_product_are_named_after_their_values() -> None:
+    found = [
+        f"{said(path)}:{line}"
+        for path in tracked("src/*.py")
+        for line in lines_with_vague_variables(path.read_text())
+    ]
+    assert not found, f"name the variable after its value: {found}"
+
+
+def test_vague_variables_are_found() -> None:
+    source = "def f(wanted):\n    for each in pods:\n        pass  # each is wanted\n"
+    assert lines_with_vague_variables(source) == [1, 2]

@@ -142,7 +142,7 @@ def _unhealthy_pods(client: RestClient, pods: list[dict[str, str]]) -> list[dict
     query = {"resource": "pods", "limit": str(_PROBLEMS_MAX)}
     with suppress(DecubeError):
         listed = msgspec.convert(client.call("GET", PROBLEMS, query=query), ProblemList)
-        if not listed.hidden_sources and all(each.kind == "Pod" for each in listed.problems):
+        if not listed.hidden_sources and all(problem.kind == "Pod" for problem in listed.problems):
             keys = {(problem.namespace, problem.name) for problem in listed.problems}
             return [pod for pod in pods if (pod["Namespace"], pod["Name"]) in keys]
     unready = (pod for pod in pods if len(set(pod["Ready"].split("/"))) > 1)

@@ -123,18 +123,20 @@ def resolve_ports(mapping: PortMapping, obj: "Object", pod: "Pod") -> tuple[int,
     return same_number if mapping.local is None else mapping.local, target
 
 
-def _find_port(wanted: int | str, ports: "Sequence[Object]", field: str, subject: str) -> "Object":
+def _find_port(
+    number_or_name: int | str, ports: "Sequence[Object]", field: str, subject: str
+) -> "Object":
     """Return the TCP port with a name, or a number in `field`. Raises `Invalid`."""
     tcp_ports = [port for port in ports if port.get("protocol", "TCP") == "TCP"]
     for port in tcp_ports:
-        if wanted in (port[field], port.get("name")):
+        if number_or_name in (port[field], port.get("name")):
             return port
     listed = ", ".join(
         f"{port[field]} ({port['name']})" if port.get("name") else str(port[field])
         for port in tcp_ports
     )
     raise Invalid(
-        f"{subject} has no TCP port {wanted}",
+        f"{subject} has no TCP port {number_or_name}",
         field="ports",
         hint=f"its TCP ports are: {listed}" if listed else "it declares no TCP ports",
     )

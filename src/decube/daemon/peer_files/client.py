@@ -86,11 +86,11 @@ class PeerFileClient:
         """Read a part of a file."""
         content = b""
         while len(content) < length:
-            wanted = min(length - len(content), protocol.READ_BYTES_MAX)
-            request = protocol.Read(key, offset + len(content), wanted)
-            part = await self._send(request, _TIMEOUT_S + wanted / _BYTES_PER_S_MIN)
+            requested_bytes = min(length - len(content), protocol.READ_BYTES_MAX)
+            request = protocol.Read(key, offset + len(content), requested_bytes)
+            part = await self._send(request, _TIMEOUT_S + requested_bytes / _BYTES_PER_S_MIN)
             content += part
-            if len(part) < wanted:
+            if len(part) < requested_bytes:
                 break
         return content
 

@@ -30,9 +30,9 @@ def file_name_error(name: str, bytes_max: int = NAME_BYTES_MAX) -> str:
 
 def selects(pattern: str, name: str) -> bool:
     """Return whether a shell pattern matches a file, or a directory that contains it."""
-    wanted, parts = pattern.split("/"), name.split("/")
-    return len(wanted) <= len(parts) and all(
-        part == glob or fnmatchcase(part, glob) for part, glob in zip(parts, wanted, strict=False)
+    globs, parts = pattern.split("/"), name.split("/")
+    return len(globs) <= len(parts) and all(
+        part == glob or fnmatchcase(part, glob) for part, glob in zip(parts, globs, strict=False)
     )
 
 

@@ -98,17 +98,17 @@ class ArtifactService:
         """
         return await self._collect_files(await self._runs.get(run_id), "", "")
 
-    async def _collect_files(self, run: Run, prefix: str, wanted: str) -> list[RunFile]:
-        """Return the files of a run and its steps; only of those that can have `wanted`, if set."""
+    async def _collect_files(self, run: Run, prefix: str, name: str) -> list[RunFile]:
+        """Return the files of a run and its steps; only of those that can have `name`, if set."""
         run_id = run.metadata.name
         entries = [
             RunFile(run_id, replace(file, name=prefix + file.name)) for file in run.status.files
         ]
         for directory, child_id in _producers_of(run):
-            if not wanted or wanted.startswith(prefix + directory):
+            if not name or name.startswith(prefix + directory):
                 with contextlib.suppress(NotFound):  # it is older than the history
                     child = await self._runs.get(child_id)
-                    entries += await self._collect_files(child, prefix + directory, wanted)
+                    entries += await self._collect_files(child, prefix + directory, name)
         return entries
 
     async def find_file(self, run_id: str, name: str) -> RunFile:

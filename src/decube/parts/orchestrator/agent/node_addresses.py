@@ -203,8 +203,8 @@ def select_node_addresses(
             selected[family] = address
     if previous and previous[0] not in _LOOPBACKS:
         selected.setdefault(ip_family_of(previous[0]), previous[0])  # Between two DHCP leases.
-    wanted = dict.fromkeys((*config.families, *map(ip_family_of, config.configured)))
-    addresses = tuple(selected[family] for family in wanted if family in selected)
+    desired_families = dict.fromkeys((*config.families, *map(ip_family_of, config.configured)))
+    addresses = tuple(selected[family] for family in desired_families if family in selected)
     return addresses or tuple(selected.values()) or (_LOOPBACK_ADDRESSES[config.families[0]],)
 
 

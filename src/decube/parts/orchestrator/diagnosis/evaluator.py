@@ -87,10 +87,12 @@ class HealthEvaluator:
             is_listed = cache(partial(self._is_workload_readable_by_user, view.may_read))
             problems: list[Problem] = []
             slice_start_s = self._clock.monotonic_s()
-            for each in listed:
-                for entry in list(self._watch_caches.for_kind(each).cache.entries()):
+            for listed_kind in listed:
+                for entry in list(self._watch_caches.for_kind(listed_kind).cache.entries()):
                     is_covered = kind is None and _is_covered_by_owner_diagnosis(entry, is_listed)
-                    if not is_covered and (found := _diagnose_cache_entry(view, each, entry)):
+                    if not is_covered and (
+                        found := _diagnose_cache_entry(view, listed_kind, entry)
+                    ):
                         problems.append(found)
                     if self._clock.monotonic_s() - slice_start_s > _TIME_SLICE_S:
                         await asyncio.sleep(0)

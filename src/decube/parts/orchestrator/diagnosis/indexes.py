@@ -78,7 +78,9 @@ class DiagnosisIndexes:
     ) -> set[bytes]:
         """Return the storage keys of the objects that match a non-empty label selector."""
         by_label = self._keys.get((kind, namespace), {})
-        fewest, *others = sorted((by_label.get(each, set()) for each in selector.items()), key=len)
+        fewest, *others = sorted(
+            (by_label.get(label, set()) for label in selector.items()), key=len
+        )
         return fewest.intersection(*others)
 
     def warning_events(self, namespace: str, uid: str) -> list[WarningEvent]:

@@ -64,7 +64,9 @@ def _diagnose_stuck_deletion(
             step = "delete the pods or claims that still use it"
     elif subject.kind is kinds.NAMESPACES:
         conditions = obj["status"].get("conditions", ())
-        detail = "; ".join(each["message"] for each in conditions if each["status"] == "True")
+        detail = "; ".join(
+            condition["message"] for condition in conditions if condition["status"] == "True"
+        )
         step = "run `decube why` for the remaining objects"
     elif subject.kind is kinds.PODS:
         node = obj["spec"].get("nodeName")
@@ -84,8 +86,8 @@ def _diagnose_custom_resource(
     def failing_dependent() -> Finding | None:
         # Operators keep failed Jobs and pods as history: they count only if a condition fails.
         suspects = (*_LASTING_KINDS, kinds.JOBS, kinds.PODS) if failing else _LASTING_KINDS
-        owned = ((kind, each) for kind in suspects for each in view.list_owned_objects(kind, obj))
-        found = next(filter(None, (diagnose(view, *each) for each in owned)), None)
+        owned = ((kind, child) for kind in suspects for child in view.list_owned_objects(kind, obj))
+        found = next(filter(None, (diagnose(view, *dependent) for dependent in owned)), None)
         return (
             found
             if found or failing
@@ -107,10 +109,13 @@ def _failing_conditions(obj: Object) -> Iterator[Object]:
     """Yield a custom resource's conditions that signal a failure. Tolerates any `status`."""
     match obj:
         case {"status": {"conditions": list(conditions)}}:
-            for each in conditions:
-                is_object = isinstance(each, dict)
-                if is_object and (each.get("type"), each.get("status")) in _FAILING_CONDITIONS:
-                    yield each
+            for condition in conditions:
+                is_object = isinstance(condition, dict)
+                if (
+                    is_object
+                    and (condition.get("type"), condition.get("status")) in _FAILING_CONDITIONS
+                ):
+                    yield condition
 
 
 def _diagnose_autoscaler(

@@ -131,6 +131,8 @@ def _diagnose_backend_service(
     if service is None:
         return view.diagnose_missing_object(subject)
     ports = service["spec"].get("ports", ())
-    if ports and all(port not in (each["port"], each.get("name")) for each in ports):
+    if ports and all(
+        port not in (service_port["port"], service_port.get("name")) for service_port in ports
+    ):
         return Finding(subject, "NoSuchPort", f"has no port {port}", "correct the backend's port")
     return diagnose_service(view, service)

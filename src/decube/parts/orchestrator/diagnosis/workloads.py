@@ -51,7 +51,9 @@ def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> F
             key=_deployment_revision,
             reverse=True,
         )
-        return next(filter(None, (diagnose_replica_set(view, each) for each in owned)), None)
+        return next(
+            filter(None, (diagnose_replica_set(view, replica_set) for replica_set in owned)), None
+        )
 
     finding = _unavailable_replicas_finding(subject, ready, desired).with_cause(failing_replica_set)
     if ready and status.get("updatedReplicas", 0) < status.get("replicas", 0):

@@ -73,8 +73,8 @@ def _filter_by_topology_hints(
     """
     for_nodes = {target: hint.get("forNodes") for target, hint in hints.items()}
     for_zones = {target: hint.get("forZones") for target, hint in hints.items()}
-    for wanted, names in (({"name": node}, for_nodes), ({"name": zone}, for_zones)):
-        hinted = tuple(target for target in hints if wanted in (names[target] or ()))
+    for local_hint, names in (({"name": node}, for_nodes), ({"name": zone}, for_zones)):
+        hinted = tuple(target for target in hints if local_hint in (names[target] or ()))
         if hinted and all(names.values()):
             return hinted
     return ()

@@ -209,10 +209,13 @@ class DnsAndApiProxyManager:
 
     def _adopt_inherited_socket(self, inherited: socket.socket) -> None:
         """Keep a socket inherited at an agent restart, or close it if its IP is obsolete."""
-        wanted = ((self._networks.dns_address, DNS_PORT), (self._networks.api_address, API_PORT))
+        service_addresses = (
+            (self._networks.dns_address, DNS_PORT),
+            (self._networks.api_address, API_PORT),
+        )
         if inherited.family == socket.AF_UNIX:
             self._control = inherited
-        elif (address := inherited.getsockname()[:2]) in wanted:
+        elif (address := inherited.getsockname()[:2]) in service_addresses:
             self._sockets[inherited.type, *address] = inherited
         else:
             inherited.close()

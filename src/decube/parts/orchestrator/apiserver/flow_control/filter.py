@@ -121,7 +121,12 @@ class FlowControlFilter:
         self, digest: FlowRequestAttributes
     ) -> FlowSchemaWithPriorityLevel | None:
         return next(
-            (each for each in self._classes if matches_flow_schema(digest, each.spec)), None
+            (
+                flow_class
+                for flow_class in self._classes
+                if matches_flow_schema(digest, flow_class.spec)
+            ),
+            None,
         )
 
     async def _wait_for_seat(

@@ -38,11 +38,13 @@ def matches_flow_schema(request: FlowRequestAttributes, spec: FlowSchemaSpec) ->
             continue
         if request.resource:
             if any(
-                _matches_resource_rule(request, each) for each in rule.get("resourceRules") or ()
+                _matches_resource_rule(request, policy_rule)
+                for policy_rule in rule.get("resourceRules") or ()
             ):
                 return True
         elif any(
-            _matches_non_resource_rule(request, each) for each in rule.get("nonResourceRules") or ()
+            _matches_non_resource_rule(request, policy_rule)
+            for policy_rule in rule.get("nonResourceRules") or ()
         ):
             return True
     return False

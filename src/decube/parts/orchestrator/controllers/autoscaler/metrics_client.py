@@ -136,7 +136,11 @@ class MetricsClient:
         for pod in (
             await _send_metrics_api_get(server, path, _PodMetricsList, "resource")
         ).items or ():
-            usages = [each.usage for each in pod.containers or () if container in ("", each.name)]
+            usages = [
+                measured.usage
+                for measured in pod.containers or ()
+                if container in ("", measured.name)
+            ]
             if usages and all(resource in usage for usage in usages):
                 total = sum(parse_quantity(usage[resource]).milli_value for usage in usages)
                 window_s = parse_duration(pod.window).seconds

@@ -42,9 +42,9 @@ async def delete_aggregated_api_objects(
     kinds = aggregated_resource_clients(current, "list", "delete").values()
     await asyncio.gather(
         *(
-            _delete_namespace_objects_of_kind(each, namespace, remaining)
-            for each in kinds
-            if each.kind.is_namespaced
+            _delete_namespace_objects_of_kind(aggregated, namespace, remaining)
+            for aggregated in kinds
+            if aggregated.kind.is_namespaced
         )
     )
     return remaining

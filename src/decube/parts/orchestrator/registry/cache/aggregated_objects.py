@@ -40,5 +40,7 @@ class AggregatedApiObjectCache(Entries[V], Generic[V]):
 
     def find_by_kind(self, group: str, kind: str) -> ResourceKind | None:
         """Return the aggregated API kind for a `GroupKind`, or None if it was never listed."""
-        matches = (each for each in self.kinds.values() if (each.group, each.kind) == (group, kind))
+        matches = (
+            served for served in self.kinds.values() if (served.group, served.kind) == (group, kind)
+        )
         return next(matches, None)
