@@ -117,13 +117,6 @@ async def openapi_v2_response(
     return await offload(HUGE, respond)
 
 
-def openapi_v2_json(kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...] = ()) -> bytes:
-    """Return the OpenAPI v2 document as JSON. Blocks the calling thread."""
-    return _merge_partial_openapi_specs(
-        _JSON, _collect_partial_openapi_specs(_JSON, kinds, aggregated)
-    )
-
-
 def _collect_partial_openapi_specs(
     wire_format: _DocumentWireFormat, kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...]
 ) -> list[_Fragment]:

@@ -7,11 +7,16 @@ from typing import Any
 
 import msgspec
 
-from decube.parts.orchestrator.apiserver.openapi.v2 import openapi_v2_json
+from decube.parts.orchestrator.apiserver.openapi import v2
 from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
 from decube.parts.orchestrator.model.kinds import ResourceKind
 
 TEXT = {"type": "string"}
+
+
+def openapi_v2_json(kinds: list[ResourceKind], aggregated: tuple[bytes, ...] = ()) -> bytes:
+    fragments = v2._collect_partial_openapi_specs(v2._JSON, kinds, aggregated)
+    return v2._merge_partial_openapi_specs(v2._JSON, fragments)
 
 
 def definition(schema: dict[str, Any]) -> Any:  # noqa: ANN401 - any JSON
