@@ -5,11 +5,13 @@ from __future__ import annotations
 import ast
 import re
 import subprocess
+from collections import Counter
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 LINES_MAX = 600
 FUNCTION_LINES_MAX = 70
+FILES_PER_FOLDER_MAX = 34
 GRAB_BAGS = {"utils", "util", "helpers", "helper", "common", "misc"}
 
 
@@ -40,6 +42,13 @@ def test_no_module_is_longer_than_600_lines() -> None:
         if (count := len(path.read_text().splitlines())) > LINES_MAX
     }
     assert not long, f"split these by idea: {long}"
+
+
+def test_no_folder_of_the_product_has_more_than_34_source_files() -> None:
+    sources = tracked("src/*.py", "src/*.pyi", "src/*.js", "crates/*.rs")
+    counts = Counter(said(path.parent) for path in sources)
+    crowded = {folder: count for folder, count in counts.items() if count > FILES_PER_FOLDER_MAX}
+    assert not crowded, f"group their files by component: {crowded}"
 
 
 def test_no_python_function_is_longer_than_70_lines() -> None:
