@@ -42,6 +42,7 @@ if TYPE_CHECKING:
         Pod,
         Secret,
         Service,
+        TokenRequest,
         TokenRequestSpec,
         VolumeAttachment,
     )
@@ -147,7 +148,8 @@ class PodReferencedObjectReader:
             spec["audiences"] = [audience]
         account = pod["spec"].get("serviceAccountName", "default")
         path = SERVICE_ACCOUNTS.path(namespace_of(pod), account, "token")
-        status = (await self._api.call("POST", path, {"spec": spec}))["status"]
+        issued: TokenRequest = await self._api.call("POST", path, {"spec": spec})
+        status = issued["status"]
         token = ServiceAccountToken(status["token"], status["expirationTimestamp"])
         tokens[audience, expiration_s] = (token, now)
         return token

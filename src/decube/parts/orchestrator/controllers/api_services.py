@@ -217,7 +217,9 @@ class APIServiceRegistrationController(CustomQueueController[str]):
             await context.watch_cache_of_kind(API_SERVICES).wait_until(Revision(revision))
 
 
-def _map_auth_config_map_to_namespace(changed: CachedObject, _: CacheSnapshot) -> list[ObjectKey]:
+def _map_auth_config_map_to_namespace(
+    changed: CachedObject[ConfigMap], _: CacheSnapshot
+) -> list[ObjectKey]:
     """Map the ConfigMap `extension-apiserver-authentication` to the key of its Namespace."""
     return [("", changed.namespace)] if changed.key == _AUTHENTICATION else []
 

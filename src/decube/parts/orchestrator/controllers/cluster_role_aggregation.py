@@ -30,7 +30,9 @@ class _PartialClusterRole(msgspec.Struct, rename="camel"):
 _AGGREGATION_RULE: Final = new_partial_object_decoder(_PartialClusterRole, memoize=True)
 
 
-def _map_to_aggregated_cluster_roles(_: CachedObject, snapshot: CacheSnapshot) -> list[ObjectKey]:
+def _map_to_aggregated_cluster_roles(
+    _: CachedObject[ClusterRole], snapshot: CacheSnapshot
+) -> list[ObjectKey]:
     return snapshot.object_keys_matching_predicate(
         CLUSTER_ROLES, _AGGREGATION_RULE, lambda role: role.aggregation_rule
     )

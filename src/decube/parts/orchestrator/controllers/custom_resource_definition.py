@@ -31,7 +31,6 @@ from decube.parts.orchestrator.model.api_approval import crd_api_approval_state
 from decube.parts.orchestrator.model.conditions import find_condition, with_condition
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
 from decube.parts.orchestrator.model.metadata import (
-    Object,
     ObjectKey,
     has_finalizer,
     is_terminating,
@@ -58,8 +57,8 @@ _NAME_FIELDS: Final = tuple(chain(*_NAME_FIELD_GROUPS))
 
 
 class _PartialCrdStatus(TypedDict):
-    acceptedNames: dict[str, object]
-    conditions: NotRequired[list[Object] | None]
+    acceptedNames: CustomResourceDefinitionNames
+    conditions: NotRequired[list[CustomResourceDefinitionCondition] | None]
 
 
 class _PartialCrd(TypedDict):
@@ -69,7 +68,9 @@ class _PartialCrd(TypedDict):
 _decode_status: Final = new_partial_object_decoder(_PartialCrd)
 
 
-def _map_to_affected_crds(changed: CachedObject, snapshot: CacheSnapshot) -> Iterator[ObjectKey]:
+def _map_to_affected_crds(
+    changed: CachedObject[CustomResourceDefinition], snapshot: CacheSnapshot
+) -> Iterator[ObjectKey]:
     """Yield the keys of a changed CRD and of the CRDs in its API group with name conflicts.
 
     Two CRDs can both have accepted the same name if they were reconciled concurrently.

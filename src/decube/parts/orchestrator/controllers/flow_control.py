@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, TypeVar, cast
 
 from typing_extensions import override
 
@@ -19,7 +19,14 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     send_api_writes,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import Watch, map_to_all_objects
-from decube.parts.orchestrator.model.api import FlowSchema, FlowSchemaCondition
+from decube.parts.orchestrator.model.api import (
+    FlowSchema,
+    FlowSchemaCondition,
+    FlowSchemaSpec,
+    ObjectMeta,
+    PriorityLevelConfiguration,
+    PriorityLevelConfigurationSpec,
+)
 from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.flow_control import (
     AUTO_UPDATE,
@@ -29,15 +36,15 @@ from decube.parts.orchestrator.model.flow_control import (
     default_priority_levels,
 )
 from decube.parts.orchestrator.model.kinds import FLOW_SCHEMAS, PRIORITY_LEVEL_CONFIGURATIONS
+from decube.parts.orchestrator.model.metadata import annotations_of, name_of
 from decube.reconcile.informer import list_and_watch
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from decube.parts.orchestrator.controllers.runtime.snapshot import CacheSnapshot
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.reconcile.queue import WorkQueue
+
+_ConfigT = TypeVar("_ConfigT", "FlowSchema", "PriorityLevelConfiguration")
 
 
 class FlowSchemaController(Controller[FlowSchema]):
@@ -91,56 +98,77 @@ class FlowControlDefaultsController(CustomQueueController[str]):
 
     @override
     async def reconcile(self, key: str, context: ControllerContext) -> None:
-        await _ensure_flow_control_defaults(
-            PRIORITY_LEVEL_CONFIGURATIONS, default_priority_levels(), context
-        )
-        await _ensure_flow_control_defaults(FLOW_SCHEMAS, default_flow_schemas(), context)
+        now = context.new_cache_snapshot().timestamp
+        levels = [
+            _new_priority_level(name, spec) for name, spec in default_priority_levels().items()
+        ]
+        schemas = [
+            _new_flow_schema(name, spec, now) for name, spec in default_flow_schemas().items()
+        ]
+        await _ensure_flow_control_defaults(PRIORITY_LEVEL_CONFIGURATIONS, levels, context)
+        await _ensure_flow_control_defaults(FLOW_SCHEMAS, schemas, context)
 
 
 async def _ensure_flow_control_defaults(
-    kind: ResourceKind, specs: Mapping[str, Mapping[str, object]], context: ControllerContext
+    kind: ResourceKind[_ConfigT], defaults: list[_ConfigT], context: ControllerContext
 ) -> None:
     cache = context.watch_cache_of_kind(kind)
     await cache.wait_until_loaded()
-    snapshot, missing = context.new_cache_snapshot(), []
+    snapshot = context.new_cache_snapshot()
+    missing: list[_ConfigT] = []
     steps: list[Step] = []
-    for name, spec in specs.items():
-        if snapshot.is_object_unreadable(kind, "", name):
+    for default in defaults:
+        if snapshot.is_object_unreadable(kind, "", name_of(default)):
             continue
-        if (stored := snapshot.get(kind, "", name)) is None:
-            missing.append(_new_bootstrap_apf_object(kind, name, dict(spec), snapshot.timestamp))
-        elif stored.get("spec") != spec and _should_restore_default_spec(stored):
-            steps.append(_plan_reset_to_default_spec(stored, dict(spec)))
+        if (stored := snapshot.get(kind, "", name_of(default))) is None:
+            missing.append(default)
+        elif stored.get("spec") != default["spec"] and _should_restore_default_spec(stored):
+            steps.append(_plan_reset_to_default_spec(stored, default))
     if missing:
         await context.registry.create_many(kind, missing)
     result = await send_api_writes(context.registry, steps, "kube-apiserver")
     result.raise_if_any_write_failed()
 
 
-def _new_bootstrap_apf_object(kind: ResourceKind, name: str, spec: Object, now: str) -> Object:
-    status = {}
-    if reference := spec.get("priorityLevelConfiguration"):
+def _new_priority_level(
+    name: str, spec: PriorityLevelConfigurationSpec
+) -> PriorityLevelConfiguration:
+    return {
+        "kind": PRIORITY_LEVEL_CONFIGURATIONS.kind,
+        "apiVersion": PRIORITY_LEVEL_CONFIGURATIONS.api_version,
+        "metadata": _auto_updated_metadata(name),
+        "spec": spec,
+        "status": {},
+    }
+
+
+def _new_flow_schema(name: str, spec: FlowSchemaSpec, now: str) -> FlowSchema:
+    level = spec["priorityLevelConfiguration"]["name"]
+    return {
+        "kind": FLOW_SCHEMAS.kind,
+        "apiVersion": FLOW_SCHEMAS.api_version,
+        "metadata": _auto_updated_metadata(name),
+        "spec": spec,
         # With its condition, a new cluster needs no further write for each FlowSchema.
-        status["conditions"] = [
-            _flow_schema_dangling_condition(reference["name"], now, exists=True)
-        ]
-    metadata = {"name": name, "generation": 1, "annotations": {AUTO_UPDATE: "true"}}
-    names = {"kind": kind.kind, "apiVersion": kind.api_version}
-    return {**names, "metadata": metadata, "spec": spec, "status": status}
+        "status": {"conditions": [_flow_schema_dangling_condition(level, now, exists=True)]},
+    }
 
 
-def _should_restore_default_spec(stored: Object) -> bool:
-    metadata = stored["metadata"]
-    if metadata["name"] == EXEMPT and stored.get("spec", {}).get("type") == "Exempt":
+def _auto_updated_metadata(name: str) -> ObjectMeta:
+    return {"name": name, "generation": 1, "annotations": {AUTO_UPDATE: "true"}}
+
+
+def _should_restore_default_spec(stored: FlowSchema | PriorityLevelConfiguration) -> bool:
+    level = cast("PriorityLevelConfiguration", stored)  # A FlowSchema has no `type`.
+    if name_of(level) == EXEMPT and level.get("spec", {}).get("type") == "Exempt":
         return False  # Its shares may be changed.
-    annotations = metadata.get("annotations", {})
-    return metadata["name"] in MANDATORY_NAMES or annotations.get(AUTO_UPDATE) == "true"
+    return name_of(stored) in MANDATORY_NAMES or annotations_of(stored).get(AUTO_UPDATE) == "true"
 
 
-def _plan_reset_to_default_spec(stored: Object, spec: Object) -> Step:
-    return plan_update(
-        stored,
-        lambda current: (
-            {**current, "spec": spec} if _should_restore_default_spec(current) else current
-        ),
-    )
+def _plan_reset_to_default_spec(stored: _ConfigT, default: _ConfigT) -> Step:
+    def mutate(current: _ConfigT) -> _ConfigT:
+        if not _should_restore_default_spec(current):
+            return current
+        return {**current, "spec": default["spec"]}
+
+    return plan_update(stored, mutate)

@@ -64,7 +64,9 @@ _SERVICE_TYPE: Final = new_partial_object_decoder(_PartialService, memoize=True)
 _NODE_ADDRESSES: Final = new_partial_object_decoder(_PartialNode)
 
 
-def _node_config_or_addresses_changed(old: CachedObject | None, new: CachedObject | None) -> bool:
+def _node_config_or_addresses_changed(
+    old: CachedObject[Node] | None, new: CachedObject[Node] | None
+) -> bool:
     """Return whether a node came or went, or its spec, labels, owners or addresses changed."""
     if old is None or new is None or spec_labels_or_owners_changed(old, new):
         return True
@@ -73,7 +75,9 @@ def _node_config_or_addresses_changed(old: CachedObject | None, new: CachedObjec
     )
 
 
-def _map_to_load_balancer_services(_: CachedObject, snapshot: CacheSnapshot) -> list[ObjectKey]:
+def _map_to_load_balancer_services(
+    _: CachedObject[Node], snapshot: CacheSnapshot
+) -> list[ObjectKey]:
     return snapshot.object_keys_matching_predicate(
         SERVICES, _SERVICE_TYPE, lambda service: service.spec.type == "LoadBalancer"
     )

@@ -75,7 +75,9 @@ class _PartialReplicationController(msgspec.Struct):
 _MAP_SELECTOR: Final = new_partial_object_decoder(_PartialReplicationController)
 
 
-def _replication_controller_selector(replication_controller: CachedObject) -> Selector:
+def _replication_controller_selector(
+    replication_controller: CachedObject[ReplicationController],
+) -> Selector:
     return Selector.equal_to(
         replication_controller.decode_selected_fields(_MAP_SELECTOR).spec.selector
     )

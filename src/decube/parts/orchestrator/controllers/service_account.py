@@ -133,7 +133,7 @@ def _map_token_secret_to_own_key(
 
 
 def _map_to_token_secrets_in_namespace(
-    account: CachedObject, snapshot: CacheSnapshot
+    account: CachedObject[ServiceAccount], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     for secret in snapshot.list_undecoded_objects(SECRETS, account.namespace):
         yield from _map_token_secret_to_own_key(secret, snapshot)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import hashlib
 import math
 import ssl
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
 from decube.kit.errors import DecubeError, Denied, Exhausted, Unauthenticated, Unavailable
 from decube.kit.net.rate_limit import FailureLimiter
@@ -20,6 +20,12 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
     from decube.kit.http.server import Request
+    from decube.parts.orchestrator.model.api import (
+        SubjectAccessReview,
+        SubjectAccessReviewSpec,
+        TokenReview,
+        UserInfo,
+    )
 
 _SUBRESOURCES: Final[Mapping[str, tuple[str, ...]]] = {
     "allocatedPods": ("pods", "proxy"),
@@ -36,6 +42,7 @@ _ALLOWED_TTL_S: Final = 60.0
 _DENIED_TTL_S: Final = 5.0
 _DECISIONS_MAX: Final = 1000
 _REVIEW_S_MAX: Final = 8.0
+_ReviewT = TypeVar("_ReviewT", "TokenReview", "SubjectAccessReview")
 
 
 class _AuthorizationDecision(NamedTuple):
@@ -87,7 +94,7 @@ class DelegatingAuthorizer:
             message = f"this address has sent too many invalid tokens: wait {wait_s} s"
             raise Exhausted(message, retry_after_s=wait_s)
 
-    def _user_of_certificate(self, certificate: Mapping[str, Any] | None) -> dict[str, Any] | None:
+    def _user_of_certificate(self, certificate: Mapping[str, Any] | None) -> UserInfo | None:
         """Return the `UserInfo` of a client certificate, which can expire on an open connection."""
         now_s = self._clock.now().timestamp()
         if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) <= now_s:
@@ -99,38 +106,57 @@ class DelegatingAuthorizer:
             return None
         return {"username": names[0], "groups": [*groups, "system:authenticated"]}
 
-    async def _review_token(self, token: str) -> dict[str, Any]:
+    async def _review_token(self, token: str) -> UserInfo:
         """Return the `UserInfo` of a token, which is empty unless the token is valid."""
-        status = await self._create_auth_review(
-            "authentication.k8s.io/v1", "TokenReview", {"token": token}
-        )
-        return dict(status["user"]) if status.get("authenticated") else {}
+        review: TokenReview = {
+            "apiVersion": "authentication.k8s.io/v1",
+            "kind": "TokenReview",
+            "spec": {"token": token},
+        }
+        status = (await self._create_auth_review(review))["status"]
+        return status["user"] if status.get("authenticated") else {}
 
     async def _review_subject_access(
-        self, user: Mapping[str, Any], subresources: tuple[str, ...]
+        self, user: UserInfo, subresources: tuple[str, ...]
     ) -> _AuthorizationDecision:
         name, is_allowed = user.get("username", ""), False
-        subject = {field: user[field] for field in ("groups", "uid", "extra") if field in user}
         for subresource in subresources if name else ():
-            attributes = {"verb": "get", "version": "v1", "resource": "nodes", "name": self._node}
-            attributes["subresource"] = subresource
-            spec = {"user": name, **subject, "resourceAttributes": attributes}
-            status = await self._create_auth_review(
-                "authorization.k8s.io/v1", "SubjectAccessReview", spec
+            review = await self._create_auth_review(
+                _new_node_access_review(user, self._node, subresource)
             )
-            if is_allowed := bool(status.get("allowed")):
+            if is_allowed := bool(review["status"].get("allowed")):
                 break
         ttl_s = _ALLOWED_TTL_S if is_allowed else _DENIED_TTL_S
         return _AuthorizationDecision(name, is_allowed, self._clock.monotonic_s() + ttl_s)
 
-    async def _create_auth_review(
-        self, api_version: str, kind: str, spec: Mapping[str, Any]
-    ) -> dict[str, Any]:
-        """Create a TokenReview or SubjectAccessReview, and return its status."""
-        body = {"apiVersion": api_version, "kind": kind, "spec": spec}
+    async def _create_auth_review(self, review: _ReviewT) -> _ReviewT:
+        """Create a TokenReview or SubjectAccessReview, and return it with its status."""
+        kind = review["kind"]
+        path = f"/apis/{review['apiVersion']}/{kind.lower()}s"
         try:
-            review = await self._api.call("POST", f"/apis/{api_version}/{kind.lower()}s", body)
+            completed: _ReviewT = await self._api.call("POST", path, review)
         except DecubeError as error:
             # Not the cause: it may concern the node's own credentials, and anybody gets this text.
             raise Unavailable(f"the API server did not complete a {kind}") from error
-        return dict(review["status"])
+        return completed
+
+
+def _new_node_access_review(user: UserInfo, node: str, subresource: str) -> SubjectAccessReview:
+    """Return a review of whether a user may get a subresource of a Node."""
+    spec: SubjectAccessReviewSpec = {
+        "user": user["username"],
+        "resourceAttributes": {
+            "verb": "get",
+            "version": "v1",
+            "resource": "nodes",
+            "name": node,
+            "subresource": subresource,
+        },
+    }
+    if "groups" in user:
+        spec["groups"] = user["groups"]
+    if "uid" in user:
+        spec["uid"] = user["uid"]
+    if "extra" in user:
+        spec["extra"] = user["extra"]
+    return {"apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview", "spec": spec}

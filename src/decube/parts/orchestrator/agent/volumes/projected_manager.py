@@ -16,7 +16,7 @@ from collections import ChainMap
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.client.kubernetes.informer import Informer
 from decube.kit.backoff import Backoff, BackoffPolicy
@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
     from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
     from decube.parts.orchestrator.agent.volumes.pod_directories import PodDirectoryStore
-    from decube.parts.orchestrator.model.api import Pod, Volume
+    from decube.parts.orchestrator.model.api import ConfigMap, Pod, Secret, Volume
 
 _TOKEN_CHECK_INTERVAL_S: Final = 20.0
 """The shortest-lived token is due two minutes before it expires."""
@@ -220,7 +220,8 @@ class ProjectedVolumeManager:
         Returns once the source is immutable.
         """
         query = {"fieldSelector": source.field_selector}
-        informer = Informer(
+        # A ClusterTrustBundle reads like one of these that is not immutable.
+        informer: Informer[ConfigMap | Secret] = Informer(
             self._api, source.kind, query, _strip_object_for_cache, source.namespace
         )
         is_initial_list, rejections = True, 0
@@ -325,11 +326,18 @@ def _needs_tmpfs(spec: Volume, path: Path) -> bool:
     return "configMap" not in spec and not path.is_mount()
 
 
-def _strip_object_for_cache(item: Mapping[str, Any]) -> dict[str, Any]:
+def _strip_object_for_cache(item: ConfigMap | Secret) -> ConfigMap | Secret:
     """Reduce a watched object to its namespace, name, `resourceVersion` and `immutable`."""
     metadata = item["metadata"]
-    identity = {key: metadata.get(key, "") for key in ("namespace", "name", "resourceVersion")}
-    return {"metadata": identity, "immutable": item.get("immutable")}
+    stripped: ConfigMap = {
+        "metadata": {
+            "namespace": metadata.get("namespace", ""),
+            "name": metadata["name"],
+            "resourceVersion": metadata.get("resourceVersion", ""),
+        },
+        "immutable": item.get("immutable", False),
+    }
+    return stripped
 
 
 def _mutable_downward_api_fields(pod: Pod) -> tuple[object, ...]:

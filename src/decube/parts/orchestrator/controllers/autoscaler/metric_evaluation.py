@@ -20,13 +20,18 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.controllers.autoscaler.metrics_client import MetricReading
     from decube.parts.orchestrator.model.api import (
+        ContainerResourceMetricSource,
         HorizontalPodAutoscalerBehavior,
         MetricSpec,
         MetricStatus,
         MetricValueStatus,
+        ObjectMetricSource,
         Pod,
     )
-    from decube.parts.orchestrator.model.metadata import Object
+
+    class _MetricSource(ContainerResourceMetricSource, ObjectMetricSource):
+        """The fields of all five metric sources: the other three have subsets of these two."""
+
 
 _NANO_PER_MILLI: Final = 10**6
 _DEFAULT_TOLERANCE: Final = "0.1"
@@ -92,10 +97,10 @@ def describe_metric_source(metric: MetricSpec) -> str:
     return field
 
 
-def _metric_source_name_and_spec(metric: MetricSpec) -> tuple[str, Object]:
+def _metric_source_name_and_spec(metric: MetricSpec) -> tuple[str, _MetricSource]:
     """Return the name and value of an HPA metric's source field, such as `resource` or `pods`."""
     field = metric["type"][:1].lower() + metric["type"][1:]
-    return field, cast("Object", metric)[field]
+    return field, cast("Mapping[str, _MetricSource]", metric)[field]
 
 
 def _describe_metric(metric: MetricSpec, goal: ParsedMetricTarget) -> str:

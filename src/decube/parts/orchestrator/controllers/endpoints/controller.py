@@ -108,7 +108,7 @@ def _map_node_to_topology_aware_services(
     )
 
 
-def _has_node_zone_changed(old: CachedObject | None, new: CachedObject | None) -> bool:
+def _has_node_zone_changed(old: CachedObject[Node] | None, new: CachedObject[Node] | None) -> bool:
     return bool(old and new and old.labels.get(LABEL_ZONE) != new.labels.get(LABEL_ZONE))
 
 

@@ -19,6 +19,7 @@ from decube.parts.orchestrator.model.metadata import ObjectKey
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 
 if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import EndpointSlice
     from decube.parts.orchestrator.model.kinds import ResourceKind
 
 MapFunc: TypeAlias = Callable[[CachedObject, CacheSnapshot], Iterable[ObjectKey]]
@@ -69,7 +70,7 @@ def map_to_all_objects_in_namespace(kind: ResourceKind) -> MapFunc:
 
 
 def map_endpoint_slice_to_service(
-    endpoint_slice: CachedObject, _: CacheSnapshot
+    endpoint_slice: CachedObject[EndpointSlice], _: CacheSnapshot
 ) -> Iterable[ObjectKey]:
     """Map an EndpointSlice to the Service in its `kubernetes.io/service-name` label."""
     return ((endpoint_slice.namespace, endpoint_slice.labels.get(SERVICE_NAME, "")),)

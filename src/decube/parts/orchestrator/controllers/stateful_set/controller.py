@@ -76,7 +76,7 @@ if TYPE_CHECKING:
 
 
 def _map_claim_to_stateful_sets(
-    claim: CachedObject, snapshot: CacheSnapshot
+    claim: CachedObject[PersistentVolumeClaim], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     """Map a PVC to StatefulSets by its name, `<template>-<StatefulSet>-<ordinal>`, not by owner."""
     without_ordinal = claim.name.rpartition("-")[0]

@@ -28,9 +28,12 @@ from decube.parts.orchestrator.controllers.volumes.references import (
     scheduled_pods_using_claim,
 )
 from decube.parts.orchestrator.model.api import (
+    CSIDriver,
     CSIPersistentVolumeSource,
     Node,
     PersistentVolume,
+    PersistentVolumeClaim,
+    Pod,
     VolumeAttachment,
 )
 from decube.parts.orchestrator.model.conditions import find_condition
@@ -60,7 +63,9 @@ _FORCE_DETACH_S: Final = 360.0
 _MULTI_NODE_ACCESS_MODES: Final = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 
 
-def _map_attachment_to_volume(attachment: CachedObject, _: CacheSnapshot) -> Iterator[ObjectKey]:
+def _map_attachment_to_volume(
+    attachment: CachedObject[VolumeAttachment], _: CacheSnapshot
+) -> Iterator[ObjectKey]:
     if name := pv_name_of_attachment(attachment):
         yield "", name
 
@@ -74,17 +79,19 @@ def _pv_keys_bound_to_claims(
             yield "", name
 
 
-def _map_claim_to_volume(claim: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
+def _map_claim_to_volume(
+    claim: CachedObject[PersistentVolumeClaim], snapshot: CacheSnapshot
+) -> Iterable[ObjectKey]:
     return _pv_keys_bound_to_claims([claim.key], snapshot)
 
 
-def _map_pod_to_volumes(pod: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
+def _map_pod_to_volumes(pod: CachedObject[Pod], snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
     claim_names = claim_names_of_pod(pod) if pod.node_name else ()
     return _pv_keys_bound_to_claims(((pod.namespace, name) for name in claim_names), snapshot)
 
 
 def _map_node_to_attached_volumes(
-    node: CachedObject, snapshot: CacheSnapshot
+    node: CachedObject[Node], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     node_name = node.name
     for attachment in snapshot.list_undecoded_objects(VOLUME_ATTACHMENTS):
@@ -93,7 +100,7 @@ def _map_node_to_attached_volumes(
 
 
 def _map_csi_driver_to_volumes(
-    driver: CachedObject, snapshot: CacheSnapshot
+    driver: CachedObject[CSIDriver], snapshot: CacheSnapshot
 ) -> Iterable[ObjectKey]:
     volumes = snapshot.list_undecoded_objects(PERSISTENT_VOLUMES)
     return (volume.key for volume in volumes if csi_driver_of_volume(volume) == driver.name)

@@ -39,6 +39,7 @@ from decube.parts.orchestrator.model.api import (
     PersistentVolumeClaim,
     PersistentVolumeClaimStatus,
     PersistentVolumeStatus,
+    StorageClass,
 )
 from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
@@ -83,7 +84,9 @@ _PROVISIONER_ANNOTATIONS: Final = (
 )
 
 
-def _map_to_affected_claims(changed: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
+def _map_to_affected_claims(
+    changed: CachedObject[PersistentVolume | StorageClass], snapshot: CacheSnapshot
+) -> Iterable[ObjectKey]:
     """Map a changed PV or StorageClass to all unbound PVCs, and to the PVC bound to that PV."""
     names = ("", changed.name) if changed.kind is PERSISTENT_VOLUMES else ("",)
     claims = snapshot.list_undecoded_objects(PERSISTENT_VOLUME_CLAIMS)
@@ -305,7 +308,9 @@ def _volume_capacity_nanobytes(volume: PersistentVolume) -> int:
     return parse_quantity(volume["spec"]["capacity"].get("storage", "0")).nano
 
 
-def _map_claim_to_volumes(claim: CachedObject, snapshot: CacheSnapshot) -> Iterable[ObjectKey]:
+def _map_claim_to_volumes(
+    claim: CachedObject[PersistentVolumeClaim], snapshot: CacheSnapshot
+) -> Iterable[ObjectKey]:
     key = claim.key
     return (
         volume.key
