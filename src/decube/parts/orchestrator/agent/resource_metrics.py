@@ -7,9 +7,10 @@ which then stays half a megabyte larger.
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
+from msgspec.structs import replace
 
 from decube.containers.cgroup_stats import CgroupReader, CgroupUsage
 from decube.containers.cgroups import PodCgroup
@@ -22,6 +23,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
     POD_UID_LABEL,
 )
 from decube.parts.orchestrator.usage.kinds import NODE_REPORTS
+from decube.parts.orchestrator.usage.reports import ContainerUsage, NodeUsage, PodUsage
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -57,17 +59,17 @@ async def report_resource_usage_periodically(
             clock.monotonic_s(),
             read_host_memory_usage(),
         )
-        node = {
-            "name": name,
-            "windowSeconds": max(1, round(now_s - since_s)),
-            "cpuNanoCores": round((now_ns - busy_ns) / (now_s - since_s)),
-            "memoryBytes": memory.total_bytes - memory.available_bytes,
-        }
+        node = NodeUsage(
+            name=name,
+            window_seconds=max(1, round(now_s - since_s)),
+            cpu_nano_cores=round((now_ns - busy_ns) / (now_s - since_s)),
+            memory_bytes=memory.total_bytes - memory.available_bytes,
+        )
         busy_ns, since_s = now_ns, now_s
         try:
             samples = await sample_containers(runtime, clock)
-            pods = _measure_pod_usage(samples, previous)
-            await api.call("POST", NODE_REPORTS.path(), {"nodes": [{**node, "pods": pods}]})
+            node = replace(node, pods=_measure_pod_usage(samples, previous))
+            await api.call("POST", NODE_REPORTS.path(), {"nodes": [node]})
         except NotFound:
             return
         except DecubeError as error:
@@ -115,21 +117,21 @@ def _read_cgroup_usage(instance: ContainerInstance) -> CgroupUsage | None:
 
 def _measure_pod_usage(
     samples: Mapping[str, ContainerSample], previous: Mapping[str, ContainerSample]
-) -> list[dict[str, Any]]:
+) -> tuple[PodUsage, ...]:
     """Return the CPU and memory usage of pods, for containers measured at least twice."""
-    by_pod: dict[tuple[str, str], list[dict[str, Any]]] = {}
+    by_pod: dict[tuple[str, str], list[ContainerUsage]] = {}
     for container_id, (labels, time_ns, usage) in samples.items():
         last = previous.get(container_id)
         if last is None or time_ns <= last.time_ns:
             continue
-        container = {
-            "name": labels[CONTAINER_NAME_LABEL],
-            "cpuNanoCores": (usage.cpu_ns - last.usage.cpu_ns) * _NANO // (time_ns - last.time_ns),
-            "memoryBytes": usage.working_set_bytes,
-        }
+        container = ContainerUsage(
+            name=labels[CONTAINER_NAME_LABEL],
+            cpu_nano_cores=(usage.cpu_ns - last.usage.cpu_ns) * _NANO // (time_ns - last.time_ns),
+            memory_bytes=usage.working_set_bytes,
+        )
         pod = (labels[POD_NAMESPACE_LABEL], labels[POD_NAME_LABEL])
         by_pod.setdefault(pod, []).append(container)
-    return [
-        {"namespace": namespace, "name": name, "containers": containers}
+    return tuple(
+        PodUsage(namespace, name, tuple(containers))
         for (namespace, name), containers in by_pod.items()
-    ]
+    )

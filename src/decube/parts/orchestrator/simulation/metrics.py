@@ -15,11 +15,12 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError, NotFound
-from decube.parts.orchestrator.model.metadata import Object, annotations_of, name_of, namespace_of
+from decube.parts.orchestrator.model.metadata import annotations_of, name_of, namespace_of
 from decube.parts.orchestrator.model.pods import phase_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY
 from decube.parts.orchestrator.usage.kinds import NODE_REPORTS
+from decube.parts.orchestrator.usage.reports import ContainerUsage, NodeUsage, PodUsage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -57,39 +58,36 @@ async def report_usage_periodically(
             await clock.sleep(_INTERVAL_S * len(batch) / len(nodes))
 
 
-def node_usage_reports(nodes: Sequence[str], pods: Iterable[Pod]) -> list[Object]:
+def node_usage_reports(nodes: Sequence[str], pods: Iterable[Pod]) -> list[NodeUsage]:
     """Return a usage report for each node, which includes its running pods."""
-    pod_reports: dict[str, list[Object]] = defaultdict(list)
+    pod_reports: dict[str, list[PodUsage]] = defaultdict(list)
     for pod in pods:
         if phase_of(pod) == "Running":
             pod_reports[pod["spec"]["nodeName"]].append(_pod_usage_report(pod))
     return [_node_usage_report(name, pod_reports[name]) for name in nodes]
 
 
-def _node_usage_report(name: str, pods: list[Object]) -> Object:
-    usages = [container for pod in pods for container in pod["containers"]]
-    return {
-        "name": name,
-        "windowSeconds": _WINDOW_S,
-        "cpuNanoCores": _SYSTEM_CPU_NANO_CORES + sum(usage["cpuNanoCores"] for usage in usages),
-        "memoryBytes": _SYSTEM_MEMORY_BYTES + sum(usage["memoryBytes"] for usage in usages),
-        "pods": pods,
-    }
+def _node_usage_report(name: str, pods: list[PodUsage]) -> NodeUsage:
+    usages = [container for pod in pods for container in pod.containers]
+    return NodeUsage(
+        name=name,
+        window_seconds=_WINDOW_S,
+        cpu_nano_cores=_SYSTEM_CPU_NANO_CORES + sum(usage.cpu_nano_cores for usage in usages),
+        memory_bytes=_SYSTEM_MEMORY_BYTES + sum(usage.memory_bytes for usage in usages),
+        pods=tuple(pods),
+    )
 
 
-def _pod_usage_report(pod: Pod) -> Object:
-    return {
-        "namespace": namespace_of(pod),
-        "name": name_of(pod),
-        "containers": [
-            {
-                "name": container["name"],
-                "cpuNanoCores": _container_usage_nano_units(pod, container, CPU),
-                "memoryBytes": _container_usage_nano_units(pod, container, MEMORY) // _NANO,
-            }
-            for container in pod["spec"]["containers"]
-        ],
-    }
+def _pod_usage_report(pod: Pod) -> PodUsage:
+    containers = tuple(
+        ContainerUsage(
+            name=container["name"],
+            cpu_nano_cores=_container_usage_nano_units(pod, container, CPU),
+            memory_bytes=_container_usage_nano_units(pod, container, MEMORY) // _NANO,
+        )
+        for container in pod["spec"]["containers"]
+    )
+    return PodUsage(namespace_of(pod), name_of(pod), containers)
 
 
 def _container_usage_nano_units(pod: Pod, container: Container, resource: str) -> int:

@@ -30,8 +30,7 @@ def pod(name: str, *containers: dict[str, str], **annotations: str) -> dict[str,
 def used(item: dict[str, Any]) -> list[tuple[int, int]]:
     (node,) = node_usage_reports(["one"], [item])
     return [
-        (part["cpuNanoCores"] // 10**6, part["memoryBytes"] // MI)
-        for part in node["pods"][0]["containers"]
+        (part.cpu_nano_cores // 10**6, part.memory_bytes // MI) for part in node.pods[0].containers
     ]
 
 
@@ -50,5 +49,5 @@ def test_a_wrong_annotation_has_no_effect() -> None:
 def test_pods_that_do_not_run_use_nothing() -> None:
     ended = {**pod("a", {}), "status": {"phase": "Succeeded"}}
     (node,) = node_usage_reports(["one"], [ended])
-    assert node["pods"] == []
-    assert node["cpuNanoCores"] > 0
+    assert node.pods == ()
+    assert node.cpu_nano_cores > 0
