@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.containers.cgroups import is_cgroup_v2
+from decube.containers.cgroups import PodCgroup, is_cgroup_v2
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -230,3 +230,9 @@ def _device_path(numbers: str) -> str:
     with suppress(OSError):
         return f"/dev/{Path('/sys/dev/block', numbers).readlink().name}"
     return numbers
+
+
+def find_container_cgroup(pod_uid: str, container_id: str) -> CgroupReader | None:
+    """Return the cgroup of a pod's container, or None if it has none on this machine."""
+    parents = map(CgroupReader, PodCgroup(pod_uid).paths())
+    return next(filter(None, (parent.find_child(container_id) for parent in parents)), None)

@@ -12,8 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import structlog
 from msgspec.structs import replace
 
-from decube.containers.cgroup_stats import CgroupReader, CgroupUsage
-from decube.containers.cgroups import PodCgroup
+from decube.containers.cgroup_stats import CgroupUsage, find_container_cgroup
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.orchestrator.agent.host_stats import read_host_cpu_times, read_host_memory_usage
 from decube.parts.orchestrator.agent.runtime.cri_config import (
@@ -108,11 +107,9 @@ async def sample_containers(runtime: ContainerRuntime, clock: Clock) -> dict[str
 
 def _read_cgroup_usage(instance: ContainerInstance) -> CgroupUsage | None:
     """Return a container's usage, None if its cgroup is missing, or unused as with gVisor."""
-    for path in PodCgroup(instance.labels.get(POD_UID_LABEL, "")).paths():
-        cgroup = CgroupReader(path).find_child(instance.id)
-        if cgroup and (usage := cgroup.read_usage()) and usage.cpu_ns:
-            return usage
-    return None
+    cgroup = find_container_cgroup(instance.labels.get(POD_UID_LABEL, ""), instance.id)
+    usage = cgroup.read_usage() if cgroup else None
+    return usage if usage and usage.cpu_ns else None
 
 
 def _measure_pod_usage(

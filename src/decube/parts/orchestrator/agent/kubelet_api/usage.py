@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.containers.cgroup_stats import CgroupReader, CgroupStats
+from decube.containers.cgroup_stats import CgroupReader, CgroupStats, find_container_cgroup
 from decube.containers.cgroups import PodCgroup
 from decube.kit.errors import NotFound
 from decube.parts.orchestrator.agent.host_stats import read_host_cpu_times, read_meminfo
@@ -131,7 +131,9 @@ def _measure_pod(
 ) -> MeasuredPodStats:
     candidates = [CgroupReader(path) for path in PodCgroup(sandbox.uid).paths()]
     cgroup = next(filter(CgroupReader.exists, candidates), candidates[0])
-    measured = (_measure_container_usage(item, cgroup, reported.get(item.id)) for item in instances)
+    measured = (
+        _measure_container_usage(item, sandbox.uid, reported.get(item.id)) for item in instances
+    )
     containers = [usage for usage in measured if usage is not None]
     stats = cgroup.read_stats() or CgroupStats(
         cpu_ns=sum(usage.stats.cpu_ns for usage in containers),
@@ -151,11 +153,11 @@ def _measure_pod(
 
 
 def _measure_container_usage(
-    instance: ContainerInstance, parent: CgroupReader, reported: ContainerStats | None
+    instance: ContainerInstance, pod_uid: str, reported: ContainerStats | None
 ) -> MeasuredContainerStats | None:
     """Return a container's usage, or None if it has just exited."""
     disk_bytes = reported.disk_bytes if reported else 0
-    if (cgroup := parent.find_child(instance.id)) and (stats := cgroup.read_stats()):
+    if (cgroup := find_container_cgroup(pod_uid, instance.id)) and (stats := cgroup.read_stats()):
         process_count = len(cgroup.read_process_ids())
         return MeasuredContainerStats(instance, f"/{cgroup.path}", stats, process_count, disk_bytes)
     if reported is None or not reported.time_ns:
