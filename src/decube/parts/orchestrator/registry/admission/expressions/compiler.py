@@ -153,7 +153,7 @@ class AdmissionExpressionCompiler:
         )
 
     def declare_variable(self, name: str, source: str) -> None:
-        """Compile a policy variable and declare it for later use. Raises `InvalidAdmissionExpression`."""
+        """Compile and declare a policy variable. Raises `InvalidAdmissionExpression`."""
         declared = DYN
         try:
             declared = _cel_type_of_policy_variable(self.compile(source, "variable").result_type)

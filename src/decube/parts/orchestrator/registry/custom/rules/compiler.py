@@ -42,7 +42,7 @@ class InvalidRuleExpression(Exception):
 def compile_expression(
     rule: Object, field: str, schema: CelSchemaNode | None
 ) -> tuple[TypeCheckedExpression, Program]:
-    """Compile a CRD validation rule's `rule` or `messageExpression`. Raises `InvalidRuleExpression`.
+    """Compile a validation rule's `rule` or `messageExpression`. Raises `InvalidRuleExpression`.
 
     Like `compileRule`. Without a schema, `self` is `dyn`, and the result may have any type.
     """
