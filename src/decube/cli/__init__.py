@@ -1,1 +1,1 @@
-"""The command line. Client commands do not import the server."""
+"""The command line. A command imports the server only if it needs its files or code."""

@@ -1,1 +1,1 @@
-"""Notifies webhooks, Slack and mail receivers when a run finishes."""
+"""Notifies webhooks, Slack and mail receivers when a run finishes or awaits approval."""
