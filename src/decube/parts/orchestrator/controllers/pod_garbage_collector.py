@@ -113,10 +113,10 @@ class PodGarbageCollectorController(CustomQueueController[str]):
         if excess <= 0:
             return []
         terminal.sort(
-            key=lambda each: (
-                each[1].status.reason != "Evicted",
-                each[1].metadata.creation_timestamp,
-                each[0].name,
+            key=lambda candidate: (
+                candidate[1].status.reason != "Evicted",
+                candidate[1].metadata.creation_timestamp,
+                candidate[0].name,
             )
         )
         return [
