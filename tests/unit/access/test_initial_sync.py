@@ -30,9 +30,9 @@ async def starting_server(store: Store) -> tuple[AccessControl, RequestCredentia
     """Return access control that does not run yet, and the credentials of the user `ada`."""
     settings = AccessSettings(insecure_open_routes=True)
     control = AccessControl(store, store, UnreadableRows(), settings, pytest.fail)
-    token = await Tokens(store, UnreadableRows(), control).create(OWNER, TokenDraft(user="ada"))
+    token = await Tokens(store, UnreadableRows(), control).create(OWNER, TokenDraft(name="ada"))
     control.keep()
-    return control, RequestCredentials(f"Bearer {token.secret}", None, "127.0.0.1")
+    return control, RequestCredentials(f"Bearer {token.text}", None, "127.0.0.1")
 
 
 async def test_an_early_request_waits_for_the_caches() -> None:
