@@ -26,7 +26,7 @@ from decube.parts.orchestrator.identity.signers import UserCertificateSigner
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, built_in_kind
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-from decube.parts.orchestrator.registry.cache.watch_cache import INDEXES
+from decube.parts.orchestrator.registry.cache.watch_cache import indexes_of_kind
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -254,6 +254,8 @@ def snapshot_of(now: datetime, *items: Object, last_rejection: str = "") -> Cach
         revision = Revision(number)
         row = KeyValue(key, encode_for_storage(kind, item), revision, revision, 1)
         view = decode_indexed_fields(row)
-        indexed = tuple((name, value) for name, of in INDEXES.items() for value in of(view))
+        indexed = tuple(
+            (name, value) for name, of in indexes_of_kind(kind).items() for value in of(view)
+        )
         found.setdefault(kind, _Objects()).add(Entry(row, view, indexed))
     return CacheSnapshot(lambda kind: found.get(kind, _Objects()), now, last_rejection)

@@ -88,15 +88,12 @@ def _map_to_affected_crds(
 def _other_crd_statuses_in_group(
     name: str, snapshot: CacheSnapshot
 ) -> dict[ObjectKey, _PartialCrdStatus]:
-    """Return the statuses of the other CRDs in a CRD's API group.
-
-    They are selected by name, because the schemas of all CRDs can have tens of megabytes.
-    """
-    suffix = f".{name.partition('.')[2]}"
+    """Return the statuses of the other CRDs in a CRD's API group."""
+    group = name.partition(".")[2]
     return {
         cached.key: cached.decode_selected_fields(_decode_status)["status"]
-        for cached in snapshot.list_by_name_suffix(CUSTOM_RESOURCE_DEFINITIONS, suffix)
-        if cached.name != name and "." not in cached.name.removesuffix(suffix)
+        for cached in snapshot.list_by_index(CUSTOM_RESOURCE_DEFINITIONS, "group", group)
+        if cached.name != name
     }
 
 

@@ -207,12 +207,11 @@ class CacheSnapshot:
         """Return the objects of a kind, optionally of one namespace, without decoding them."""
         return (CachedObject(kind, entry) for entry in self._list_cache_entries(kind, namespace))
 
-    def list_by_name_suffix(
-        self, kind: ResourceKind[AnyObjectT], suffix: str
+    def list_by_index(
+        self, kind: ResourceKind[AnyObjectT], index: str, value: str
     ) -> list[CachedObject[AnyObjectT]]:
-        """Return the objects whose names end with a suffix, without decoding them."""
-        end, entries = suffix.encode(), self._indexer_of(kind).entries()
-        return [CachedObject(kind, entry) for entry in entries if entry.row.key.endswith(end)]
+        """Return the objects under one key of an index, without decoding them, like `ByIndex`."""
+        return [CachedObject(kind, entry) for entry in self._indexer_of(kind).select(index, value)]
 
     def object_keys_matching_predicate(
         self,

@@ -15,7 +15,7 @@ from decube.kit.errors import Compacted
 from decube.objects.cache import Cache
 from decube.objects.cache_storage import Entry
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
 from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.cache.notifier import WatcherNotifier, WatcherWakeupQueue
 from decube.parts.orchestrator.registry.storage.rows import stored_object_to_response_json
@@ -23,6 +23,7 @@ from decube.parts.orchestrator.registry.storage.selection import (
     IndexedFields,
     SelectionPredicate,
     decode_indexed_fields,
+    index_by_api_group,
     index_by_namespace,
     index_by_node,
     index_by_owner,
@@ -32,12 +33,12 @@ from decube.parts.orchestrator.registry.storage.unreadable import require_valid_
 from decube.store.types import KeyRange, KeyValue, Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
     from decube.objects.cache_storage import CacheEvent
     from decube.store.protocol import Store
 
-INDEXES: Final = {
+_INDEXES: Final = {
     "namespace": index_by_namespace,
     "node": index_by_node,
     "owner": index_by_owner,
@@ -169,6 +170,13 @@ class _LastKnownGoodCache(Cache[IndexedFields]):
     keeps_last_readable = True
 
 
+def indexes_of_kind(kind: ResourceKind) -> Mapping[str, Callable[[IndexedFields], Iterable[str]]]:
+    """Return the index functions of a kind's watch cache by name, like `cache.Indexers`."""
+    if kind is CUSTOM_RESOURCE_DEFINITIONS:
+        return {**_INDEXES, "group": index_by_api_group}
+    return _INDEXES
+
+
 def _validate_and_decode_indexed_fields(row: KeyValue) -> IndexedFields:
     require_valid_stored_object(row)
     return decode_indexed_fields(row)
@@ -184,7 +192,7 @@ class WatchCache:
             store,
             KeyRange.prefix(kind.key_prefix.encode()),
             view=_validate_and_decode_indexed_fields,
-            indexes=INDEXES,
+            indexes=indexes_of_kind(kind),
         )
         self.revision = Revision(0)
         self.wake_queue = WatcherWakeupQueue()

@@ -98,15 +98,16 @@ class _IndexedMetadataFields(msgspec.Struct, frozen=True, gc=False, rename="came
     owner_references: tuple[PartialOwnerReference, ...] = ()
 
 
-class _IndexedPodSpecFields(msgspec.Struct, frozen=True, gc=False, rename="camel"):
+class _IndexedSpecFields(msgspec.Struct, frozen=True, gc=False, rename="camel"):
     node_name: str = ""
+    group: str = ""
 
 
 class IndexedFields(msgspec.Struct, frozen=True, gc=False):
     """The few fields of an object that the watch cache decodes for selectors and indexes."""
 
     metadata: _IndexedMetadataFields = _IndexedMetadataFields()
-    spec: _IndexedPodSpecFields = _IndexedPodSpecFields()
+    spec: _IndexedSpecFields = _IndexedSpecFields()
 
     @property
     def labels(self) -> dict[str, str]:
@@ -160,6 +161,11 @@ def index_by_namespace(view: IndexedFields) -> Sequence[str]:
 def index_by_node(view: IndexedFields) -> Sequence[str]:
     """Return the `spec.nodeName` of a scheduled pod."""
     return (view.spec.node_name,) if view.spec.node_name else ()
+
+
+def index_by_api_group(view: IndexedFields) -> Sequence[str]:
+    """Return the `spec.group` of a CustomResourceDefinition."""
+    return (view.spec.group,)
 
 
 def index_by_owner(view: IndexedFields) -> Iterable[str]:
