@@ -22,6 +22,13 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal, phase_of
+from decube.parts.orchestrator.model.restart_policies import (
+    BACKOFF_RESET_S,
+    RESTART_ALL_CONTAINERS,
+    crash_loop_backoff_s,
+    restart_action_for_exit_code,
+    should_restart_container,
+)
 from decube.parts.orchestrator.simulation.exit_prediction import SHORT_RUN_S, predict_pod_exit
 from decube.parts.orchestrator.simulation.pod_resize import resized_pod_status
 from decube.parts.orchestrator.simulation.pod_status import (
@@ -31,7 +38,7 @@ from decube.parts.orchestrator.simulation.pod_status import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.api import ContainerStatus, Pod
     from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
 _OUTCOME: Final = "simulation.decube.io/outcome"
@@ -40,8 +47,6 @@ _RUN_SECONDS: Final = "simulation.decube.io/run-seconds"
 _STOP_SECONDS: Final = "simulation.decube.io/stop-seconds"
 _DEFAULT_STOP_S: Final = 1.5
 """Long enough that a client can still read a running pod that it deleted, as on a real node."""
-_INITIAL_BACKOFF_S: Final = 10
-_BACKOFF_S_MAX: Final = 300
 
 
 class PodTransition(NamedTuple):
@@ -109,7 +114,7 @@ def _sync_pending_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTr
 
 def _sync_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
     """Keep a started pod's status current, and end its containers after their run duration."""
-    container, run_s = pod["status"]["containerStatuses"][0], _container_run_duration_s(pod)
+    container, run_s = _first_unfinished_container(pod), _container_run_duration_s(pod)
     running, restarts = container["state"].get("running"), container.get("restartCount", 0)
     if running is None:
         return _sync_crash_looping_pod(pod, addresses, now)
@@ -124,18 +129,21 @@ def _sync_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTr
     state = _pod_state_after_container_exit(
         pod, restarts, rfc3339(datetime.fromisoformat(running["startedAt"]))
     )
-    requeue_after_s = _restart_backoff_s(restarts) if state.phase == "Running" else None
-    return PodTransition(_pod_with_simulated_status(pod, addresses, state, now), requeue_after_s)
+    exited = _pod_with_simulated_status(pod, addresses, state, now)
+    if state.phase != "Running":
+        return PodTransition(exited)
+    restarted, requeue_after_s = _sync_crash_looping_pod(exited, addresses, now)
+    return PodTransition(restarted or exited, requeue_after_s)
 
 
 def _sync_crash_looping_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
     """Restart exited containers after the `CrashLoopBackOff` delay."""
-    container = pod["status"]["containerStatuses"][0]
+    container = _first_unfinished_container(pod)
     terminated = container.get("lastState", {}).get("terminated")
     if terminated is None:
         return PodTransition()
     restarts = container.get("restartCount", 0)
-    remaining_s = _restart_backoff_s(restarts) - _seconds_since(terminated["finishedAt"], now)
+    remaining_s = _restart_backoff_s(pod, restarts) - _seconds_since(terminated["finishedAt"], now)
     if remaining_s > 0:
         return PodTransition(requeue_after_s=remaining_s)
     state = SimulatedPodState("Running", restarts + 1)
@@ -144,12 +152,27 @@ def _sync_crash_looping_pod(pod: Pod, addresses: PodAddresses, now: datetime) ->
     )
 
 
+def _first_unfinished_container(pod: Pod) -> ContainerStatus:
+    """Return the status of a container that runs or will restart. All of these share one state."""
+    statuses = pod["status"]["containerStatuses"]
+    return next((status for status in statuses if "terminated" not in status["state"]), statuses[0])
+
+
 def _pod_state_after_container_exit(pod: Pod, restarts: int, started_at: str) -> SimulatedPodState:
-    """Return a pod's phase and container state after its containers exit, by `restartPolicy`."""
-    exit_code = _container_exit_code(pod)
+    """Return a pod's state after its containers exit, by their restart policies and rules."""
+    exit_code, containers = _container_exit_code(pod), pod["spec"]["containers"]
     policy = pod["spec"].get("restartPolicy", "Always")
-    if policy == "Always" or (policy == "OnFailure" and exit_code):
-        return SimulatedPodState("Running", restarts, exit_code, started_at)
+    restarts_all = any(
+        restart_action_for_exit_code(container, exit_code) == RESTART_ALL_CONTAINERS
+        for container in containers
+    )
+    finished = frozenset(
+        container["name"]
+        for container in containers
+        if not restarts_all and not should_restart_container(container, policy, exit_code)
+    )
+    if len(finished) < len(containers):
+        return SimulatedPodState("Running", restarts, exit_code, started_at, finished)
     return SimulatedPodState(
         "Failed" if exit_code else "Succeeded", restarts, exit_code, started_at
     )
@@ -190,8 +213,10 @@ def _parse_seconds_annotation(pod: Pod, annotation: str, default_s: float) -> fl
     return float(value) if value.replace(".", "", 1).isdecimal() else default_s
 
 
-def _restart_backoff_s(restarts: int) -> float:
-    return float(min(_INITIAL_BACKOFF_S * 2 ** min(restarts, 5), _BACKOFF_S_MAX))
+def _restart_backoff_s(pod: Pod, restarts: int) -> float:
+    # All runs of a simulated pod are equally long, so every one resets the backoff or none does.
+    is_reset = (_container_run_duration_s(pod) or 0) >= BACKOFF_RESET_S
+    return crash_loop_backoff_s(1 if is_reset else restarts + 1)
 
 
 def _seconds_since(timestamp: str, now: datetime) -> float:

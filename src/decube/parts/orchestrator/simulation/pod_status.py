@@ -6,12 +6,11 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 
 from decube.kit.net.ip_families import IPV4
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.conditions import (
-    is_condition_true,
-    pod_condition_with_timestamps,
-    with_condition,
+from decube.parts.orchestrator.model.pods import is_sidecar
+from decube.parts.orchestrator.node_state.pod_status import (
+    apply_condition_updates,
+    kubelet_owned_pod_conditions,
 )
-from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar
 from decube.parts.orchestrator.simulation.nodes import ipv4_to_dual_stack_ips
 
 if TYPE_CHECKING:
@@ -48,6 +47,8 @@ class SimulatedPodState(NamedTuple):
     restarts: int = 0
     exit_code: int | None = None
     started_at: str = ""
+    finished: frozenset[str] = frozenset()
+    """The containers that do not restart after this exit. Their status never changes again."""
 
 
 _RUNNING: Final = SimulatedPodState("Running")
@@ -69,27 +70,24 @@ def pod_status(
         pod_ip = addresses.host_ip if spec.get("hostNetwork") else addresses.pod_ip
         pod_ips = ipv4_to_dual_stack_ips(pod_ip, addresses.families)
         status["podIP"], status["podIPs"] = pod_ips[0], [{"ip": ip} for ip in pod_ips]
-    status["conditions"] = _pod_conditions(pod, state, timestamp)
     if spec.get("initContainers"):
         status["initContainerStatuses"] = [
             _init_container_status(container, timestamp, has_started=has_started)
             for container in spec["initContainers"]
         ]
-    last_states = {
-        container["name"]: container.get("lastState", {})
-        for container in old.get("containerStatuses", ())
-    }
+    previous = {container["name"]: container for container in old.get("containerStatuses", ())}
     status["containerStatuses"] = [
-        _container_status(container, state, timestamp, last_states.get(container["name"], {}))
+        _container_status(container, state, timestamp, previous.get(container["name"], {}))
         for container in spec["containers"]
     ]
+    status["conditions"] = _pod_conditions(pod, status, now)
     return status
 
 
 def refresh_running_pod_status(pod: Pod, now: datetime) -> PodStatus:
     """Return a running pod's status, updated for readiness gates and new ephemeral containers."""
     timestamp, status = rfc3339(now), pod["status"] | _status_observed_generation(pod)
-    status["conditions"] = _pod_conditions(pod, _RUNNING, timestamp)
+    status["conditions"] = _pod_conditions(pod, status, now)
     if containers := pod["spec"].get("ephemeralContainers"):
         started = {old["name"]: old for old in status.get("ephemeralContainerStatuses", ())}
         status["ephemeralContainerStatuses"] = [
@@ -104,47 +102,27 @@ def _status_observed_generation(pod: Pod) -> PodStatus:
     return {} if generation is None else {"observedGeneration": generation}
 
 
-def _pod_conditions(pod: Pod, state: SimulatedPodState, timestamp: str) -> list[PodCondition]:
-    """Return a pod's conditions, with the four that a kubelet owns (such as `Ready`) updated."""
-    spec, conditions = pod["spec"], pod.get("status", {}).get("conditions") or []
-    has_started, is_terminal = state.phase != "Pending", state.phase in TERMINAL_PHASES
-    is_running = state.phase == "Running" and state.exit_code is None
-    gates_pass = all(
-        is_condition_true(conditions, gate["conditionType"])
-        for gate in spec.get("readinessGates", ())
+def _pod_conditions(pod: Pod, status: PodStatus, now: datetime) -> list[PodCondition]:
+    """Return a pod's conditions, with those that a kubelet owns updated for its new status."""
+    has_started = status["phase"] != "Pending"
+    incomplete = (
+        [] if has_started else [init["name"] for init in pod["spec"].get("initContainers", ())]
     )
-    names = ", ".join(container["name"] for container in spec["containers"])
-    not_ready: PodCondition = {
-        "reason": "ContainersNotReady",
-        "message": f"containers with unready status: [{names}]",
-    }
-    if is_terminal:
-        not_ready = {"reason": "PodCompleted" if state.phase == "Succeeded" else "PodFailed"}
-    gated: PodCondition = {
-        "reason": "ReadinessGatesNotReady",
-        "message": "corresponding condition of pod readiness gate does not exist.",
-    }
-    owned: tuple[tuple[str, bool, PodCondition], ...] = (
-        ("PodReadyToStartContainers", has_started and not is_terminal, {}),
-        ("Initialized", has_started, {"reason": "ContainersNotInitialized"}),
-        ("Ready", is_running and gates_pass, gated if is_running else not_ready),
-        ("ContainersReady", is_running, not_ready),
-    )
-    for condition_type, is_true, reason_if_false in owned:
-        condition: PodCondition = {"type": condition_type, "status": str(is_true)}
-        if not is_true:
-            condition |= reason_if_false
-        conditions = with_condition(conditions, pod_condition_with_timestamps(condition, timestamp))
-    return conditions
+    updates = kubelet_owned_pod_conditions(pod, status, incomplete, is_sandbox_ready=has_started)
+    return apply_condition_updates(pod, updates, now)
 
 
 def _container_status(
     container: Container | EphemeralContainer,
     state: SimulatedPodState,
     timestamp: str,
-    last_state: ContainerState,
+    previous: ContainerStatus,
 ) -> ContainerStatus:
-    current = _container_state(state, timestamp)
+    if "terminated" in previous.get("state", {}):
+        return previous
+    current, last_state = _container_state(state, timestamp), previous.get("lastState", {})
+    if container["name"] in state.finished:
+        current = _terminated_state(state, timestamp)
     if "waiting" in current and state.exit_code is not None:
         last_state = _terminated_state(state, timestamp)
     image = container.get("image", "")

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.simulation.pod_lifecycle import next_pod_transition
 from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
@@ -75,11 +76,12 @@ def test_a_pod_finishes(policy: str, outcome: str, expected: object) -> None:
 def test_a_failing_container_starts_again_later_each_time() -> None:
     assert history(pod(outcome="fail", run_seconds="5"), until_s=50) == [
         (0, "Running", 0),
-        (5, "CrashLoopBackOff", 0),
-        (15, "Running", 1),
-        (20, "CrashLoopBackOff", 1),
-        (40, "Running", 2),
-        (45, "CrashLoopBackOff", 2),
+        (5, "Running", 1),
+        (10, "CrashLoopBackOff", 1),
+        (20, "Running", 2),
+        (25, "CrashLoopBackOff", 2),
+        (45, "Running", 3),
+        (50, "CrashLoopBackOff", 3),
     ]
 
 
@@ -131,4 +133,58 @@ def test_a_running_pod_shows_which_spec_its_node_has_seen() -> None:
     running["metadata"]["generation"] = 2
     changed = next_pod_transition(running, ADDRESSES, START).pod
     assert changed is not None
-    assert changed["status"] == {**running["status"], "observedGeneration": 2}
+    observed = {"observedGeneration": 2}
+    updated = [condition | observed for condition in running["status"]["conditions"]]
+    assert changed["status"] == {**running["status"], **observed, "conditions": updated}
+
+
+def status_after(item: dict[str, Any], *times_s: float) -> dict[str, Any]:
+    for time_s in times_s:
+        item = next_pod_transition(item, ADDRESSES, START + timedelta(seconds=time_s)).pod or item
+    return item["status"]
+
+
+def on_exit_code_1(action: str) -> dict[str, Any]:
+    rule = {"action": action, "exitCodes": {"operator": "In", "values": [1]}}
+    return {"restartPolicy": "Never", "restartPolicyRules": [rule]}
+
+
+@pytest.mark.parametrize(
+    ("policy", "fields", "expected"),
+    [
+        ("Always", {"restartPolicy": "Never"}, [("running", 2), ("terminated", 0)]),
+        ("Never", {"restartPolicy": "OnFailure"}, [("terminated", 0), ("running", 2)]),
+        ("Never", on_exit_code_1("Restart"), [("terminated", 0), ("running", 2)]),
+        ("Never", on_exit_code_1("RestartAllContainers"), [("running", 2), ("running", 2)]),
+    ],
+)
+def test_containers_restart_by_their_own_policy_and_rules(
+    policy: str, fields: dict[str, Any], expected: object
+) -> None:
+    """Only the pod's `restartPolicy` counted, unlike on a real node."""
+    item = pod(policy, outcome="fail", run_seconds="5")
+    item["spec"]["containers"].append({"name": "second", **fields})
+    status = status_after(item, 0, 5, 10, 20)
+    assert status["phase"] == "Running"
+    assert [
+        (*container["state"], container["restartCount"])
+        for container in status["containerStatuses"]
+    ] == expected
+
+
+def test_a_long_run_resets_the_backoff() -> None:
+    """The delay kept growing, unlike on a real node."""
+    assert history(pod(outcome="fail", run_seconds="600"), until_s=1200) == [
+        (0, "Running", 0),
+        (600, "Running", 1),
+        (1200, "Running", 2),
+    ]
+
+
+def test_conditions_are_those_of_a_real_node() -> None:
+    """A pod without init containers was not `Initialized`, and the messages differed."""
+    item = pod(outcome="hang")
+    item["spec"]["containers"].append({"name": "second"})
+    reported = status_after(item, 0)["conditions"]
+    assert find_condition(reported, "Initialized")["status"] == "True"
+    assert find_condition(reported, "Ready")["message"].endswith("unready status: [main second]")
