@@ -11,13 +11,14 @@ from urllib.parse import urlencode
 
 import msgspec
 
-from decube.client.http_client import HttpClient, Request, Response, Streams, split_lines
+from decube.client.http_client import HttpClient, Request, Response, split_lines
 from decube.client.kubernetes.errors import error_from_response, error_from_status
 
 if TYPE_CHECKING:
     import builtins
     from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 
+    from decube.client.http_connection import Streams
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.client.kubernetes.resource import TypedResource
 

@@ -1,4 +1,4 @@
-"""Writes and reads HTTP/1.1 messages, for code that owns its connection.
+"""Writes and reads HTTP/1.1 messages. All asyncio code parses responses with this module.
 
 The readers of heads stop at their end, so the stream can carry a body or an upgraded protocol.
 All raise `EOFError` if the stream ends early, and `MalformedMessage` for anything but HTTP.
@@ -8,18 +8,19 @@ from __future__ import annotations
 
 import re
 from http import HTTPStatus
+from io import BytesIO
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 if TYPE_CHECKING:
     import asyncio
-    from collections.abc import AsyncIterator, Iterable
+    from collections.abc import AsyncIterator, Iterable, Mapping
 
 Headers: TypeAlias = list[tuple[str, str]]
 HEAD_BYTES_MAX: Final = 64 << 10
 _READ_BYTES: Final = 64 << 10
 _CHUNK_SIZE: Final = re.compile(rb"[0-9A-Fa-f]{1,15}\b")
 _LENGTH: Final = re.compile(r"[0-9]{1,18}")
-_STATUS_LINE: Final = re.compile(rb"HTTP/\d\.\d +(\d{3})\s")
+_STATUS_LINE: Final = re.compile(rb"HTTP/(\d\.\d) +(\d{3})\s")
 _REQUEST_LINE: Final = re.compile(rb"\S+ (\S+) HTTP/\d\.\d\s")
 
 
@@ -51,29 +52,35 @@ async def read_response_head(reader: asyncio.StreamReader) -> tuple[int, Headers
     return await read_status(reader), await _read_headers(reader)
 
 
+async def read_final_response_head(reader: asyncio.StreamReader) -> tuple[int, Headers, bool]:
+    """Skip interim responses like 103; return status, headers, and whether keep-alive applies.
+
+    The names of the headers are in lower case.
+    """
+    while True:
+        version, status = await _read_status_line(reader)
+        headers = [(name.lower(), value) for name, value in await _read_headers(reader)]
+        if status >= HTTPStatus.OK or status == HTTPStatus.SWITCHING_PROTOCOLS:
+            options = dict(headers).get("connection", "").lower()
+            keeps_alive = "keep-alive" in options if version == b"1.0" else "close" not in options
+            return status, headers, keeps_alive
+
+
 async def read_status(reader: asyncio.StreamReader) -> int:
     """Read only the status line of a response, and return its code."""
-    if (match := _STATUS_LINE.match(await _read_line(reader) + b"\n")) is None:
-        raise MalformedMessage("the response is not HTTP")
-    return int(match[1])
+    return (await _read_status_line(reader))[1]
 
 
-async def read_response_body(
-    reader: asyncio.StreamReader, headers: Headers
-) -> AsyncIterator[bytes]:
+def read_response_body(reader: asyncio.StreamReader, headers: Headers) -> AsyncIterator[bytes]:
     """Yield the body of a response as it arrives, without the framing of chunks."""
     fields = {name.lower(): value for name, value in headers}
-    if "chunked" in fields.get("transfer-encoding", "").lower():
-        while size := await _read_chunk_size(reader):
-            async for data in _read_bytes(reader, size):
-                yield data
-            await _read_line(reader)
-    elif _LENGTH.fullmatch(length := fields.get("content-length", "")):
-        async for data in _read_bytes(reader, int(length)):
-            yield data
-    else:
-        while data := await reader.read(_READ_BYTES):
-            yield data
+    return _read_chunks(reader) if _is_chunked(fields) else _read_bytes(reader, body_length(fields))
+
+
+def body_length(fields: Mapping[str, str]) -> int | None:
+    """Return the length that headers with lower-case names announce, if any."""
+    length = fields.get("content-length", "")
+    return int(length) if _LENGTH.fullmatch(length) and not _is_chunked(fields) else None
 
 
 def is_success(status: int) -> bool:
@@ -84,6 +91,12 @@ def is_success(status: int) -> bool:
 def _encode_head(start_line: str, headers: Iterable[tuple[str, str]]) -> bytes:
     fields = "".join([f"{name}: {value}\r\n" for name, value in headers])
     return f"{start_line}\r\n{fields}\r\n".encode("latin-1", "replace")
+
+
+async def _read_status_line(reader: asyncio.StreamReader) -> tuple[bytes, int]:
+    if (match := _STATUS_LINE.match(await _read_line(reader) + b"\n")) is None:
+        raise MalformedMessage("the response is not HTTP")
+    return match[1], int(match[2])
 
 
 async def _read_headers(reader: asyncio.StreamReader) -> Headers:
@@ -97,13 +110,47 @@ async def _read_headers(reader: asyncio.StreamReader) -> Headers:
     return headers
 
 
-async def _read_chunk_size(reader: asyncio.StreamReader) -> int:
-    if (match := _CHUNK_SIZE.match(await _read_line(reader))) is None:
+def _is_chunked(fields: Mapping[str, str]) -> bool:
+    return "chunked" in fields.get("transfer-encoding", "").lower()
+
+
+async def _read_chunks(reader: asyncio.StreamReader) -> AsyncIterator[bytes]:
+    """Yield the chunks that have arrived as one piece, so that watches get events in batches."""
+    line, unread_bytes, expected = b"", 0, "size"
+    while expected:
+        if len(line) > HEAD_BYTES_MAX:
+            raise MalformedMessage("a chunk has no size")
+        if not (data := await reader.read(_READ_BYTES)):
+            raise EOFError("the connection was closed")
+        received, pieces = BytesIO(line + data), []
+        while expected:
+            if unread_bytes:
+                pieces.append(received.read(unread_bytes))
+                unread_bytes -= len(pieces[-1])
+            if not (line := received.readline()).endswith(b"\n"):
+                break
+            if expected == "trailer":
+                expected = "trailer" if line.strip() else ""
+            elif expected == "end of chunk":
+                expected = "size"
+            else:
+                unread_bytes = _parse_chunk_size(line)
+                expected = "end of chunk" if unread_bytes else "trailer"
+        if content := b"".join(pieces):
+            yield content
+
+
+def _parse_chunk_size(line: bytes) -> int:
+    if (match := _CHUNK_SIZE.match(line)) is None:
         raise MalformedMessage("a chunk has no size")
     return int(match[0], 16)
 
 
-async def _read_bytes(reader: asyncio.StreamReader, size: int) -> AsyncIterator[bytes]:
+async def _read_bytes(reader: asyncio.StreamReader, size: int | None) -> AsyncIterator[bytes]:
+    """Yield `size` bytes, or with None the rest of the stream."""
+    if size is None:
+        while data := await reader.read(_READ_BYTES):
+            yield data
     while size:
         if not (data := await reader.read(min(size, _READ_BYTES))):
             raise EOFError("the connection was closed")

@@ -2,11 +2,7 @@
 
 The client certificate proves that the request comes from this server, and the `X-Remote-*` headers
 name the user on whose behalf it is made. No such header of the caller is ever passed on.
-
-It does not use `decube.client.http_client`, because a proxy relays requests that it does not know.
-That client repeats any request that fails on an idle connection, drops the headers of responses,
-and streams only on new connections. This one repeats only a GET, keeps the headers, and streams
-every response on a pooled connection, which any request may upgrade.
+A proxy relays requests that it does not know, so unlike `HttpClient` it repeats only a GET.
 """
 
 from __future__ import annotations
@@ -14,21 +10,19 @@ from __future__ import annotations
 import asyncio
 import base64
 import ssl
-from contextlib import AsyncExitStack, suppress
+from contextlib import contextmanager
 from datetime import datetime, timedelta
 from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Final, NamedTuple, Self
 from urllib.parse import quote
 
-from decube.client.http_client import enable_keepalive
+from decube.client.destination import Destination
+from decube.client.http_connection import CONNECTION_ERRORS, Connection, ConnectionPool
+from decube.client.responses import failure_reason
 from decube.client.tls import insecure_tls_context
 from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Unavailable
-from decube.kit.http.messages import HEAD_BYTES_MAX, Headers, encode_request_head
-from decube.parts.orchestrator.aggregation.connection import (
-    Connection,
-    network_errors_as_unavailable,
-)
+from decube.kit.http.messages import Headers, encode_request_head
 from decube.parts.orchestrator.identity.front_proxy import (
     EXTRA_HEADER_PREFIX,
     GROUP_HEADER,
@@ -38,14 +32,13 @@ from decube.parts.orchestrator.identity.front_proxy import (
 )
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
-    ResolvedEndpoint,
+    EndpointDialer,
     ServiceResolverBackend,
-    open_tunnel_to_endpoint,
     resolve_service,
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import AsyncIterator, Iterator, Sequence
 
     from decube.access.users import User
     from decube.kit.clock import Clock
@@ -99,11 +92,6 @@ class ExtensionServerRequest(NamedTuple):
     is_long_running: bool = False
 
 
-class _IdleConnection(NamedTuple):
-    address: tuple[str, int]
-    since_s: float
-
-
 class ExtensionServerClient:
     """The HTTP client of one APIService. Each request goes to a random ready endpoint."""
 
@@ -119,10 +107,10 @@ class ExtensionServerClient:
         self._secret = secret
         self._clock = clock
         self._tls: tuple[ssl.SSLContext, datetime] | None = None
-        self._idle: dict[Connection, _IdleConnection] = {}
+        self._dialer = EndpointDialer(backend)
+        self._pool = ConnectionPool(_IDLE_CONNECTIONS_MAX, clock)
         self._busy: dict[Connection, tuple[str, int]] = {}
         self._long_running: set[Connection] = set()
-        self._tunnel_tasks: set[asyncio.Task[None]] = set()
         self._is_closed = False
 
     async def send(self, request: ExtensionServerRequest, timeout_s: float) -> Connection:
@@ -131,46 +119,40 @@ class ExtensionServerClient:
         The caller must `release` the connection. Raises `Unavailable` and `StatusError`.
         """
         message, target = self._encode_request(request), self.target
-        with network_errors_as_unavailable():
+        with _network_errors_as_unavailable():
             async with asyncio.timeout(timeout_s):
                 endpoint = await resolve_service(
                     self._backend, target.namespace, target.name, target.port
                 )
-                if (idle := self._take_idle_connection(endpoint)) is not None:
+                address = endpoint.address, endpoint.port
+                self.close_idle_connections()
+                if idle := self._pool.take(address):
                     try:
-                        return await self._send_request_on_connection(
-                            idle, endpoint, request, message
-                        )
-                    except Unavailable:
+                        return await self._send_on_connection(idle, address, request, message)
+                    except CONNECTION_ERRORS:
                         # The server may just have closed it, but only a read is safe to repeat.
                         if request.method != "GET":
                             raise
-                connection = await self._connect(endpoint)
-                return await self._send_request_on_connection(
-                    connection, endpoint, request, message
+                tls, name = self._tls_context(), target.host
+                destination = Destination(
+                    name, *address, "", tls, None, name, connect_timeout_s=timeout_s
                 )
+                connection = await self._dialer.connect(destination, endpoint)
+                return await self._send_on_connection(connection, address, request, message)
 
     def release(self, connection: Connection) -> None:
         """Return a connection to the pool if its response was read completely, or else close it."""
-        address = self._busy.pop(connection)
         self._long_running.discard(connection)
-        has_room = len(self._idle) < _IDLE_CONNECTIONS_MAX and not self._is_closed
-        if has_room and connection.is_reusable:
-            self._idle[connection] = _IdleConnection(address, self._clock.monotonic_s())
-        else:
-            connection.close()
+        self._pool.release(connection, self._busy.pop(connection))
 
     def close_idle_connections(self, idle_s_max: float = _IDLE_S_MAX) -> None:
         """Close the connections that have not been used for some time."""
-        now_s = self._clock.monotonic_s()
-        for connection, idle in list(self._idle.items()):
-            if now_s - idle.since_s >= idle_s_max or not connection.is_reusable:
-                del self._idle[connection]
-                connection.close()
+        self._pool.close_idle_connections(idle_s_max)
 
     def close(self) -> None:
         """Close idle connections and those of watches and upgrades. Other requests may finish."""
         self._is_closed = True
+        self._pool.size_max = 0
         self.close_idle_connections(0)
         for connection in self._long_running:
             connection.close()
@@ -190,61 +172,25 @@ class ExtensionServerClient:
             headers.append(("content-length", str(len(request.body))))
         return encode_request_head(request.method, request.path, headers) + request.body
 
-    def _take_idle_connection(self, endpoint: ResolvedEndpoint) -> Connection | None:
-        self.close_idle_connections()
-        for connection, idle in reversed(self._idle.items()):
-            if idle.address == (endpoint.address, endpoint.port):
-                del self._idle[connection]
-                return connection
-        return None
-
-    async def _send_request_on_connection(
+    async def _send_on_connection(
         self,
         connection: Connection,
-        endpoint: ResolvedEndpoint,
+        address: tuple[str, int],
         request: ExtensionServerRequest,
         message: bytes,
     ) -> Connection:
-        self._busy[connection] = endpoint.address, endpoint.port
+        self._busy[connection] = address
         if request.is_long_running:
             self._long_running.add(connection)
             if self._is_closed:
                 self.release(connection)
-                connection.close()
                 raise Unavailable("the APIService has changed, or this server is shutting down")
         try:
-            await connection.send_request_and_read_headers(message)
+            await connection.send(message)
         except BaseException:
             self.release(connection)
             raise
         return connection
-
-    async def _connect(self, endpoint: ResolvedEndpoint) -> Connection:
-        tls, name = self._tls_context(), self.target.host
-        async with AsyncExitStack() as stack:
-            tunnel = await stack.enter_async_context(
-                open_tunnel_to_endpoint(self._backend, endpoint)
-            )
-            if tunnel is None:
-                reader, writer = await asyncio.open_connection(
-                    endpoint.address,
-                    endpoint.port,
-                    ssl=tls,
-                    server_hostname=name,
-                    limit=HEAD_BYTES_MAX,
-                )
-                enable_keepalive(writer.get_extra_info("socket"))
-            else:
-                # The transport closes its own copy of the socket.
-                reader, writer = await asyncio.open_unix_connection(
-                    sock=tunnel.dup(), ssl=tls, server_hostname=name, limit=HEAD_BYTES_MAX
-                )
-            task = asyncio.create_task(
-                _close_tunnel_on_disconnect(writer, stack.pop_all()), name="tunnel"
-            )
-        self._tunnel_tasks.add(task)
-        task.add_done_callback(self._tunnel_tasks.discard)
-        return Connection(reader, writer)
 
     def _tls_context(self) -> ssl.SSLContext:
         """Return the TLS settings, with a recent client certificate. Raises `Unavailable`."""
@@ -257,6 +203,25 @@ class ExtensionServerClient:
                 context.load_cert_chain(file.name)
             self._tls = context, now
         return self._tls[0]
+
+
+async def stream_body(response: Connection) -> AsyncIterator[bytes]:
+    """Yield a response's body, or all bytes after an upgrade. Raises `Unavailable`."""
+    with _network_errors_as_unavailable():
+        async for data in response.chunks():
+            yield data
+
+
+async def read_body(response: Connection, bytes_max: int, timeout_s: float) -> bytes:
+    """Return a response's whole body. Raises `Unavailable`, also if it is too long."""
+    body = bytearray()
+    with _network_errors_as_unavailable():
+        async with asyncio.timeout(timeout_s):
+            async for data in response.chunks():
+                body += data
+                if len(body) > bytes_max:
+                    raise Unavailable(f"the response has more than {bytes_max} bytes")
+    return bytes(body)
 
 
 def front_proxy_headers(user: User) -> Headers:
@@ -295,8 +260,18 @@ def _tls_context_for_api_service(target: ApiServiceBackend) -> ssl.SSLContext:
         raise Unavailable(f"unable to load root certificates: {error}") from error
 
 
-async def _close_tunnel_on_disconnect(writer: asyncio.StreamWriter, tunnel: AsyncExitStack) -> None:
-    """Wait until a connection to an extension API server closes, then release its node tunnel."""
-    async with tunnel:
-        with suppress(OSError):
-            await writer.wait_closed()
+@contextmanager
+def _network_errors_as_unavailable() -> Iterator[None]:
+    """Convert socket, TLS and HTTP framing errors in a `with` block to `Unavailable`."""
+    try:
+        yield
+    except TimeoutError as error:
+        raise Unavailable("context deadline exceeded") from error
+    except ssl.SSLCertVerificationError as error:
+        raise Unavailable(f"tls: failed to verify certificate: {error.verify_message}") from error
+    except ssl.SSLError as error:
+        raise Unavailable(f"tls: {(error.reason or str(error)).lower()}") from error
+    except (OSError, EOFError) as error:
+        raise Unavailable(failure_reason(error)) from error
+    except ValueError as error:
+        raise Unavailable("the response is not valid HTTP") from error

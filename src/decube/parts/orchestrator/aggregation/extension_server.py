@@ -22,10 +22,7 @@ from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.aggregation.client import (
     ExtensionServerClient,
     ExtensionServerRequest,
-)
-from decube.parts.orchestrator.aggregation.connection import (
-    Connection,
-    network_errors_as_unavailable,
+    read_body,
 )
 from decube.parts.orchestrator.model.conditions import is_condition_true
 from decube.parts.orchestrator.model.errors import CODES, Reason, StatusError
@@ -37,6 +34,7 @@ from decube.parts.orchestrator.registry.strategies.apiregistration import ApiPri
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping
 
+    from decube.client.http_connection import Connection
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import APIService
 
@@ -179,11 +177,9 @@ class ExtensionServer:
         headers = [("accept", accept), ("content-type", media_type)]
         content = b"" if body is None else msgspec.json.encode(body)
         request = ExtensionServerRequest(_CONTROLLERS, method, path, headers, content)
-        async with (
-            self._request_as_controller_manager(request) as response,
-            asyncio.timeout(_REQUEST_S_MAX),
-        ):
-            return msgspec.json.decode(await response.read_body(_BODY_BYTES_MAX), type=result)
+        async with self._request_as_controller_manager(request) as response:
+            document = await read_body(response, _BODY_BYTES_MAX, _REQUEST_S_MAX)
+            return msgspec.json.decode(document, type=result)
 
     def watch(self, path: str, accept: str) -> AbstractAsyncContextManager[Connection]:
         """Open a watch as `system:kube-controller-manager`. Failures raise `StatusError`."""
@@ -259,9 +255,7 @@ class ExtensionServer:
         request = ExtensionServerRequest(_AGGREGATOR, "GET", path, headers)
         response = await self.client.send(request, _DISCOVERY_S_MAX)
         try:
-            with network_errors_as_unavailable():
-                async with asyncio.timeout(_REQUEST_S_MAX):
-                    body = await response.read_body(_BODY_BYTES_MAX)
+            body = await read_body(response, _BODY_BYTES_MAX, _REQUEST_S_MAX)
             return response.status, response.header("etag"), body
         finally:
             self.client.release(response)
@@ -277,8 +271,7 @@ class ExtensionServer:
             response = await self.client.send(request, _REQUEST_S_MAX)
             try:
                 if not is_success(response.status):
-                    async with asyncio.timeout(_REQUEST_S_MAX):
-                        body = await response.read_body(_BODY_BYTES_MAX)
+                    body = await read_body(response, _BODY_BYTES_MAX, _REQUEST_S_MAX)
                     raise _status_error_from_response(response.status, body)
                 yield response
             finally:

@@ -6,7 +6,6 @@ of the credentials. The URL is normalized first, so that both servers read it in
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import suppress
 from functools import partial
 from http import HTTPStatus
@@ -16,8 +15,11 @@ from urllib.parse import parse_qsl, quote, unquote_to_bytes, urlencode
 from decube.kit.errors import Unavailable
 from decube.kit.http.messages import is_success
 from decube.kit.tasks import wait_for_any
-from decube.parts.orchestrator.aggregation.client import ExtensionServerRequest
-from decube.parts.orchestrator.aggregation.connection import network_errors_as_unavailable
+from decube.parts.orchestrator.aggregation.client import (
+    ExtensionServerRequest,
+    read_body,
+    stream_body,
+)
 from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter
 from decube.parts.orchestrator.apiserver.http.request_info import (
     QueryParameters,
@@ -37,7 +39,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.access.users import User
-    from decube.parts.orchestrator.aggregation.connection import Connection
+    from decube.client.http_connection import Connection
     from decube.parts.orchestrator.aggregation.extension_server import ExtensionServer
     from decube.parts.orchestrator.apiserver.auth.access_control import ApiServerAccessControl
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
@@ -163,9 +165,7 @@ async def _buffer_or_stream_response(response: Connection) -> Response | Hijacke
     length = response.body_length
     if length is None or length > _BUFFERED_BYTES_MAX:
         return HijackedResponse(partial(_relay_streamed_response, response, headers))
-    with network_errors_as_unavailable():
-        async with asyncio.timeout(_RESPONSE_S_MAX):
-            body = await response.read_body(length)
+    body = await read_body(response, length, _RESPONSE_S_MAX)
     content_type = response.header("content-type").encode("latin-1") or b"text/plain"
     others = [field for field in headers if field[0] != b"content-type"]
     return Response(response.status, body, content_type, others)
@@ -205,7 +205,7 @@ async def _relay_upgraded_connection(
             await _relay_to_client(response, send)
 
     async def relay_client_to_server() -> None:
-        with suppress(Unavailable):
+        with suppress(OSError):
             while data := await received.get():
                 await response.write(data)
 
@@ -214,5 +214,5 @@ async def _relay_upgraded_connection(
 
 
 async def _relay_to_client(response: Connection, send: Send) -> None:
-    async for data in response.chunks():
+    async for data in stream_body(response):
         await send({"type": _BODY, "body": data, "more_body": True})

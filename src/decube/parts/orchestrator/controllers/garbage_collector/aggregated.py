@@ -16,6 +16,7 @@ from decube.client.http_client import split_lines
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.tasks import cancel_and_wait
 from decube.objects.cache_storage import Entry
+from decube.parts.orchestrator.aggregation.client import stream_body
 from decube.parts.orchestrator.controllers.runtime.plan import DeleteStep, Step, UpdateStep
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.metadata import Object
@@ -106,7 +107,7 @@ class AggregatedResourceClient(NamedTuple):
         }
         path = self.server.object_path(self.kind.resource, "", **query)
         async with self.server.watch(path, _METADATA.format("")) as response:
-            async for lines in split_lines(response.chunks()):
+            async for lines in split_lines(stream_body(response)):
                 for line in lines:
                     yield msgspec.json.decode(line, type=_WatchEvent)
 

@@ -75,8 +75,6 @@ async def post_review_to_webhook(
     request = Request("POST", path, msgspec.json.encode(review), accept="application/json, */*")
     try:
         response = await pool.send(destination, target.endpoint, request, timeout_s)
-    except TimeoutError as error:
-        raise _no_response_error(url, _DEADLINE_EXCEEDED) from error
     except DecubeError as error:
         is_timeout = isinstance(error.__cause__, TimeoutError)
         raise _no_response_error(

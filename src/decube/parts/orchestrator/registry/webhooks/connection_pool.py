@@ -8,17 +8,17 @@ and so does a rollout under a policy engine.
 from __future__ import annotations
 
 import asyncio
-from contextlib import AsyncExitStack, closing, suppress
-from typing import TYPE_CHECKING, Final, NamedTuple, NoReturn
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, NoReturn
 
-from decube.client.http_client import HttpClient
-from decube.kit.errors import Unavailable
+from decube.client.http_client import Response, encode_request, translate_errors
+from decube.client.http_connection import CONNECTION_ERRORS, Connection, ConnectionPool
 from decube.parts.orchestrator.model.metadata import uid_of
-from decube.parts.orchestrator.registry.webhooks.service_resolver import open_tunnel_to_endpoint
+from decube.parts.orchestrator.registry.webhooks.service_resolver import EndpointDialer
 
 if TYPE_CHECKING:
     from decube.client.destination import Destination
-    from decube.client.http_client import Request, Response
+    from decube.client.http_client import Request
     from decube.parts.orchestrator.registry.webhooks.service_resolver import (
         ResolvedEndpoint,
         ServiceResolverBackend,
@@ -28,34 +28,19 @@ _IDLE_CONNECTIONS_MAX: Final = 64
 _IDLE_S_MAX: Final = 30.0
 
 
-class _ConnectionPoolKey(NamedTuple):
-    """The key of a pooled connection: its address, trusted CAs, TLS server name and pod."""
-
-    destination: Destination
-    pod_uid: str
-
-
-class _PooledConnection(NamedTuple):
-    """A pooled HTTP connection to a webhook. `resources` closes its client and any tunnel."""
-
-    peer: _ConnectionPoolKey
-    client: HttpClient
-    resources: AsyncExitStack
-
-
 class WebhookConnectionPool:
     """Sends requests to webhooks over pooled connections, which are reused only during `run`."""
 
     def __init__(self, backend: ServiceResolverBackend) -> None:
         self.backend = backend
-        self._idle: list[_PooledConnection] = []
+        self._dialer = EndpointDialer(backend)
+        self._pool = ConnectionPool(size_max=0)
         self._has_idle = asyncio.Event()
         self._is_draining = asyncio.Event()
-        self._is_running = False
 
     async def run(self) -> NoReturn:
         """Close idle webhook connections periodically, and all of them when cancelled."""
-        self._is_running = True
+        self._pool.size_max = _IDLE_CONNECTIONS_MAX
         try:
             while True:
                 await self._has_idle.wait()
@@ -64,7 +49,7 @@ class WebhookConnectionPool:
                         await self._is_draining.wait()
                 await self._close_idle_connections()
         finally:
-            self._is_running = False
+            self._pool.size_max = 0
             await self._close_idle_connections()
 
     def drain(self) -> None:
@@ -74,48 +59,30 @@ class WebhookConnectionPool:
     async def send(
         self, destination: Destination, endpoint: ResolvedEndpoint, request: Request, timeout_s: int
     ) -> Response:
-        """Send a request and return its response. Raises `DecubeError` and `TimeoutError`."""
-        peer = _ConnectionPoolKey(destination, "" if endpoint.pod is None else uid_of(endpoint.pod))
-        async with asyncio.timeout(timeout_s):
-            if (idle := self._take_idle_connection(peer)) is not None:
-                # The webhook may have closed it. Reviews are safe to repeat: conflicts do so too.
-                with suppress(Unavailable):
-                    return await self._send_and_release_connection(idle, request, timeout_s)
-            return await self._send_and_release_connection(
-                await self._connect(peer, endpoint), request, timeout_s
-            )
+        """Send a request and return its response. Raises `DecubeError`."""
+        # The destination has the address, the trusted CAs and the TLS server name.
+        key = destination, "" if endpoint.pod is None else uid_of(endpoint.pod)
+        message = encode_request(destination, request)
+        with translate_errors(destination.address):
+            async with asyncio.timeout(timeout_s):
+                if idle := self._pool.take(key):
+                    # The webhook may have closed it. Reviews are safe to repeat, as on conflicts.
+                    with suppress(*CONNECTION_ERRORS):
+                        return await self._send_and_release(idle, key, message)
+                connection = await self._dialer.connect(destination, endpoint)
+                return await self._send_and_release(connection, key, message)
 
-    def _take_idle_connection(self, peer: _ConnectionPoolKey) -> _PooledConnection | None:
-        for index in reversed(range(len(self._idle))):
-            if self._idle[index].peer == peer:
-                return self._idle.pop(index)
-        return None
-
-    async def _connect(
-        self, peer: _ConnectionPoolKey, endpoint: ResolvedEndpoint
-    ) -> _PooledConnection:
-        resources = AsyncExitStack()
-        tunnel = await resources.enter_async_context(
-            open_tunnel_to_endpoint(self.backend, endpoint)
-        )
-        client = resources.enter_context(closing(HttpClient(peer.destination, tunnel)))
-        return _PooledConnection(peer, client, resources)
-
-    async def _send_and_release_connection(
-        self, connection: _PooledConnection, request: Request, timeout_s: int
+    async def _send_and_release(
+        self, connection: Connection, key: object, message: bytes
     ) -> Response:
         try:
-            return await connection.client.send(request, token="", timeout_s=timeout_s)
+            await connection.send(message)
+            return Response(connection.status, await connection.read_body())
         finally:
-            has_room = self._is_running and len(self._idle) < _IDLE_CONNECTIONS_MAX
-            if has_room and connection.client.has_idle_connection:
-                self._idle.append(connection)
-                self._has_idle.set()
-            else:
-                await connection.resources.aclose()
+            self._pool.release(connection, key)
+            self._has_idle.set()
 
     async def _close_idle_connections(self) -> None:
         self._has_idle.clear()
-        async with AsyncExitStack() as resources:
-            while self._idle:
-                resources.push_async_exit(self._idle.pop().resources)
+        self._pool.close_idle_connections()
+        await self._dialer.wait_for_closing_tunnels()

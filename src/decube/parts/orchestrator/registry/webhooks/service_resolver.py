@@ -14,10 +14,11 @@ from __future__ import annotations
 import asyncio
 import secrets
 import socket
-from contextlib import AbstractAsyncContextManager, nullcontext
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from ipaddress import ip_network
 from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 
+from decube.client.http_connection import Connection, connect
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.net.denied_addresses import denial_reason, read_address
 from decube.parts.orchestrator.model.kinds import (
@@ -35,6 +36,7 @@ from decube.parts.orchestrator.model.nodes import is_simulated
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
+    from decube.client.destination import Destination
     from decube.parts.orchestrator.model.api import Endpoint, EndpointSlice, Pod, Service
 
 _LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
@@ -70,6 +72,36 @@ class ResolvedEndpoint(NamedTuple):
     address: str
     port: int
     pod: Pod | None = None
+
+
+class EndpointDialer:
+    """Opens HTTP connections to endpoints, and closes each tunnel after its connection."""
+
+    def __init__(self, listers: ServiceResolverBackend) -> None:
+        self._listers = listers
+        self._tunnel_tasks: dict[asyncio.Task[None], Connection] = {}
+
+    async def connect(self, destination: Destination, endpoint: ResolvedEndpoint) -> Connection:
+        """Connect, via a node agent if possible. Raises `Unavailable` and `OSError`."""
+        if endpoint.pod is None or (tunnels := self._listers.tunnels) is None:
+            return await connect(destination)
+        async with AsyncExitStack() as stack:
+            tunnel = await stack.enter_async_context(tunnels.open(endpoint.pod, endpoint.port))
+            connection = await connect(destination, tunnel)
+            task = asyncio.create_task(_hold_tunnel(connection, stack.pop_all()), name="tunnel")
+        self._tunnel_tasks[task] = connection
+        task.add_done_callback(self._tunnel_tasks.pop)
+        return connection
+
+    async def wait_for_closing_tunnels(self) -> None:
+        """Wait until the tunnels of closed connections are closed too."""
+        tasks = self._tunnel_tasks.items()
+        await asyncio.gather(*(task for task, connection in tasks if not connection.is_open))
+
+
+async def _hold_tunnel(connection: Connection, tunnel: AsyncExitStack) -> None:
+    async with tunnel:
+        await connection.closed.wait()
 
 
 async def resolve_service(
@@ -113,15 +145,6 @@ async def resolve_host(name: str, port: int, *, allows_loopback: bool) -> Resolv
     return ResolvedEndpoint(
         first_allowed_destination_ip(addresses, allows_loopback=allows_loopback), port
     )
-
-
-def open_tunnel_to_endpoint(
-    listers: ServiceResolverBackend, endpoint: ResolvedEndpoint
-) -> AbstractAsyncContextManager[socket.socket | None]:
-    """Open a tunnel to an endpoint's pod via its node agent; yield None to connect directly."""
-    if endpoint.pod is None or listers.tunnels is None:
-        return nullcontext()
-    return listers.tunnels.open(endpoint.pod, endpoint.port)
 
 
 def first_allowed_destination_ip(addresses: Iterable[str], *, allows_loopback: bool) -> str:
