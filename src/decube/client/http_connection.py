@@ -59,6 +59,7 @@ class Connection(asyncio.StreamReaderProtocol):
         self.on_close: Callable[[Connection], None] | None = None
         self._has_unread_body = False
         self._keeps_alive = False
+        self._reset: ConnectionError | None = None
 
     @property
     def is_open(self) -> bool:
@@ -97,6 +98,8 @@ class Connection(asyncio.StreamReaderProtocol):
         if self._has_unread_body:
             async for data in read_response_body(self._reader, self.headers):
                 yield data
+            if self._reset and self.body_length is None and not self.header("transfer-encoding"):
+                raise self._reset  # Only an orderly close completes a body without framing.
             self._has_unread_body = False
 
     async def read_body(self) -> bytes:
@@ -142,6 +145,9 @@ class Connection(asyncio.StreamReaderProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         """Notify the pool, and the owner of a tunnel."""
+        if isinstance(exc, ConnectionError) and self.streams is None:
+            # A reader with an exception drops its buffer, which may hold a whole response.
+            self._reset, exc = exc, None
         super().connection_lost(exc)
         self.closed.set()
         if self.on_close is not None:

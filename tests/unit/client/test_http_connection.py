@@ -70,6 +70,19 @@ async def test_chunks_may_be_split_anywhere_but_not_truncated() -> None:
                 await connection.read_body()
 
 
+@pytest.mark.parametrize("response", [OK + SIZED, CHUNKED + CHUNKS, OK + b"\r\nabc"])
+async def test_a_reset_fails_only_a_body_without_framing(response: bytes) -> None:
+    async with responded(response) as (connection, server):
+        await connection.write(b"unread, so that closing resets the connection")
+        server.close()
+        await connection.closed.wait()
+        if connection.headers:
+            assert (await connection.read_body()).endswith(b"c")
+        else:
+            with pytest.raises(ConnectionResetError):
+                await connection.read_body()
+
+
 async def test_a_chunk_without_a_size_is_rejected() -> None:
     async with responded(CHUNKED + b"-1\r\n") as (connection, _):
         with pytest.raises(MalformedMessage):
