@@ -11,7 +11,7 @@ account in `kube-system` would get every permission, also for DeCube's tokens an
 from __future__ import annotations
 
 from contextlib import suppress
-from importlib.resources import files
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import msgspec
@@ -54,7 +54,7 @@ class KubernetesPolicies(msgspec.Struct, frozen=True, rename="camel"):
 
 def read_kubernetes_policies() -> KubernetesPolicies:
     """Read the policies. They are rarely needed, so they are not cached."""
-    content = files(__package__).joinpath("kubernetes_policies.json").read_bytes()
+    content = Path(__file__).with_name("kubernetes_policies.json").read_bytes()
     return msgspec.json.decode(content, type=KubernetesPolicies)
 
 

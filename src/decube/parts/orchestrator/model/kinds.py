@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 from functools import cache
-from importlib.resources import files
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -100,7 +99,7 @@ class ResourceKind(TypedResource[ObjectT_co]):
 @cache
 def built_in_kinds() -> tuple[ResourceKind, ...]:
     """Return all built-in kinds, the preferred version of each group first."""
-    content = msgspec.json.decode(files(schema).joinpath("resources.json").read_bytes())
+    content = msgspec.json.decode(schema.DIRECTORY.joinpath("resources.json").read_bytes())
     return tuple(
         _parse_resource_kind(group["group"], version, entry)
         for group in content["groups"]

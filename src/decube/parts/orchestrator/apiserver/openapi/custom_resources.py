@@ -8,7 +8,6 @@ from __future__ import annotations
 import gzip
 import hashlib
 from functools import cache
-from importlib.resources import files
 from typing import TYPE_CHECKING, Any, Final
 from weakref import WeakKeyDictionary
 
@@ -184,6 +183,6 @@ def _schema_name(kind: ResourceKind) -> str:
 @cache
 def _meta_v1_schemas() -> dict[str, Any]:
     """Return the `meta/v1` schemas, such as `ObjectMeta`, which every document includes."""
-    content = files(schema).joinpath("openapi", _META_SOURCE_FILE).read_bytes()
+    content = schema.DIRECTORY.joinpath("openapi", _META_SOURCE_FILE).read_bytes()
     schemas = msgspec.json.decode(gzip.decompress(content))["components"]["schemas"]
     return {name: definition for name, definition in schemas.items() if name.startswith(_META_V1)}

@@ -5,7 +5,6 @@ from __future__ import annotations
 import gzip
 import hashlib
 from functools import cache
-from importlib.resources import files
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
@@ -31,7 +30,7 @@ def _built_in_document_hashes() -> dict[str, str]:
         file.name.removesuffix(_SUFFIX).replace("_", "/"): hashlib.sha256(
             file.read_bytes()
         ).hexdigest()
-        for file in files(schema).joinpath("openapi").iterdir()
+        for file in schema.DIRECTORY.joinpath("openapi").iterdir()
         if file.name.endswith(_SUFFIX)
     }
 
@@ -57,7 +56,7 @@ def openapi_v3_response(
         return json_response({"paths": paths})
     if name not in _built_in_document_hashes():
         return json_response(crd_openapi_document(catalogue, name)) if name in custom else None
-    file = files(schema).joinpath("openapi", f"{name.replace('/', '_')}{_SUFFIX}")
+    file = schema.DIRECTORY.joinpath("openapi", f"{name.replace('/', '_')}{_SUFFIX}")
     content = file.read_bytes()
     cached = (b"cache-control", b"public, max-age=31536000")
     if "gzip" in encoding:

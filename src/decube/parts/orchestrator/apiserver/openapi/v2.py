@@ -14,7 +14,6 @@ import hashlib
 import struct
 import zlib
 from functools import cache, lru_cache
-from importlib.resources import files
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from weakref import WeakKeyDictionary
 
@@ -159,7 +158,7 @@ class _GroupVersionKindExtension(msgspec.Struct):
 
 def _read_built_in_definitions() -> dict[str, msgspec.Raw]:
     """Return the built-in OpenAPI definitions as raw JSON, to keep memory usage low."""
-    content = gzip.decompress(files(schema).joinpath("openapi", _DEFINITIONS_FILE).read_bytes())
+    content = gzip.decompress(schema.DIRECTORY.joinpath("openapi", _DEFINITIONS_FILE).read_bytes())
     return msgspec.json.decode(content, type=dict[str, msgspec.Raw])
 
 

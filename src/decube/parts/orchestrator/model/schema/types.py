@@ -14,7 +14,7 @@ Each struct is read when it is first needed, because a server uses few of them.
 from __future__ import annotations
 
 from functools import cache
-from importlib.resources import files
+from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -52,7 +52,7 @@ class _GoStructDefinitions(msgspec.Struct, frozen=True):
 
 def read_types_json() -> bytes:
     """Return `types.json`, the generated description of the Kubernetes API's Go structs."""
-    return files(__package__).joinpath(_FILE).read_bytes()
+    return Path(__file__).with_name(_FILE).read_bytes()
 
 
 @cache
