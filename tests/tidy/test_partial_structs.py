@@ -15,14 +15,17 @@ import msgspec
 from msgspec import inspect
 from tests.tidy.test_size import ROOT, tracked
 
-from decube.parts.orchestrator.model.schema.types import json_fields_of_struct, read_types_json
+from decube.parts.orchestrator.model.schema.types import (
+    json_fields_of_struct,
+    read_go_struct_definitions_json,
+)
 from decube.parts.orchestrator.scheduler import structs
 from decube.parts.orchestrator.scheduler.event_handlers import WATCHED_KINDS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-API_STRUCTS = set(json.loads(read_types_json())["types"])
+API_STRUCTS = set(json.loads(read_go_struct_definitions_json())["types"])
 STRUCTS_IN_UNIONS = dict.fromkeys(
     ("schema-or-array", "schema-or-bool"), "apiextensions/v1.JSONSchemaProps"
 )
@@ -32,10 +35,9 @@ DECODED_TYPES = {
     "_PartialObject": ("Pod",),
     "_PartialObjectMetadata": ("Pod", "PodList"),
     "_PartialObjectMetadataList": ("Pod", "PodList"),
-    "_PartialStorageObject": ("PersistentVolume", "PersistentVolumeClaim", "VolumeAttachment"),
     "_PartialTokenBoundObject": ("Pod", "Secret"),
     "_PartialWorkload": ("ReplicaSet",),
-    "_PodNetworkFields": ("Pod",),
+    "_PartialPod": ("Pod",),
 }
 """The API types of classes whose names do not tell them. Pod also stands for any kind."""
 EXEMPT_FIELDS = {

@@ -20,7 +20,10 @@ from decube.parts.orchestrator.agent.mounts import (
     unmount_all_below,
 )
 from decube.parts.orchestrator.agent.references import PodConfigError
-from decube.parts.orchestrator.agent.volumes.devices import FilesystemDevice, ensure_device_mounted
+from decube.parts.orchestrator.agent.volumes.devices import (
+    MountableBlockDevice,
+    ensure_device_mounted,
+)
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumeDirectoryStore
 from decube.parts.orchestrator.agent.volumes.pod_directories import (
     PodDirectoryStore,
@@ -113,9 +116,9 @@ async def test_a_sub_path_keeps_its_files_after_a_rollback(volume: Path, tmp_pat
     bind_sub_path(volume, "data", directories.sub_path_mount_point("uid", "app", 0))
     shutil.rmtree(directories.pod_path("uid"), ignore_errors=True)
     assert (volume / "data" / "file").exists()
-    assert directories.uids() == {"uid"}
+    assert directories.list_pod_uids() == {"uid"}
     await directories.remove("uid")
-    assert (directories.uids(), mount_points_below(tmp_path)) == (set(), [])
+    assert (directories.list_pod_uids(), mount_points_below(tmp_path)) == (set(), [])
     assert (volume / "data" / "file").exists()
 
 
@@ -142,9 +145,9 @@ async def test_an_older_agent_cannot_delete_files_through_a_sub_path(
     directories.pod_path("uid").mkdir()
     bind_sub_path(volume, "data", directories.sub_path_mount_point("uid", "main", 0))
     shutil.rmtree(directories.pod_path("uid"))
-    assert directories.uids() == {"uid"}
+    assert directories.list_pod_uids() == {"uid"}
     await directories.remove("uid")
-    assert (directories.uids(), mount_points_below(tmp_path)) == (set(), [])
+    assert (directories.list_pod_uids(), mount_points_below(tmp_path)) == (set(), [])
     assert (volume / "data" / "file").exists()
 
 
@@ -154,13 +157,13 @@ def test_only_a_blank_device_is_formatted(volume: Path, tmp_path: Path) -> None:
     partitioned = bytes(446) + b"\0\0\2\0\x83\0\0\0\1\0\0\0\xff\x0f\0\0" + bytes(48) + b"\x55\xaa"
     disk.write_bytes(partitioned.ljust(4 << 20, b"\0"))
     with pytest.raises(Unavailable, match="mount failed"):
-        ensure_device_mounted(FilesystemDevice(disk), target, is_read_only=False)
+        ensure_device_mounted(MountableBlockDevice(disk), target, is_read_only=False)
     assert disk.read_bytes().rstrip(b"\0") == partitioned
     disk.write_bytes(bytes(4 << 20))
     with pytest.raises(PodConfigError, match="has no filesystem"):
-        ensure_device_mounted(FilesystemDevice(disk), target, is_read_only=True)
-    ensure_device_mounted(FilesystemDevice(disk), target, is_read_only=False)
+        ensure_device_mounted(MountableBlockDevice(disk), target, is_read_only=True)
+    ensure_device_mounted(MountableBlockDevice(disk), target, is_read_only=False)
     (target / "file").write_text("kept")
     subprocess.run(["umount", target], check=True)
-    ensure_device_mounted(FilesystemDevice(disk), target, is_read_only=False)
+    ensure_device_mounted(MountableBlockDevice(disk), target, is_read_only=False)
     assert (target / "file").read_text() == "kept"

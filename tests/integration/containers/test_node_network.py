@@ -15,7 +15,7 @@ from tests.support.nodes.machines import cluster_of_machines, create, deployment
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
-from decube.parts.orchestrator.agent.node_services.handover import stop_standby_process
+from decube.parts.orchestrator.agent.node_services.handover import stop_standby_dns_and_api_proxy
 from decube.parts.orchestrator.model.kinds import NODES
 
 if TYPE_CHECKING:
@@ -188,7 +188,7 @@ def test_failures_are_conditions_and_events_until_they_are_repaired(
         faults.callback(nft.reject)
         run(agent.containerd, "nft", "flush", "ruleset")
         with agent.containerd.network.entered():
-            stop_standby_process()  # It has these ports while the node has pods.
+            stop_standby_dns_and_api_proxy()  # It has these ports while the node has pods.
             for port in (53, 443):
                 faults.enter_context(socket.create_server(("", port)))
         agent.start()

@@ -83,8 +83,8 @@ def test_rules_come_before_the_default_and_leave_no_trace(backend: str) -> None:
     assert opened != before
     for found, family in iptables.find_iptables_programs(opened):
         table = asyncio.run(iptables.read_filter_table(found, family))
-        assert not iptables.plan_commands(table, TRAFFIC)
-        assert not iptables.plan_commands(table, TRAFFIC._replace(peer_ips=None))
+        assert not iptables.plan_iptables_restore_lines(table, TRAFFIC)
+        assert not iptables.plan_iptables_restore_lines(table, TRAFFIC._replace(peer_ips=None))
     for ip in ("ip", "ip6"):
         shell(f"{ip}tables-{backend} -P OUTPUT DROP")
         before, opened = opened, asyncio.run(read_host_firewall_state())

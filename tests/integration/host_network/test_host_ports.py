@@ -62,7 +62,7 @@ def machines(tmp_path: Path) -> Iterator[dict[str, LoopbackOnly]]:
             reconcile_host_network_once(
                 partial(pod_network.plan_pod_bridge, config),
                 lambda _: pod_network.plan_loopback_cluster_ips(NETWORKS),
-                lambda _: pod_network.plan_bridge_netfilter(),
+                lambda _: pod_network.plan_br_netfilter_sysctls(),
             )
         )
         yield networks

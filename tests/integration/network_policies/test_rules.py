@@ -14,16 +14,16 @@ from decube.kit.net.ip_families import IPV4, IPV6, IpFamily
 from decube.parts.orchestrator.agent.network.policy_chains import (
     PodLabelsAndIps,
     parse_network_policy,
-    plan_nftables_chains,
+    plan_policy_chains,
 )
 from decube.parts.orchestrator.agent.network.policy_table import (
     Ipv6BlockingTable,
     NetworkPolicyNftablesTable,
 )
 from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
+    NetworkPolicyPeerIpIndex,
     NetworkPolicyPeerIpSubscription,
     NetworkPolicyPeerPod,
-    PolicyPeerIndex,
 )
 from decube.parts.orchestrator.policies.rules import peer_pod_selectors
 
@@ -45,7 +45,10 @@ class Cluster:
         self.machine = self.network.machines[0]
         self.pods = {name: self.network.add_pod(*indexes) for name, indexes in PLACES.items()}
         self.rules = NetworkPolicyNftablesTable(family)
-        self._groups, self._reader = PolicyPeerIndex(), NetworkPolicyPeerIpSubscription("one")
+        self._groups, self._reader = (
+            NetworkPolicyPeerIpIndex(),
+            NetworkPolicyPeerIpSubscription("one"),
+        )
         self._groups.set_namespace_labels("default", {"name": "default"})
         for name, pod in self.pods.items():
             ports = (("http", "TCP", PORT),)
@@ -69,7 +72,7 @@ class Cluster:
             if machine == 1
         ]
         with self.machine.entered():
-            asyncio.run(self.rules.sync(plan_nftables_chains(own, policies, self.rules.family)))
+            asyncio.run(self.rules.sync(plan_policy_chains(own, policies, self.rules.family)))
 
     def sources(self, name: str = "web") -> str:
         """Return which pods reach another one."""

@@ -27,7 +27,7 @@ from decube.containers.client import ContainerRuntime
 from decube.containers.containerd_config import ENVIRONMENT
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.mounts import unmount_all_below
-from decube.parts.orchestrator.agent.node_services.handover import stop_standby_process
+from decube.parts.orchestrator.agent.node_services.handover import stop_standby_dns_and_api_proxy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -221,7 +221,7 @@ def private_containerd(
             containerd.remove_pods()
         containerd.stop()
         with network.entered():
-            stop_standby_process()
+            stop_standby_dns_and_api_proxy()
         for pods in containerd.pod_directories:
             unmount_all_below(pods)
         # An agent shares it with containers.

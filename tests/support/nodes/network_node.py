@@ -152,9 +152,13 @@ class NetworkNode:
         membership: PeerNodeTracker | None = None
 
         def update(mode: TunnelMode | None, peers: dict[str, PeerNode]) -> None:
-            paths.update(InterNodeRoutingInputs(own.addresses, own.pod_cidrs, mode, peers))
+            paths.set_routing_inputs(
+                InterNodeRoutingInputs(own.addresses, own.pod_cidrs, mode, peers)
+            )
             ips = tuple(ip for peer in peers.values() for ip in peer.addresses)
-            firewall.update(AllowedPodTraffic(networks.pod_cidrs, ips, tunnel_port(mode or "auto")))
+            firewall.set_allowed_traffic(
+                AllowedPodTraffic(networks.pod_cidrs, ips, tunnel_port(mode or "auto"))
+            )
 
         def plan_bridge(observed: ObservedNetwork) -> DesiredNetwork:
             config = PodNetworkConfig(own.pod_cidrs, networks, self._cni, paths.pod_mtu(observed))

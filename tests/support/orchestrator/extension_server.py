@@ -60,7 +60,7 @@ class FakeExtensionServer:
         self.watches: list[asyncio.StreamWriter] = []
 
     @asynccontextmanager
-    async def open(self, _pod: object, _port: int) -> AsyncIterator[socket.socket]:
+    async def dial_pod_port(self, _pod: object, _port: int) -> AsyncIterator[socket.socket]:
         """Yield a connection to this server, as the agent of its node would."""
         near, far = socket.socketpair()
         serving = asyncio.create_task(self._serve(far))

@@ -7,15 +7,15 @@ from decube.kit.errors import Invalid, NotFound
 from decube.parts.orchestrator.model.api import PersistentVolume
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
+    OnDiskVolumeRecord,
     VolumeDirectoryState,
-    VolumeOwnershipRecord,
     is_data_deletion_requested,
     is_local_path_volume,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
     node_name_of_volume,
     orphaned_volume_directories,
-    ownership_record_of_volume,
+    to_on_disk_volume_record,
     volume_directory_state,
 )
 from decube.parts.orchestrator.model.metadata import name_of
@@ -29,7 +29,7 @@ class LocalVolume(NamedTuple):
 
     name: str
     node: str
-    record: VolumeOwnershipRecord
+    record: OnDiskVolumeRecord
     volume: PersistentVolume | None
 
     @property
@@ -70,7 +70,7 @@ async def read_inventory(api: KubernetesClient) -> list[LocalVolume]:
     nodes, _ = await api.list(NODES, {})
     inventory = [
         LocalVolume(
-            name_of(volume), node_name_of_volume(volume), ownership_record_of_volume(volume), volume
+            name_of(volume), node_name_of_volume(volume), to_on_disk_volume_record(volume), volume
         )
         for volume in filter(is_local_path_volume, volumes)
     ]

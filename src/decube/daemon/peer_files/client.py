@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.model.servers import ServerInfo
-    from decube.parts.orchestrator.api_servers import ApiServerDiscovery
+    from decube.parts.orchestrator.api_servers import PeerApiServerTracker
     from decube.serving.certificate import LoadedCertificate, ServerCertificate
 
 _TIMEOUT_S: Final = 3.0
@@ -37,7 +37,7 @@ _log = structlog.get_logger("decube.daemon")
 class PeerFileClients:
     """Keeps a client for each of the other living servers."""
 
-    def __init__(self, servers: ApiServerDiscovery, certificate: ServerCertificate) -> None:
+    def __init__(self, servers: PeerApiServerTracker, certificate: ServerCertificate) -> None:
         self._servers = servers
         self._certificate = certificate
         self._material: LoadedCertificate | None = None

@@ -60,7 +60,7 @@ class RowCollector:
         if not (key.startswith(_PREFIXES) or key in self._results) or self._is_skipped_pod_key(key):
             return
         if key.startswith(kubernetes.SUMMARIZED):
-            value = kubernetes.encode_credential_fingerprint(key, value, self._encryption)
+            value = kubernetes.encode_token_bound_object_identity(key, value, self._encryption)
         self.rows[key] = b"" if key.startswith(_JOBS) else value
 
     def _is_skipped_pod_key(self, key: bytes) -> bool:

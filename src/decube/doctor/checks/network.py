@@ -22,7 +22,7 @@ from decube.kit.net.addresses import Address, parse_address
 from decube.kit.net.ip_families import ip_family_of
 from decube.kit.net.local_addresses import default_route_host
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
-from decube.parts.orchestrator.agent.cluster_networks import read_saved_cluster_networks
+from decube.parts.orchestrator.agent.cluster_networks import read_saved_network_config
 from decube.parts.orchestrator.agent.network.cni_config import has_no_third_party_cni_config
 from decube.parts.orchestrator.agent.network.firewall.controller import (
     find_chains_blocking_pods,
@@ -134,7 +134,7 @@ def check_overlaps(target: Target) -> Iterator[Result]:
 
 
 def _networks_of(target: Target) -> ClusterNetworks:
-    return read_saved_cluster_networks(target.agent_data) if target.agent_data else DEFAULT_NETWORKS
+    return read_saved_network_config(target.agent_data) if target.agent_data else DEFAULT_NETWORKS
 
 
 def check_forwarding(target: Target) -> Iterator[Result]:

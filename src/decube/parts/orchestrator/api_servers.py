@@ -6,7 +6,7 @@ A second key on the same lease has the address of DeCube's REST API, for job exe
 It also tells the others that the server reads forwarded renewals of node Leases:
 
     /decube/kubernetes/servers/HOST/PORT        HOST PORT
-    /decube/kubernetes/servers-info/HOST/PORT   a `_ServerAddressesAndRole` in JSON
+    /decube/kubernetes/servers-info/HOST/PORT   a `_ServerInfoWithLeaderFlag` in JSON
 
 Release a9347073 publishes only the first key, and fails on any other value below `servers/`.
 """
@@ -44,14 +44,14 @@ _RENEWAL_S: Final = 5.0
 _log = structlog.get_logger("decube.kubernetes")
 
 
-class _ServerAddressesAndRole(msgspec.Struct, frozen=True):
+class _ServerInfoWithLeaderFlag(msgspec.Struct, frozen=True):
     """A server's published addresses, and whether it is the leader that monitors nodes."""
 
     info: ServerInfo
     is_leader: bool
 
 
-class ApiServerDiscovery:
+class PeerApiServerTracker:
     """Publishes this server's address, and lists the addresses of all API servers."""
 
     def __init__(self, store: Store, clock: Clock, is_leader: Callable[[], bool]) -> None:
@@ -62,7 +62,7 @@ class ApiServerDiscovery:
         self._store = store
         self._clock = clock
         self._is_leader = is_leader
-        self._published: _ServerAddressesAndRole | None = None
+        self._published: _ServerInfoWithLeaderFlag | None = None
         self._can_forward_until_s = -math.inf
         self._addresses: tuple[ServerAddress, ...] = ()
         self._own_info: ServerInfo | None = None
@@ -92,7 +92,7 @@ class ApiServerDiscovery:
             return self._addresses
         return self.own, *self._addresses
 
-    def can_forward_lease_renewals(self) -> bool:
+    def can_forward_node_lease_renewals(self) -> bool:
         """Return whether other servers exist, and all support forwarded node Lease renewals."""
         return self.lease != NO_LEASE and self._clock.monotonic_s() < self._can_forward_until_s
 
@@ -102,7 +102,7 @@ class ApiServerDiscovery:
             if self.own is not None and self._own_info is not None:
                 try:
                     await self._publish_own_address(
-                        self.own, _ServerAddressesAndRole(self._own_info, self._is_leader())
+                        self.own, _ServerInfoWithLeaderFlag(self._own_info, self._is_leader())
                     )
                     await self._read_servers()
                 except DecubeError as error:
@@ -110,7 +110,7 @@ class ApiServerDiscovery:
             await self._clock.sleep(_RENEWAL_S)
 
     async def _publish_own_address(
-        self, own: ServerAddress, record: _ServerAddressesAndRole
+        self, own: ServerAddress, record: _ServerInfoWithLeaderFlag
     ) -> None:
         """Renew this server's lease, and write its keys if they are missing or outdated."""
         try:
@@ -133,17 +133,17 @@ class ApiServerDiscovery:
         self.lease, self._published = lease, record
 
     async def _read_servers(self) -> None:
-        """Read the keys of all servers. Their leases tell which keys are of the same process."""
+        """Read all API servers' published addresses, matching each server's keys by lease."""
         started_s = self._clock.monotonic_s()
         results = (await self._store.txn(_READ_SERVERS)).results
         rows = [row for result in results if isinstance(result, RangeResult) for row in result.kvs]
         addresses: list[ServerAddress] = []
-        records: dict[LeaseId, _ServerAddressesAndRole] = {}
+        records: dict[LeaseId, _ServerInfoWithLeaderFlag] = {}
         for row in rows:
             with suppress(msgspec.DecodeError, ValueError):  # A damaged row fails alone.
                 if row.key.startswith(_RECORDS):
                     records[row.lease] = msgspec.json.decode(
-                        row.value, type=_ServerAddressesAndRole
+                        row.value, type=_ServerInfoWithLeaderFlag
                     )
                 else:
                     host, port = row.value.decode().split()

@@ -66,7 +66,7 @@ async def create_system_objects(
             registry, SERVICES, _new_kube_dns_service(networks.dns_address)
         )
     if pod_tunnel:
-        await _publish_pod_network_tunnel_mode(registry, pod_tunnel)
+        await _ensure_pod_network_config_map(registry, pod_tunnel)
     await reconcile_kubernetes_policies(store)
 
 
@@ -99,7 +99,7 @@ async def _create_api_services(registry: Registry) -> None:
     await registry.create_many(API_SERVICES, missing)
 
 
-async def _publish_pod_network_tunnel_mode(registry: Registry, mode: str) -> None:
+async def _ensure_pod_network_config_map(registry: Registry, mode: str) -> None:
     """Publish the pod network's tunnel mode, such as VXLAN, in a ConfigMap for the node agents."""
     (namespace, name), data = TUNNEL_CONFIG_MAP, {TUNNEL_MODE_KEY: mode}
     metadata = {"namespace": namespace, "name": name}
@@ -141,12 +141,12 @@ async def _ensure_service_cidr(registry: Registry) -> None:
         await registry.update(
             SERVICE_CIDRS,
             ("", _SERVICE_CIDR_NAME),
-            lambda service_cidr: _with_ready_condition(service_cidr, now),
+            lambda service_cidr: _mark_service_cidr_ready(service_cidr, now),
             status,
         )
 
 
-def _with_ready_condition(service_cidr: ServiceCIDR, now: str) -> ServiceCIDR:
+def _mark_service_cidr_ready(service_cidr: ServiceCIDR, now: str) -> ServiceCIDR:
     """Return a ServiceCIDR with the condition `Ready`, unless it has conditions already."""
     if service_cidr.get("status", {}).get("conditions"):
         return service_cidr

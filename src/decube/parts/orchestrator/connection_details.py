@@ -19,7 +19,7 @@ from decube.serving.rest.transport.connection import address_of, is_owner
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.orchestrator.api_servers import ApiServerDiscovery
+    from decube.parts.orchestrator.api_servers import PeerApiServerTracker
     from decube.serving.node_info import NodeInfoSource
 
 
@@ -45,7 +45,7 @@ class ConnectionDetailsPart(Part):
 
     def __init__(
         self,
-        servers: ApiServerDiscovery,
+        servers: PeerApiServerTracker,
         ca_pem: str,
         kubeconfig: Path,
         node: NodeInfoSource,

@@ -11,7 +11,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.parts.orchestrator.aggregation.aggregator import Aggregator
-from decube.parts.orchestrator.api_servers import ApiServerDiscovery
+from decube.parts.orchestrator.api_servers import PeerApiServerTracker
 from decube.parts.orchestrator.apiserver.app import KubernetesApi
 from decube.parts.orchestrator.apiserver.audit import Auditor
 from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
@@ -126,7 +126,7 @@ class KubernetesControlPlanePart(Part):
         self._diagnosis = router.diagnosis
         self.api = KubernetesApi(router, Auditor(guard), drain)
         self.flat_pods = RestApiPodWriter(router.access, registry, self._watch_caches)
-        self.servers = ApiServerDiscovery(store, self._clock, lambda: self._is_leading)
+        self.servers = PeerApiServerTracker(store, self._clock, lambda: self._is_leading)
         self._renewals = LeaseRenewalForwarder(store, self._leases, self.servers, self._clock)
         self._manifest_tasks: tuple[Task, ...] = ()
 

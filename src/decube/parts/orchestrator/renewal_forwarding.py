@@ -24,7 +24,7 @@ from decube.store.types import KeyRange, Put, Txn, WatchRequest, format_lease_id
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.api_servers import ApiServerDiscovery
+    from decube.parts.orchestrator.api_servers import PeerApiServerTracker
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
@@ -49,7 +49,7 @@ class LeaseRenewalForwarder:
     """Sends this server's renewals of node Leases to the other servers, and receives theirs."""
 
     def __init__(
-        self, store: Store, leases: NodeLeaseStore, servers: ApiServerDiscovery, clock: Clock
+        self, store: Store, leases: NodeLeaseStore, servers: PeerApiServerTracker, clock: Clock
     ) -> None:
         self._store = store
         self._leases = leases
@@ -57,21 +57,21 @@ class LeaseRenewalForwarder:
         self._clock = clock
 
     @property
-    def _local_server_store_key(self) -> bytes:
+    def _outgoing_batch_store_key(self) -> bytes:
         return _KEY_PREFIX + format_lease_id(self._servers.lease).encode()
 
     async def run_sender(self) -> None:
         """Send the new renewals periodically, until cancelled."""
         while True:
             await self._clock.sleep(_INTERVAL_S)
-            if self._servers.can_forward_lease_renewals():
+            if self._servers.can_forward_node_lease_renewals():
                 try:
                     await self._write_renewal_batches(self._leases.renewals_to_forward_to_peers())
                 except DecubeError as error:
                     _log.debug("renewals of node leases cannot be sent now", error=error.message)
 
     async def _write_renewal_batches(self, renewals: list[PeerLeaseRenewal]) -> None:
-        key, lease = self._local_server_store_key, self._servers.lease
+        key, lease = self._outgoing_batch_store_key, self._servers.lease
         for start in range(0, len(renewals), _BATCH_RENEWALS_MAX):
             batch = _LeaseRenewalBatch(renewals[start : start + _BATCH_RENEWALS_MAX])
             await self._store.txn(Txn(success=(Put(key, msgspec.json.encode(batch), lease),)))
@@ -87,7 +87,7 @@ class LeaseRenewalForwarder:
                     async for change in changes:
                         backoff.reset()
                         for event in change.events:
-                            if not event.deleted and event.kv.key != self._local_server_store_key:
+                            if not event.deleted and event.kv.key != self._outgoing_batch_store_key:
                                 self._merge_received_batch(event.kv)
             except Closed:
                 return

@@ -122,7 +122,7 @@ async def _run_samples(plane: ControlPlane, name: str) -> None:
         "the claim is bound": lambda: status("PersistentVolumeClaim").get("phase") == "Bound",
         "the StatefulSet has a pod": lambda: status("StatefulSet").get("replicas"),
         "the Job has a pod": lambda: status("Job").get("active"),
-        "the definition is served": lambda: plane.caches.catalogue.find_by_kind(
+        "the definition is served": lambda: plane.caches.catalogue.resolve_group_kind(
             "example.com", name.title()
         ),
         "the Service has endpoints": lambda: plane.all("EndpointSlice", name),

@@ -15,7 +15,7 @@ from decube.kit.errors import DecubeError
 from decube.kit.ids import SequentialIds
 from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator import api_servers, renewal_forwarding
-from decube.parts.orchestrator.api_servers import ApiServerDiscovery
+from decube.parts.orchestrator.api_servers import PeerApiServerTracker
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import LEASES, NAMESPACES
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
@@ -51,7 +51,7 @@ class Server:
         store = QuotaCheckedStore(shared, lambda: self.is_full)
         self.leases = NodeLeaseStore(store, clock, lambda: self.is_leader)
         self.registry = Registry(self.leases, clock, SequentialIds(), self.leases)
-        self.discovery = ApiServerDiscovery(store, clock, lambda: self.is_leader)
+        self.discovery = PeerApiServerTracker(store, clock, lambda: self.is_leader)
         self.discovery.set_own_addresses(ServerAddress("127.0.0.1", port), str(port), "")
         forwarder = LeaseRenewalForwarder(store, self.leases, self.discovery, clock)
         runs = (forwarder.run_receiver, forwarder.run_sender, self.discovery.run)

@@ -36,26 +36,26 @@ class ClusterNetworkConfigLoader:
     """Fetches the pod CIDR, Service CIDR and cluster domain, and saves them for offline starts."""
 
     def __init__(self, api: KubernetesClient, data_directory: Path) -> None:
-        self.networks = read_saved_cluster_networks(data_directory)
+        self.networks = read_saved_network_config(data_directory)
         self._api = api
         self._file = data_directory / NETWORKS_FILE
         self._is_confirmed = False
 
-    async def fetch_networks_at_startup(self) -> None:
+    async def fetch_config_or_use_saved(self) -> None:
         """Fetch the cluster's CIDRs and domain, or keep the saved values if no server responds."""
         with suppress(DecubeError, TimeoutError):  # The node's registration reports it.
             async with asyncio.timeout(_START_S_MAX):
-                self.networks = await self._fetch_and_save_networks()
+                self.networks = await self._fetch_and_save_config()
 
     @property
     def has_config_from_api_server(self) -> bool:
         """Whether the CIDRs and domain came from an API server, instead of being the defaults."""
         return self._is_confirmed or self._file.exists()
 
-    async def fetch_networks_with_retry(self, clock: Clock) -> None:
+    async def fetch_config_with_retry(self, clock: Clock) -> None:
         """Retry until an API server responds, and fetch the cluster's CIDRs and DNS domain."""
         with suppress(DecubeError):  # The node's registration reports it.
-            self.networks = await retry_until_server_responds(self._fetch_and_save_networks, clock)
+            self.networks = await retry_until_server_responds(self._fetch_and_save_config, clock)
 
     async def verify_cidrs_match_api_server(self, clock: Clock) -> None:
         """Wait for an API server to confirm the CIDRs and domain with which the agent started.
@@ -65,7 +65,7 @@ class ClusterNetworkConfigLoader:
         backoff = Backoff(clock=clock)
         while not self._is_confirmed:
             try:
-                networks = await self._fetch_and_save_networks()
+                networks = await self._fetch_and_save_config()
             except DecubeError:
                 await backoff.pause()
                 continue
@@ -77,7 +77,7 @@ class ClusterNetworkConfigLoader:
                     hint="start the agent again: it then uses the cluster's networks",
                 )
 
-    async def _fetch_and_save_networks(self) -> ClusterNetworks:
+    async def _fetch_and_save_config(self) -> ClusterNetworks:
         try:
             networks = ClusterNetworks.from_fields(await self._api.call("GET", NETWORKS_PATH))
         except NotFound:  # The server predates the settings.
@@ -94,7 +94,7 @@ class ClusterNetworkConfigLoader:
         return networks
 
 
-def read_saved_cluster_networks(data_directory: Path) -> ClusterNetworks:
+def read_saved_network_config(data_directory: Path) -> ClusterNetworks:
     """Return the cluster CIDRs and domain that an agent has saved, or else the defaults."""
     try:
         content = (data_directory / NETWORKS_FILE).read_bytes()

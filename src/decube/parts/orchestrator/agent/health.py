@@ -74,7 +74,7 @@ async def respond_to_health_request(
     return http_server.Response(code, msgspec.json.encode(body))
 
 
-async def send_legacy_registry_heartbeats(
+async def send_legacy_node_heartbeats(
     server: str, status: dict[str, Any], interval_s: float, clock: Clock
 ) -> None:
     """Send node heartbeats to the legacy node registry API (Mube), until cancelled."""

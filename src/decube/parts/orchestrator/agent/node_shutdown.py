@@ -129,7 +129,9 @@ class NodeShutdownManager:
         ordinary = [worker for worker in workers if not _is_critical_pod(worker)]
         for group, grace_s in ((ordinary, grace_period_s - critical_s), (critical, critical_s)):
             for worker in group:
-                is_temporary = should_restart_after_boot(worker.pod, is_static=worker.is_static)
+                is_temporary = should_restart_pod_after_reboot(
+                    worker.pod, is_static=worker.is_static
+                )
                 worker.kill(_TERMINATED._replace(grace_s_max=grace_s, is_temporary=is_temporary))
             await wait_until_pods_stop(group, grace_s + _REPORT_S)
         await wait_at_most(self._node_status.wait_until_reported_not_ready(), _REPORT_S)
@@ -143,7 +145,7 @@ class NodeShutdownManager:
             "Shutdown", "Shutdown manager detected shutdown cancellation"
         )
         for worker in self._pods.workers():
-            worker.resume()
+            worker.cancel_temporary_kill()
 
     def _set_shutting_down(self, *, is_shutting_down: bool) -> None:
         self._pods.is_shutting_down = is_shutting_down
@@ -168,7 +170,7 @@ def _is_critical_pod(worker: PodWorker) -> bool:
     return worker.is_static or has_critical_priority(worker.pod)
 
 
-def should_restart_after_boot(pod: Pod, *, is_static: bool) -> bool:
+def should_restart_pod_after_reboot(pod: Pod, *, is_static: bool) -> bool:
     """Return whether a pod restarts after a reboot, instead of failing at node shutdown."""
     policy = pod["spec"].get("restartPolicy", "Always")
     if is_static or controller_of(pod) is None:

@@ -244,7 +244,7 @@ class NodeStatusUpdater:
             status |= await read_runtime_feature_status(self._runtime)
             await self._patch_node_status(status, node)
             self._reported_conditions, self._reported_at_s = conditions, now_s
-        self._record_problem_events()
+        self._record_node_problem_events()
 
     def _cached_node(self) -> Node:
         return self._nodes.objects.get(("", self._host.name), {})
@@ -278,7 +278,7 @@ class NodeStatusUpdater:
             if not is_condition_true(self._cached_node_conditions(), "Ready"):
                 return
 
-    def _record_problem_events(self) -> None:
+    def _record_node_problem_events(self) -> None:
         """Record an Event for each node problem that is new, has changed or is resolved."""
         current = dict(self._problems.messages)
         for problem, message in current.items():

@@ -24,7 +24,7 @@ from decube.containers.containerd_config import (
 from decube.containers.managed_containerd import ManagedContainerd
 from decube.containers.types import CONTAINERD_SOCKET, SandboxConfig
 from decube.kit.errors import DecubeError, Unavailable, Unimplemented
-from decube.parts.orchestrator.agent.cluster_networks import read_saved_cluster_networks
+from decube.parts.orchestrator.agent.cluster_networks import read_saved_network_config
 from decube.parts.orchestrator.agent.connectivity.checks import run_connectivity_checks
 from decube.parts.orchestrator.agent.options import DATA_DIRECTORY
 
@@ -59,7 +59,7 @@ async def run_preflight_checks(
     Uses the default CIDRs if none are saved. Raises `Unavailable` while another `decube agent
     check` runs.
     """
-    networks = read_saved_cluster_networks(data_directory)
+    networks = read_saved_network_config(data_directory)
     is_root = os.geteuid() == 0
     results = [
         PreflightResult("root", is_root, "yes" if is_root else "no", "run the agent as root")

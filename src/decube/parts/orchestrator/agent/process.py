@@ -36,7 +36,7 @@ from decube.parts.orchestrator.agent.eviction import (
 from decube.parts.orchestrator.agent.garbage_collection import NodeGarbageCollector
 from decube.parts.orchestrator.agent.health import (
     respond_to_health_request,
-    send_legacy_registry_heartbeats,
+    send_legacy_node_heartbeats,
 )
 from decube.parts.orchestrator.agent.image_sources import ImageSourceManager
 from decube.parts.orchestrator.agent.kubelet_api.api import KubeletApi
@@ -72,7 +72,7 @@ from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
 from decube.parts.orchestrator.agent.resource_metrics import report_resource_usage_periodically
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 from decube.parts.orchestrator.agent.streams.server import PodStreamingServer
-from decube.parts.orchestrator.agent.volumes.local import LocalPersistentVolumeManager
+from decube.parts.orchestrator.agent.volumes.local import LocalPathVolumeManager
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
@@ -128,13 +128,13 @@ async def _run_agent_components(
     identity = options.name if options.has_joined else ""
     certificates = ClientCertificateManager(client_config, options.kubeconfig, clock, node=identity)
     certificates.fall_back_to_previous_certificate()
-    await cluster.fetch_networks_at_startup()
+    await cluster.fetch_config_or_use_saved()
     if not (
         cluster.has_config_from_api_server
         or certificates.has_expired
         or _has_static_pods(options, clock)
     ):
-        await cluster.fetch_networks_with_retry(clock)
+        await cluster.fetch_config_with_retry(clock)
     components = _NodeAgent(
         options, servers, api, runtime, version=version, networks=cluster.networks, clock=clock
     )
@@ -193,9 +193,7 @@ class _NodeAgent:
             api, self._services.services, host.allocatable(), clock
         )
         self._csi = CsiVolumePlugin(api, references, options, clock)
-        self._local_volumes = LocalPersistentVolumeManager(
-            api, options.name, options.data, problems
-        )
+        self._local_volumes = LocalPathVolumeManager(api, options.name, options.data, problems)
         self._image_sources = ImageSourceManager(runtime, options, problems, clock)
         self.node = PodWorkerDependencies(
             api,
@@ -218,7 +216,7 @@ class _NodeAgent:
         self.node_status = NodeStatusUpdater(
             api, runtime, host, self._nodes, clock, problems=problems, events=self.node.events
         )
-        self.node_status.on_node_created = self._csi.node_writer.invalidate_write_cache
+        self.node_status.on_node_created = self._csi.node_writer.force_next_write
         self._pods = PodManager(
             api, self.node, options.unsafe_sysctls, self.node_status.allocatable
         )
@@ -352,7 +350,7 @@ def _optional_background_tasks(
         loops["containerd"] = partial(containerd.supervise, clock)
     if options.heartbeats:
         heartbeats = partial(
-            send_legacy_registry_heartbeats,
+            send_legacy_node_heartbeats,
             options.heartbeats,
             health_status,
             options.heartbeat_s,

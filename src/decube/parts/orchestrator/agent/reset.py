@@ -17,13 +17,13 @@ from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.parts.orchestrator.agent.bootstrap import previous_kubeconfig_path
 from decube.parts.orchestrator.agent.cluster_networks import (
     NETWORKS_FILE,
-    read_saved_cluster_networks,
+    read_saved_network_config,
 )
 from decube.parts.orchestrator.agent.network.cleanup import remove_pod_network_from_host
 from decube.parts.orchestrator.agent.network.cni_config import IPAM_DIRECTORY
 from decube.parts.orchestrator.agent.node_addresses import INTERFACES_FILE
 from decube.parts.orchestrator.agent.node_name import NODE_NAME_FILE
-from decube.parts.orchestrator.agent.node_services.handover import stop_standby_process
+from decube.parts.orchestrator.agent.node_services.handover import stop_standby_dns_and_api_proxy
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.agent.runtime.logs import pod_log_directory
 from decube.parts.orchestrator.agent.volumes.pod_directories import (
@@ -54,8 +54,8 @@ async def reset_node(paths: AgentPaths) -> None:
     """
     errors = []
     containerd = ManagedContainerd(paths.containerd)
-    networks = read_saved_cluster_networks(paths.data)
-    await asyncio.to_thread(stop_standby_process)
+    networks = read_saved_network_config(paths.data)
+    await asyncio.to_thread(stop_standby_dns_and_api_proxy)
     # Sandboxes first: the runtime needs the CNI configuration to release IPs and ports.
     for step in (
         remove_pods(paths),
@@ -92,7 +92,7 @@ async def remove_node_network(paths: AgentPaths) -> None:
     """Remove a podless node's firewall rules, routes and network devices. Raises `Unavailable`."""
     shutil.rmtree(paths.data / RULES_DIRECTORY, ignore_errors=True)
     await remove_service_proxy_rules()
-    await remove_pod_network_from_host(paths.cni, read_saved_cluster_networks(paths.data))
+    await remove_pod_network_from_host(paths.cni, read_saved_network_config(paths.data))
 
 
 async def remove_pods(paths: AgentPaths) -> None:

@@ -75,7 +75,7 @@ class Aggregator:
         return self._servers
 
     @property
-    def is_loaded(self) -> bool:
+    def has_synced_api_services(self) -> bool:
         """Whether the APIServices have been read from the store."""
         return self._cache.revision > 0
 

@@ -67,13 +67,13 @@ class RestApiPodWriter:
 
     async def update(self, user: User, pod: PodReference, patch: PodPatch) -> None:
         """Apply a pod patch from DeCube's REST API, as Kubernetes requests of the given user."""
-        with _translate_status_errors():
+        with _status_errors_as_rest_errors():
             self._access.authorize(user, ResourceRequest(PODS, "update", pod.namespace, pod.name))
             current = await self._registry.get(PODS, pod.namespace, pod.name)
             check_preconditions(
                 PODS, cast(Object, current), _delete_options_with_preconditions(pod)
             )
-            targets = _kubernetes_requests_for_patch(current, pod, patch)
+            targets = _split_patch_by_subresource(current, pod, patch)
             for target in targets:
                 self._access.authorize(user, target)
             for target in targets if len(targets) > 1 else ():
@@ -90,7 +90,7 @@ class RestApiPodWriter:
         """Delete a pod gracefully, respecting its finalizers. Return whether it existed."""
         target = ResourceRequest(PODS, "delete", pod.namespace, pod.name)
         try:
-            with _translate_status_errors():
+            with _status_errors_as_rest_errors():
                 self._access.authorize(user, target)
                 options = _build_write_options(user, target)
                 await self._registry.delete(
@@ -130,7 +130,7 @@ class RestApiPodWriter:
         await self._registry.update(target.kind, target.key, apply_pod_patch, options)
 
 
-def _kubernetes_requests_for_patch(
+def _split_patch_by_subresource(
     current: Pod, pod: PodReference, patch: PodPatch
 ) -> list[ResourceRequest]:
     """Translate a pod patch from DeCube's REST API to Kubernetes requests. Raises `Invalid`."""
@@ -177,7 +177,7 @@ def _build_write_options(
 
 
 @contextmanager
-def _translate_status_errors() -> Iterator[None]:
+def _status_errors_as_rest_errors() -> Iterator[None]:
     """Convert a Kubernetes `StatusError` to the matching error of DeCube's own REST API."""
     try:
         yield

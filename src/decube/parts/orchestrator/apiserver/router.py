@@ -20,10 +20,13 @@ from decube.parts.orchestrator.apiserver.flow_control.filter import FlowControlF
 from decube.parts.orchestrator.apiserver.handlers.deletes import DeleteHandler, EvictionHandler
 from decube.parts.orchestrator.apiserver.handlers.diagnosis import (
     WHY_PATH,
-    ObjectTroubleshootingHandler,
+    ObjectHealthDiagnosisHandler,
 )
 from decube.parts.orchestrator.apiserver.handlers.discovery import DiscoveryHandler
-from decube.parts.orchestrator.apiserver.handlers.history import HISTORY_PATH, HistoryHandler
+from decube.parts.orchestrator.apiserver.handlers.history import (
+    HISTORY_PATH,
+    ObjectChangeHistoryHandler,
+)
 from decube.parts.orchestrator.apiserver.handlers.metrics import METRICS_PATHS, MetricsHandler
 from decube.parts.orchestrator.apiserver.handlers.node_join import JOIN_PATH, NodeJoinHandler
 from decube.parts.orchestrator.apiserver.handlers.probes import (
@@ -162,7 +165,7 @@ class Router:
         self._registry = registry
         self._huge_writes = asyncio.Semaphore(_HUGE_WRITES_MAX)
         self._writes = WriteHandler(registry, LeaseRenewalCache(store))
-        self.history = HistoryHandler(
+        self.history = ObjectChangeHistoryHandler(
             store,
             registry,
             watch_caches,
@@ -172,7 +175,7 @@ class Router:
             write_options=self._build_write_options,
             clock=clock,
         )
-        self.diagnosis = ObjectTroubleshootingHandler(watch_caches, self.access, clock)
+        self.diagnosis = ObjectHealthDiagnosisHandler(watch_caches, self.access, clock)
         self._deletions = DeleteHandler(store, registry, listers.converter, clock)
         self._scale = ScaleHandler(registry, clock)
         self._evictions = EvictionHandler(store, registry, clock)
@@ -190,23 +193,23 @@ class Router:
         if request.path.startswith(_OWN_PATHS) or request.path.rstrip("/") == "/version":
             return await self._route_health_version_or_decube_path(request)
         user = await self.access.authenticate_request(request)
-        if request.path.startswith("/apis") and not self._aggregator.is_loaded:
+        if request.path.startswith("/apis") and not self._aggregator.has_synced_api_services:
             await self._watch_caches.wait_until_synced(API_SERVICES)
         if server := self._aggregator.extension_server_for_path(request.path):
             await self._flow_control.admit(request, user)
             return await self._aggregated_api_handler.handle(server, user, request)
         target = request.target = resolve_resource_request(
             self._catalogue, request.method, request.path, request.query
-        ) or await self._resolve_after_crd_cache_sync(request)
+        ) or await self._resolve_path_with_latest_crds(request)
         if target is None:
             await self._flow_control.admit(request, user)
             self.access.authorize_unknown_resource_request(user, request)
             return await self._serve_non_resource_url(request)
         if target.subresource in STREAMING_SUBRESOURCES:
-            self.access.authorize_request(user, target, request.query)
+            self.access.authorize_resource_request(user, target, request.query)
             return await self._pod_streams.handle(target, request)
         await self._flow_control.admit(request, user)
-        self.access.authorize_request(user, target, request.query)
+        self.access.authorize_resource_request(user, target, request.query)
         if target.kind.group in USAGE_GROUPS:
             return await self._metrics.handle(target, request)
         if target.kind.group not in REVIEW_GROUPS:
@@ -219,8 +222,8 @@ class Router:
         async with self._huge_writes:
             return await self._route_write_request(target, request, user)
 
-    async def _resolve_after_crd_cache_sync(self, request: ApiRequest) -> ResourceRequest | None:
-        """Resolve a path again, since the cache may lack a CRD that was just created."""
+    async def _resolve_path_with_latest_crds(self, request: ApiRequest) -> ResourceRequest | None:
+        """Wait for the CRD cache to catch up, then resolve the URL path to a resource again."""
         await self._definitions.wait_for_revision(await self._registry.current_store_revision())
         return resolve_resource_request(
             self._catalogue, request.method, request.path, request.query
@@ -249,7 +252,7 @@ class Router:
             return await handler.handle(user, request)
         if request.path.startswith(AGENTS_PATH):
             user = await self.access.authenticate_request(request)
-            return await self._pod_streams.handle_agent_request(user, request)
+            return await self._pod_streams.handle_request_from_node_agent(user, request)
         if (request.method, request.path) == ("GET", NETWORKS_PATH):
             await self.access.authenticate_request(request)
             return json_response(self._registry.networks.to_fields())
@@ -282,26 +285,26 @@ class Router:
             content_type = request.header(b"content-type")
             return self._scale.update(target, request.content, content_type, options)
         if target.subresource == "eviction":
-            return self._evict(target, request, options)
+            return self._serve_pod_eviction(target, request, options)
         if target.verb in ("delete", "deletecollection"):
-            return self._delete(target, request, options)
+            return self._serve_delete_request(target, request, options)
         if target.subresource == "token" or target.kind.group in REVIEW_GROUPS:
-            return self._create_review_or_token(target, request, user, options)
+            return self._serve_auth_review_or_token_request(target, request, user, options)
         return self._writes.handle(target, request, options)
 
-    async def _evict(
+    async def _serve_pod_eviction(
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response:
         body = await decode_body(request.content, request.header(b"content-type"))
         return await self._evictions.handle(target, body.as_json_object(), options)
 
-    async def _delete(
+    async def _serve_delete_request(
         self, target: ResourceRequest, request: ApiRequest, options: WriteOptions
     ) -> Response | ChunkedResponse:
         body = await decode_body(request.content, request.header(b"content-type"))
         return await self._deletions.handle(target, request, body, options)
 
-    async def _create_review_or_token(
+    async def _serve_auth_review_or_token_request(
         self, target: ResourceRequest, request: ApiRequest, user: User, options: WriteOptions
     ) -> Response:
         if representation_from_accept_header(request.header(b"accept")) == "Table":

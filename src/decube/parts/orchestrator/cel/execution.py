@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.offload import HUGE, LARGE, offload
-from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, limit_cpu_budget
+from decube.parts.orchestrator.cel.language.meter import CostLimitExceeded, enforce_cpu_budget
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -41,5 +41,5 @@ async def run_with_cpu_budget(work: Callable[[], T], *, is_large: bool = False) 
 
 
 def _call_with_cpu_budget(work: Callable[[], T], steps: int, error: type[Exception]) -> T:
-    with limit_cpu_budget(steps, error):
+    with enforce_cpu_budget(steps, error):
         return work()

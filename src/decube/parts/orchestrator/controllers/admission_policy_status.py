@@ -104,7 +104,9 @@ def _kinds_matched_by_policy(
         for group in sorted(rule["apiGroups"]):
             for version in sorted(rule["apiVersions"]):
                 for resource in sorted(rule["resources"]):
-                    if (kind := catalogue.find_by_resource(group, version, resource)) is not None:
+                    if (
+                        kind := catalogue.resolve_group_version_resource(group, version, resource)
+                    ) is not None:
                         yield kind
 
 

@@ -82,16 +82,16 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
     def __init__(self, aggregator: Aggregator) -> None:
         self._aggregator = aggregator
         self.watches = (
-            Watch(SERVICES, lambda service, _: self._api_services_backed_by([service.key])),
+            Watch(SERVICES, lambda service, _: self._map_services_to_api_services([service.key])),
             Watch(
                 ENDPOINT_SLICES,
-                lambda *change: self._api_services_backed_by(
+                lambda *change: self._map_services_to_api_services(
                     map_endpoint_slice_to_service(*change)
                 ),
             ),
         )
 
-    def _api_services_backed_by(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
+    def _map_services_to_api_services(self, services: Iterable[ObjectKey]) -> list[ObjectKey]:
         """Return the queue keys of the APIServices that are backed by these Services."""
         return [
             ("", name)
@@ -179,7 +179,7 @@ class APIServiceRegistrationController(CustomQueueController[str]):
     workers = 1
 
     @override
-    async def watch(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
+    async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
         caches = map(context.watch_cache_of_kind, (CUSTOM_RESOURCE_DEFINITIONS, API_SERVICES))
         await run_all(*(list_and_watch(cache, lambda _: queue.add("all")) for cache in caches))
 
@@ -217,7 +217,7 @@ class APIServiceRegistrationController(CustomQueueController[str]):
             await context.watch_cache_of_kind(API_SERVICES).wait_until(Revision(revision))
 
 
-def _map_auth_config_map_to_namespace(
+def _map_auth_config_map_to_queue_key(
     changed: CachedObject[ConfigMap], _: CacheSnapshot
 ) -> list[ObjectKey]:
     """Map the ConfigMap `extension-apiserver-authentication` to the key of its Namespace."""
@@ -234,7 +234,7 @@ class ClusterAuthenticationTrustController(ObjectController[Namespace]):
     name = "cluster-authentication-trust-controller"
     field_manager = "kube-apiserver"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _map_auth_config_map_to_namespace),)
+    watches = (Watch(CONFIG_MAPS, _map_auth_config_map_to_queue_key),)
 
     def __init__(self, ca_certificate: str, aggregator: Aggregator) -> None:
         self._ca_certificate = ca_certificate

@@ -14,7 +14,7 @@ from decube.model.selector import read_selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
-    plan_status_update_if_unchanged,
+    plan_status_update_unless_stale,
     shortest_requeue_delay_s,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
@@ -140,7 +140,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         )
         if status != budget.get("status"):
             # A concurrent eviction may have decremented `disruptionsAllowed`.
-            plan.steps.append(plan_status_update_if_unchanged(budget, status))
+            plan.steps.append(plan_status_update_unless_stale(budget, status))
         return plan
 
     def _replicas_of_custom_resource_owners(
@@ -153,7 +153,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
             if (owner := controller_of(pod)) is not None
         }
         for group, kind_name, namespace, name in owners:
-            kind = self._catalogue and self._catalogue.find_by_kind(group, kind_name)
+            kind = self._catalogue and self._catalogue.resolve_group_kind(group, kind_name)
             if kind and kind.custom is not None and kind.custom.scale is not None:
                 obj = snapshot.get(kind, namespace, name)
                 yield None if obj is None else scale_of(obj, kind.custom)["spec"]["replicas"]

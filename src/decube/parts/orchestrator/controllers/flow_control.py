@@ -59,7 +59,7 @@ class FlowSchemaController(Controller[FlowSchema]):
     @override
     def plan(self, schema: FlowSchema, snapshot: CacheSnapshot) -> ReconcilePlan:
         level = schema.get("spec", {}).get("priorityLevelConfiguration", {}).get("name", "")
-        exists = bool(snapshot.resource_version_or_zero(PRIORITY_LEVEL_CONFIGURATIONS, "", level))
+        exists = bool(snapshot.object_resource_version(PRIORITY_LEVEL_CONFIGURATIONS, "", level))
         condition = _flow_schema_dangling_condition(level, snapshot.timestamp, exists=exists)
 
         def mutate(current: FlowSchema) -> FlowSchema:
@@ -91,7 +91,7 @@ class FlowControlDefaultsController(CustomQueueController[str]):
     workers = 1
 
     @override
-    async def watch(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
+    async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
         queue.add("all")
         caches = map(context.watch_cache_of_kind, (PRIORITY_LEVEL_CONFIGURATIONS, FLOW_SCHEMAS))
         await run_all(*(list_and_watch(cache, lambda _: queue.add("all")) for cache in caches))
@@ -136,7 +136,7 @@ def _new_priority_level(
     return {
         "kind": PRIORITY_LEVEL_CONFIGURATIONS.kind,
         "apiVersion": PRIORITY_LEVEL_CONFIGURATIONS.api_version,
-        "metadata": _auto_updated_metadata(name),
+        "metadata": _metadata_with_autoupdate_annotation(name),
         "spec": spec,
         "status": {},
     }
@@ -147,14 +147,14 @@ def _new_flow_schema(name: str, spec: FlowSchemaSpec, now: str) -> FlowSchema:
     return {
         "kind": FLOW_SCHEMAS.kind,
         "apiVersion": FLOW_SCHEMAS.api_version,
-        "metadata": _auto_updated_metadata(name),
+        "metadata": _metadata_with_autoupdate_annotation(name),
         "spec": spec,
         # With its condition, a new cluster needs no further write for each FlowSchema.
         "status": {"conditions": [_flow_schema_dangling_condition(level, now, exists=True)]},
     }
 
 
-def _auto_updated_metadata(name: str) -> ObjectMeta:
+def _metadata_with_autoupdate_annotation(name: str) -> ObjectMeta:
     return {"name": name, "generation": 1, "annotations": {AUTO_UPDATE: "true"}}
 
 

@@ -76,7 +76,7 @@ class PodGarbageCollectorController(CustomQueueController[str]):
         self._scanned_changes = -1
 
     @override
-    async def watch(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
+    async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
         await context.watch_cache_of_kind(PODS).wait_until_loaded()
         queue.add("pods")
 

@@ -15,7 +15,7 @@ from typing_extensions import override
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
-    plan_status_update_if_unchanged,
+    plan_status_update_unless_stale,
 )
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
@@ -90,7 +90,7 @@ class ResourceQuotaController(Controller[ResourceQuota]):
             return self._calculate_status(quota, snapshot) == status
 
         return ReconcilePlan(
-            [plan_status_update_if_unchanged(quota, status, is_quota_usage_still_current)],
+            [plan_status_update_unless_stale(quota, status, is_quota_usage_still_current)],
             _RECOUNT_S,
         )
 

@@ -62,7 +62,7 @@ _ACCOUNT_CACHE_GRACE: Final = timedelta(seconds=10)
 _ACCOUNT_POLL_S: Final = 1.0
 
 
-def _map_to_namespace_if_named(name: str) -> MapFunc:
+def _map_to_namespace_if_name_matches(name: str) -> MapFunc:
     """Return a watch handler that enqueues the Namespace of each changed object with this name."""
     return lambda changed, _: [("", changed.namespace)] if changed.name == name else []
 
@@ -72,7 +72,9 @@ class ServiceAccountController(Controller[Namespace]):
 
     name = "serviceaccount-controller"
     kind = NAMESPACES
-    watches = (Watch(SERVICE_ACCOUNTS, _map_to_namespace_if_named(_DEFAULT_SERVICE_ACCOUNT)),)
+    watches = (
+        Watch(SERVICE_ACCOUNTS, _map_to_namespace_if_name_matches(_DEFAULT_SERVICE_ACCOUNT)),
+    )
 
     @override
     def plan(self, namespace: Namespace, snapshot: CacheSnapshot) -> ReconcilePlan:
@@ -92,7 +94,7 @@ class RootCaPublisherController(Controller[Namespace]):
 
     name = "root-ca-certificate-publisher-controller"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _map_to_namespace_if_named(ROOT_CA_CONFIG_MAP)),)
+    watches = (Watch(CONFIG_MAPS, _map_to_namespace_if_name_matches(ROOT_CA_CONFIG_MAP)),)
 
     def __init__(self, ca_bundle: str) -> None:
         self._data = {"ca.crt": ca_bundle}
@@ -125,9 +127,7 @@ class _PartialSecret(msgspec.Struct):
 _SECRET_TYPE: Final = new_partial_object_decoder(_PartialSecret)
 
 
-def _map_token_secret_to_own_key(
-    secret: CachedObject[Secret], _: CacheSnapshot
-) -> Iterator[ObjectKey]:
+def _key_if_token_secret(secret: CachedObject[Secret], _: CacheSnapshot) -> Iterator[ObjectKey]:
     if secret.decode_selected_fields(_SECRET_TYPE).type == TOKEN_SECRET_TYPE:
         yield secret.key
 
@@ -136,7 +136,7 @@ def _map_to_token_secrets_in_namespace(
     account: CachedObject[ServiceAccount], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     for secret in snapshot.list_undecoded_objects(SECRETS, account.namespace):
-        yield from _map_token_secret_to_own_key(secret, snapshot)
+        yield from _key_if_token_secret(secret, snapshot)
 
 
 class ServiceAccountTokenController(Controller[Secret]):
@@ -148,7 +148,7 @@ class ServiceAccountTokenController(Controller[Secret]):
     name = "serviceaccount-token-controller"
     kind = SECRETS
     watches = (
-        Watch(SECRETS, _map_token_secret_to_own_key),
+        Watch(SECRETS, _key_if_token_secret),
         Watch(SERVICE_ACCOUNTS, _map_to_token_secrets_in_namespace),
     )
 

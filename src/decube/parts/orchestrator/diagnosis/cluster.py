@@ -21,7 +21,7 @@ _NODE_FAILURES: Final = ("Pressure", "Degraded", "Unavailable", "OrphanedVolumes
 def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
     """Return a finding if a node is unreachable, not ready, under pressure or degraded."""
     subject, conditions = (
-        DiagnosedObjectRef.of(NODES, node),
+        DiagnosedObjectRef.from_object(NODES, node),
         node.get("status", {}).get("conditions", []),
     )
     step = "run `decube doctor` on that machine"
@@ -44,7 +44,7 @@ def diagnose_node(view: UserScopedLister, node: Node) -> Finding | None:
 def diagnose_claim(view: UserScopedLister, claim: PersistentVolumeClaim) -> Finding | None:
     """Return a finding if a PVC is lost or cannot bind, but not if it awaits its first pod."""
     subject, phase = (
-        DiagnosedObjectRef.of(PERSISTENT_VOLUME_CLAIMS, claim),
+        DiagnosedObjectRef.from_object(PERSISTENT_VOLUME_CLAIMS, claim),
         claim["status"].get("phase"),
     )
     if phase == "Bound":

@@ -58,7 +58,7 @@ class HealthEvaluator:
     async def diagnose(
         self, kind: ResourceKind, namespace: str, name: str, may_read: MayRead
     ) -> Diagnosis:
-        """Return the chain of causes of one object. Raises `StatusError`."""
+        """Return an object's problems, from symptom to root cause. Raises `StatusError`."""
         kind = self._kind_in_preferred_version(kind)
         await self._wait_for_cache_sync([kind])
         view = await self._new_user_scoped_lister([kind], may_read, namespace)
@@ -101,7 +101,7 @@ class HealthEvaluator:
 
     def _kind_in_preferred_version(self, kind: ResourceKind) -> ResourceKind:
         """Return a kind in its preferred API version, which the diagnosis rules expect."""
-        return self._watch_caches.catalogue.find_by_kind(kind.group, kind.kind) or kind
+        return self._watch_caches.catalogue.resolve_group_kind(kind.group, kind.kind) or kind
 
     def _diagnosable_kinds(self) -> list[ResourceKind]:
         custom = self._watch_caches.catalogue.custom_kinds()
@@ -181,4 +181,4 @@ def _diagnose_cache_entry(
     except (KeyError, TypeError, ValueError):  # One malformed object must not hide all problems.
         _log.exception("an object cannot be diagnosed", key=entry.row.key)
         return None
-    return finding.to_root_cause_problem() if finding else None
+    return finding.summarize_with_root_cause() if finding else None

@@ -31,7 +31,7 @@ class DiagnosedObjectRef(NamedTuple):
     name: str
 
     @classmethod
-    def of(cls, kind: ResourceKind, obj: AnyObject) -> DiagnosedObjectRef:
+    def from_object(cls, kind: ResourceKind, obj: AnyObject) -> DiagnosedObjectRef:
         """Return the kind, namespace and name of an object."""
         return cls(kind, *key_of(obj))
 
@@ -92,7 +92,7 @@ class Finding:
             since=self.since,
         )
 
-    def to_root_cause_problem(self) -> Problem:
+    def summarize_with_root_cause(self) -> Problem:
         """Summarize this finding, its root cause and the suggested fix as one API `Problem`."""
         *_, root = self.cause_chain()
         problem = self.to_problem()

@@ -40,7 +40,7 @@ def diagnose_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     """Return why a pod fails, or None if it is ready, starting, terminating or has succeeded."""
     if pods.has_no_containers(pod) or is_terminating(pod) or pods.phase_of(pod) == "Succeeded":
         return None
-    subject, status = DiagnosedObjectRef.of(kinds.PODS, pod), pod.get("status", {})
+    subject, status = DiagnosedObjectRef.from_object(kinds.PODS, pod), pod.get("status", {})
     node = pod["spec"].get("nodeName", "")
     if not pods.is_terminal(pod):
         if not node:
@@ -83,7 +83,7 @@ def _diagnose_node_if_not_ready(view: UserScopedLister, name: str) -> Finding | 
 
 
 def _diagnose_unscheduled_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
-    subject = DiagnosedObjectRef.of(kinds.PODS, pod)
+    subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
     condition = find_condition(pod.get("status", {}).get("conditions"), "PodScheduled")
     if condition.get("reason") == "SchedulingGated":
         return None
@@ -124,7 +124,7 @@ def _diagnose_container(
     view: UserScopedLister, pod: Pod, status: ContainerStatus
 ) -> Finding | None:
     subject, waiting = (
-        DiagnosedObjectRef.of(kinds.PODS, pod),
+        DiagnosedObjectRef.from_object(kinds.PODS, pod),
         status.get("state", {}).get("waiting", {}),
     )
     reason, detail = waiting.get("reason", ""), waiting.get("message", "")
@@ -135,7 +135,7 @@ def _diagnose_container(
     if reason not in (*_STARTING, "CrashLoopBackOff"):
         message = f"cannot start its {_container_display_name(pod, status)}: {detail}"
         finding = Finding(subject, reason, message, "correct the pod's spec, or what it refers to")
-        return finding.with_cause(lambda: _find_missing_secret_or_config_map(view, pod, detail))
+        return finding.with_cause(lambda: _diagnose_missing_secret_or_config_map(view, pod, detail))
     return _diagnose_container_exit(view, pod, status, is_looping=reason == "CrashLoopBackOff")
 
 
@@ -149,7 +149,7 @@ def _diagnose_container_exit(
 ) -> Finding | None:
     """Return a finding if a container exited with an error, or with any code in a crash loop."""
     subject, container = (
-        DiagnosedObjectRef.of(kinds.PODS, pod),
+        DiagnosedObjectRef.from_object(kinds.PODS, pod),
         _container_display_name(pod, status),
     )
     state = status.get("lastState", {}) if is_looping else status.get("state", {})
@@ -181,7 +181,7 @@ def _liveness_or_startup_probe_failure(view: UserScopedLister, pod: Pod, contain
     return ""
 
 
-def _find_missing_secret_or_config_map(
+def _diagnose_missing_secret_or_config_map(
     view: UserScopedLister, pod: Pod, error: str
 ) -> Finding | None:
     """Return a finding if a Secret or ConfigMap that a kubelet error names is still missing."""
@@ -194,20 +194,20 @@ def _find_missing_secret_or_config_map(
 
 
 def _diagnose_pending_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
-    subject = DiagnosedObjectRef.of(kinds.PODS, pod)
+    subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
     step = f"run `decube describe {subject}`"
     error = view.last_warning_message(
         pod, "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"
     )
     finding = Finding(subject, "NotStarted", f"has not started{error and ': '}{error}", step)
-    finding = finding.with_cause(lambda: _find_missing_secret_or_config_map(view, pod, error))
+    finding = finding.with_cause(lambda: _diagnose_missing_secret_or_config_map(view, pod, error))
     return finding if finding.cause or not view.is_recently_created(pod) else None
 
 
 def _diagnose_unready_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
-    subject, ready = DiagnosedObjectRef.of(kinds.PODS, pod), pods.ready_condition(pod)
+    subject, ready = DiagnosedObjectRef.from_object(kinds.PODS, pod), pods.ready_condition(pod)
     since = ready.get("lastTransitionTime") or ""
-    if view.seconds_since(since) < STARTUP_S + _max_startup_time_by_probes_s(pod):
+    if view.seconds_since(since) < STARTUP_S + _startup_time_allowed_by_probes_s(pod):
         return None
     probe = view.last_warning_message(pod, "Unhealthy")
     message = f"is not ready: {probe or ready.get('message', 'its node reports no reason')}"
@@ -215,7 +215,7 @@ def _diagnose_unready_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     return Finding(subject, "ProbeFailed" if probe else "NotReady", message, step, since=since)
 
 
-def _max_startup_time_by_probes_s(pod: Pod) -> int:
+def _startup_time_allowed_by_probes_s(pod: Pod) -> int:
     """Return the longest time that a pod's startup and readiness probes allow for its startup."""
     delays = [0]
     for container in pod["spec"]["containers"]:

@@ -40,9 +40,9 @@ _LASTING_KINDS: Final[tuple[ResourceKind, ...]] = (
 def diagnose(view: UserScopedLister, kind: ResourceKind, obj: Object) -> Finding | None:
     """Return what is wrong with an object, None if nothing is. Raises `ReadForbidden`."""
     if is_terminating(obj):
-        return _diagnose_stuck_deletion(view, DiagnosedObjectRef.of(kind, obj), obj)
+        return _diagnose_stuck_deletion(view, DiagnosedObjectRef.from_object(kind, obj), obj)
     if kind.custom is not None:
-        return _diagnose_custom_resource(view, DiagnosedObjectRef.of(kind, obj), obj)
+        return _diagnose_custom_resource(view, DiagnosedObjectRef.from_object(kind, obj), obj)
     rule = RULES.get(kind)
     return rule(view, obj) if rule else None
 
@@ -121,7 +121,7 @@ def _failing_conditions(obj: Object) -> Iterator[Object]:
 def _diagnose_autoscaler(
     view: UserScopedLister, scaler: api.HorizontalPodAutoscaler
 ) -> Finding | None:
-    subject = DiagnosedObjectRef.of(kinds.HORIZONTAL_POD_AUTOSCALERS, scaler)
+    subject = DiagnosedObjectRef.from_object(kinds.HORIZONTAL_POD_AUTOSCALERS, scaler)
     for condition_type, step in (
         ("AbleToScale", "correct its `scaleTargetRef`"),
         ("ScalingActive", "give the pods requests, and check the source of its metrics"),
@@ -142,7 +142,7 @@ def _diagnose_disruption_budget(
     status = budget.get("status", {})
     if not 0 < status.get("expectedPods", 0) <= status.get("desiredHealthy", 0):
         return None
-    subject = DiagnosedObjectRef.of(kinds.POD_DISRUPTION_BUDGETS, budget)
+    subject = DiagnosedObjectRef.from_object(kinds.POD_DISRUPTION_BUDGETS, budget)
     message, step = "allows no eviction, so drains cannot finish", "relax it, or add a replica"
     finding = Finding(subject, "NoDisruptionAllowed", message, step, "warning")
     return None if view.is_recently_created(budget) else finding

@@ -33,14 +33,14 @@ SELECTABLE_WORKLOADS: Final[
 
 def diagnose_service(view: UserScopedLister, service: api.Service) -> Finding | None:
     """Return a finding if a Service's selector or `targetPort` reaches no ready pod."""
-    subject, spec = DiagnosedObjectRef.of(kinds.SERVICES, service), service["spec"]
+    subject, spec = DiagnosedObjectRef.from_object(kinds.SERVICES, service), service["spec"]
     if not (selector := spec.get("selector")) or spec.get("type") == "ExternalName":
         return None
-    pod = next(view.selected_pods(subject.namespace, selector, is_ready=True), None)
+    pod = next(view.pods_matching_selector(subject.namespace, selector, is_ready=True), None)
     if pod is not None:
         return _diagnose_target_ports(service, pod)
     finding = Finding(subject, "NoEndpoints", "has no endpoints")
-    unready = view.selected_pods(subject.namespace, selector, is_ready=False)
+    unready = view.pods_matching_selector(subject.namespace, selector, is_ready=False)
     if (pod := next(unready, None)) is not None:
         if spec.get("publishNotReadyAddresses"):
             return _diagnose_target_ports(service, pod)
@@ -62,7 +62,7 @@ def _diagnose_selected_workloads(
     """Diagnose each workload whose pod template matches a Service's selector."""
     for kind, rule in SELECTABLE_WORKLOADS.items():
         if view.may_read(kind, namespace, ""):
-            for workload in view.selected_workloads(kind, namespace, selector):
+            for workload in view.workloads_matching_pod_selector(kind, namespace, selector):
                 yield rule(view, workload)
 
 
@@ -81,7 +81,7 @@ def _diagnose_target_ports(service: api.Service, pod: api.Pod) -> Finding | None
         return None
     offered = ", ".join(str(port.get("name", port["containerPort"])) for port in ports) or "none"
     return Finding(
-        DiagnosedObjectRef.of(kinds.SERVICES, service),
+        DiagnosedObjectRef.from_object(kinds.SERVICES, service),
         "WrongTargetPort",
         f"targets the port {(names or unknown)[0]}, but its pods declare {offered}",
         "correct its `targetPort`, or declare that port in the container",
@@ -91,7 +91,7 @@ def _diagnose_target_ports(service: api.Service, pod: api.Pod) -> Finding | None
 
 def diagnose_ingress(view: UserScopedLister, ingress: api.Ingress) -> Finding | None:
     """Return a finding if an Ingress's Service is missing, lacks the port or has no endpoints."""
-    subject, spec = DiagnosedObjectRef.of(INGRESSES, ingress), ingress["spec"]
+    subject, spec = DiagnosedObjectRef.from_object(INGRESSES, ingress), ingress["spec"]
     paths = (
         path for rule in spec.get("rules", ()) for path in rule.get("http", {}).get("paths", ())
     )
@@ -111,7 +111,7 @@ def diagnose_api_service(view: UserScopedLister, api_service: api.APIService) ->
     if available.get("status") != "False":
         return None
     subject, target = (
-        DiagnosedObjectRef.of(kinds.API_SERVICES, api_service),
+        DiagnosedObjectRef.from_object(kinds.API_SERVICES, api_service),
         api_service["spec"]["service"],
     )
     message = f"is not available: {available.get('message')}"

@@ -114,7 +114,7 @@ class UserScopedLister:
         """Return an owner's active pods that are not ready."""
         return _active_pods(self._owned_cache_entries(PODS, owner), is_ready=False)
 
-    def selected_pods(
+    def pods_matching_selector(
         self, namespace: str, selector: Mapping[str, str], *, is_ready: bool
     ) -> Iterator[Pod]:
         """Return either the ready or the unready active pods that match a label selector."""
@@ -122,7 +122,7 @@ class UserScopedLister:
             self._cache_entries_by_selector(PODS, namespace, selector), is_ready=is_ready
         )
 
-    def selected_workloads(
+    def workloads_matching_pod_selector(
         self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Mapping[str, str]
     ) -> Iterator[AnyObjectT]:
         """Return the workloads whose pod template matches a selector."""

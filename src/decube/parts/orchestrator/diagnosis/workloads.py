@@ -38,7 +38,7 @@ _MISSING_ACCOUNT: Final = re.compile(r'serviceaccount "([a-z0-9.-]+)" not found'
 def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> Finding | None:
     """Return a finding if a Deployment lacks ready pods, or its rollout is stuck."""
     subject, status = (
-        DiagnosedObjectRef.of(kinds.DEPLOYMENTS, deployment),
+        DiagnosedObjectRef.from_object(kinds.DEPLOYMENTS, deployment),
         deployment.get("status", {}),
     )
     desired, ready = deployment["spec"].get("replicas", 1), status.get("readyReplicas", 0)
@@ -71,7 +71,7 @@ def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> F
 def diagnose_replica_set(view: UserScopedLister, replica_set: api.ReplicaSet) -> Finding | None:
     """Return a finding if a ReplicaSet cannot create pods, or its pods fail."""
     subject, status = (
-        DiagnosedObjectRef.of(kinds.REPLICA_SETS, replica_set),
+        DiagnosedObjectRef.from_object(kinds.REPLICA_SETS, replica_set),
         replica_set.get("status", {}),
     )
     failure = find_condition(status.get("conditions"), "ReplicaFailure")
@@ -85,7 +85,7 @@ def diagnose_replica_set(view: UserScopedLister, replica_set: api.ReplicaSet) ->
 
 def diagnose_stateful_set(view: UserScopedLister, stateful_set: api.StatefulSet) -> Finding | None:
     """Return a finding if a StatefulSet cannot create pods or PVCs, or its pods fail."""
-    subject = DiagnosedObjectRef.of(kinds.STATEFUL_SETS, stateful_set)
+    subject = DiagnosedObjectRef.from_object(kinds.STATEFUL_SETS, stateful_set)
     ready = stateful_set["status"].get("readyReplicas", 0)
     desired = stateful_set["spec"].get("replicas", 1)
     return _diagnose_unready_replicas(view, subject, stateful_set, ready, desired) or (
@@ -97,7 +97,10 @@ def diagnose_stateful_set(view: UserScopedLister, stateful_set: api.StatefulSet)
 
 def diagnose_daemon_set(view: UserScopedLister, daemon_set: api.DaemonSet) -> Finding | None:
     """Return a finding if a DaemonSet cannot create pods, or its pods fail."""
-    subject, status = DiagnosedObjectRef.of(kinds.DAEMON_SETS, daemon_set), daemon_set["status"]
+    subject, status = (
+        DiagnosedObjectRef.from_object(kinds.DAEMON_SETS, daemon_set),
+        daemon_set["status"],
+    )
     ready, desired = status.get("numberReady", 0), status.get("desiredNumberScheduled", 0)
     return _diagnose_unready_replicas(view, subject, daemon_set, ready, desired) or (
         _diagnose_failed_create_event(view, subject, daemon_set)
@@ -108,7 +111,7 @@ def diagnose_daemon_set(view: UserScopedLister, daemon_set: api.DaemonSet) -> Fi
 
 def diagnose_job(view: UserScopedLister, job: api.Job) -> Finding | None:
     """Return a finding if a Job has failed or is stuck. Retries within `backoffLimit` are fine."""
-    subject, status = DiagnosedObjectRef.of(kinds.JOBS, job), job.get("status", {})
+    subject, status = DiagnosedObjectRef.from_object(kinds.JOBS, job), job.get("status", {})
     if is_condition_true(status.get("conditions"), "Complete") or job["spec"].get("suspend"):
         return None
     failed = find_condition(status.get("conditions"), "Failed")
@@ -129,7 +132,7 @@ def diagnose_job(view: UserScopedLister, job: api.Job) -> Finding | None:
 
 def diagnose_cron_job(view: UserScopedLister, cron_job: api.CronJob) -> Finding | None:
     """Return a finding if a CronJob's latest Job fails, or it has missed a scheduled time."""
-    subject, spec = DiagnosedObjectRef.of(kinds.CRON_JOBS, cron_job), cron_job["spec"]
+    subject, spec = DiagnosedObjectRef.from_object(kinds.CRON_JOBS, cron_job), cron_job["spec"]
     if spec.get("suspend"):
         return None
 

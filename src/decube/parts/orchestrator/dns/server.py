@@ -46,9 +46,9 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.dns.resolv_conf import NameServer
-    from decube.parts.orchestrator.model.metadata import ObjectKey, TypedObject
+    from decube.parts.orchestrator.model.metadata import KubernetesObject, ObjectKey
 
-ObjectT = TypeVar("ObjectT", bound="TypedObject")
+ObjectT = TypeVar("ObjectT", bound="KubernetesObject")
 _BIND_RETRY_S: Final = 2.0
 _SAVE_RETRY_S: Final = 10.0
 _BATCH_SIZE: Final = 50
@@ -188,7 +188,7 @@ class _ZoneUpdater:
             changed: list[ObjectKey] = []
             async for batch in cooperative_batches(dirty, _BATCH_SIZE):
                 changed += filter(self._update_service_records, batch)
-            self._problems.report_affected_objects(_INVALID_SERVICE, self._errors)
+            self._problems.report_per_object_errors(_INVALID_SERVICE, self._errors)
             if changed or not (is_saved and self.has_synced.is_set()):
                 self._zone.has_synced = True
                 is_saved = await self._save_zone_to_file(changed)

@@ -45,7 +45,7 @@ _PLAIN_FIELD: Final = re.compile(r"[\w-]+", re.ASCII)
 _decode_fields: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
 
 
-def is_status_annotation(name: str) -> bool:
+def is_controller_managed_annotation(name: str) -> bool:
     """Return whether an annotation holds a controller's state, such as a Deployment's revision."""
     return name.startswith(_STATUS_ANNOTATIONS)
 
@@ -66,7 +66,9 @@ def _raw_fields_without_status(value: bytes) -> tuple[object, object]:
     return fields, metadata
 
 
-def fields_to_diff(kind: ResourceKind, obj: Object | None, *, with_status: bool = False) -> Object:
+def normalize_for_diff(
+    kind: ResourceKind, obj: Object | None, *, with_status: bool = False
+) -> Object:
     """Return the fields of an object to diff: what users write, and optionally the status."""
     if obj is None:
         return {}
@@ -74,7 +76,8 @@ def fields_to_diff(kind: ResourceKind, obj: Object | None, *, with_status: bool 
     metadata["annotations"] = {
         name: value
         for name, value in annotations_of(obj).items()
-        if name != LAST_APPLIED_ANNOTATION and (with_status or not is_status_annotation(name))
+        if name != LAST_APPLIED_ANNOTATION
+        and (with_status or not is_controller_managed_annotation(name))
     }
     omitted = ("apiVersion", "kind", "metadata", *(() if with_status else ("status",)))
     fields = {name: value for name, value in obj.items() if name not in omitted}
@@ -89,7 +92,7 @@ def field_changes(
 ) -> tuple[list[FieldChange], int]:
     """Return the fields that differ between two versions of an object, up to a limit.
 
-    Also returns how many changes were omitted. Takes the results of `fields_to_diff`.
+    Also returns how many changes were omitted. Takes the results of `normalize_for_diff`.
     """
     differences = list(_diff_values("", before, after, 0))
     changes = [

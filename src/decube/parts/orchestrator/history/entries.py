@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.history.attribution import infer_write_attribution
-from decube.parts.orchestrator.history.changes import field_changes, fields_to_diff
+from decube.parts.orchestrator.history.changes import field_changes, normalize_for_diff
 from decube.parts.orchestrator.history.types import TimelineEntry
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.metadata import controller_of, is_terminating, labels_of
@@ -38,7 +38,7 @@ class TimelineFilter(NamedTuple):
     """Objects that a controller derives from others, such as the pods of a Deployment."""
 
 
-def watch_event_to_history_entry(
+def watch_event_to_timeline_entry(
     kind: ResourceKind, event: Event, shown: TimelineFilter
 ) -> TimelineEntry | None:
     """Return the history entry for a watch event; None if filtered out or nothing changed."""
@@ -52,7 +52,7 @@ def watch_event_to_history_entry(
     if obj is not None and not shown.with_dependents and _is_created_by_controller(kind, obj):
         return None
     old, new = (
-        fields_to_diff(kind, side, with_status=shown.with_status) for side in (before, after)
+        normalize_for_diff(kind, side, with_status=shown.with_status) for side in (before, after)
     )
     if old == new and not error:
         return None
@@ -87,7 +87,7 @@ def _classify_change(
         return "Updated"
     if is_terminating(after) and not is_terminating(before):
         return "Terminating"
-    is_status = fields_to_diff(kind, before) == fields_to_diff(kind, after)
+    is_status = normalize_for_diff(kind, before) == normalize_for_diff(kind, after)
     return "StatusUpdated" if is_status else "Updated"
 
 

@@ -36,7 +36,7 @@ _PROGRESS_WAITS_S: Final = (0.002, 0.01, 0.05)
 _ALL_KEYS: Final = KeyRange.prefix(b"")
 
 
-class RevisionRange(NamedTuple):
+class StoreRevisionRange(NamedTuple):
     """A range of `span` consecutive store revisions, ending with the revision `last`."""
 
     last: int
@@ -51,7 +51,7 @@ class ReplayedWatchEvents(NamedTuple):
 
     events: list[tuple[int, Event]]
     cost: int
-    next_window: RevisionRange
+    next_window: StoreRevisionRange
 
 
 async def oldest_readable_revision(store: Store, current: int) -> int:
@@ -89,30 +89,32 @@ class WatchHistoryReader:
         self._events: list[tuple[int, Event]] = []
         self._cost = 0
 
-    async def replay(self, window: RevisionRange, oldest: int) -> ReplayedWatchEvents:
+    async def replay(self, window: StoreRevisionRange, oldest: int) -> ReplayedWatchEvents:
         """Return the watch events in `window` that are after the revision `oldest`.
 
         Returns no events and a smaller window if reading costs too much. Raises `Compacted`.
         """
-        window = RevisionRange(window.last, min(window.span, window.last - oldest))
+        window = StoreRevisionRange(window.last, min(window.span, window.last - oldest))
         self._events, self._cost = [], 0
         for start in range(0, len(self._watched), _WATCHES_MAX):
             await self._replay_concurrently(self._watched[start : start + _WATCHES_MAX], window)
         if self._exceeds_read_budget(window):
             return ReplayedWatchEvents(
-                [], self._cost, RevisionRange(window.last, max(1, window.span // _SPAN_FACTOR))
+                [], self._cost, StoreRevisionRange(window.last, max(1, window.span // _SPAN_FACTOR))
             )
         is_sparse = self._cost * _SPAN_FACTOR < COST_MAX
         span = window.span * _SPAN_FACTOR if is_sparse else window.span
         self._events.sort(key=lambda item: (-item[1].kv.mod_revision, item[1].kv.key))
         return ReplayedWatchEvents(
-            self._events, self._cost, RevisionRange(window.last - window.span, span)
+            self._events, self._cost, StoreRevisionRange(window.last - window.span, span)
         )
 
-    def _exceeds_read_budget(self, window: RevisionRange) -> bool:
+    def _exceeds_read_budget(self, window: StoreRevisionRange) -> bool:
         return self._cost > COST_MAX and window.span > 1
 
-    async def _replay_concurrently(self, ranges: Sequence[KeyRange], window: RevisionRange) -> None:
+    async def _replay_concurrently(
+        self, ranges: Sequence[KeyRange], window: StoreRevisionRange
+    ) -> None:
         """Watch several key ranges at once, so that etcd scans its history once for all."""
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -121,7 +123,7 @@ class WatchHistoryReader:
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
 
-    async def _replay_key_range(self, keys: KeyRange, window: RevisionRange) -> None:
+    async def _replay_key_range(self, keys: KeyRange, window: StoreRevisionRange) -> None:
         reached = window.last - window.span
         request = WatchRequest(
             range=keys, start_revision=Revision(reached + 1), prev_kv=True, progress=True

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Compacted
 from decube.parts.orchestrator.history.changes import (
     field_changes,
-    fields_to_diff,
-    is_status_annotation,
+    is_controller_managed_annotation,
+    normalize_for_diff,
 )
 from decube.parts.orchestrator.history.replay import oldest_readable_revision
 from decube.parts.orchestrator.history.types import RevertResult
@@ -66,12 +66,12 @@ class ObjectReverter:
         self._kind = source.kind
         self._request = request
 
-    async def is_deleted(self) -> bool:
+    async def is_object_deleted(self) -> bool:
         """Return whether the object does not exist now, so that the revert must create it."""
         request = RangeRequest(range=self._source.storage_key_range, count_only=True)
         return not (await self._store.range(request)).count
 
-    async def update(self, options: WriteOptions) -> RevertResult:
+    async def revert_existing_object(self, options: WriteOptions) -> RevertResult:
         """Update the existing object to its earlier configuration. Raises `StatusError`."""
         kind, version = self._kind, self._request.resource_version
         earlier = await self._read_version_to_restore()
@@ -91,7 +91,9 @@ class ObjectReverter:
             replaced, updated, updated["metadata"]["resourceVersion"]
         )
 
-    async def create(self, create_object: Callable[[Object], Awaitable[Object]]) -> RevertResult:
+    async def recreate_deleted_object(
+        self, create_object: Callable[[Object], Awaitable[Object]]
+    ) -> RevertResult:
         """Recreate the deleted object by calling `create_object`. Raises `StatusError`."""
         if self._request.resource_version not in ("", _ABSENT):
             raise self._conflict_error()
@@ -104,7 +106,7 @@ class ObjectReverter:
     def _build_revert_response(
         self, before: Object | None, after: Object, version: str
     ) -> RevertResult:
-        old, new = (fields_to_diff(self._kind, side) for side in (before, after))
+        old, new = (normalize_for_diff(self._kind, side) for side in (before, after))
         changes, omitted = field_changes(self._kind, old, new)
         return RevertResult(
             resource_version=version,
@@ -148,16 +150,16 @@ class ObjectReverter:
 
 def _is_equal_ignoring_status(kind: ResourceKind, left: Object, right: Object) -> bool:
     is_same_object = left["metadata"].get("uid") == right["metadata"].get("uid")
-    return is_same_object and fields_to_diff(kind, left) == fields_to_diff(kind, right)
+    return is_same_object and normalize_for_diff(kind, left) == normalize_for_diff(kind, right)
 
 
 def _with_reverted_spec_and_metadata(
     kind: ResourceKind, current: Object, earlier: Object
 ) -> Object:
     """Return `current` with the spec, data, labels and user annotations of `earlier`."""
-    annotations = _user_or_status_annotations(
+    annotations = _user_or_controller_annotations(
         earlier, of_status=False
-    ) | _user_or_status_annotations(current, of_status=True)
+    ) | _user_or_controller_annotations(current, of_status=True)
     metadata = {**current["metadata"], "labels": labels_of(earlier), "annotations": annotations}
     reverted = {**earlier, "metadata": metadata}
     reverted.pop("status", None)
@@ -171,7 +173,7 @@ def _with_reverted_spec_and_metadata(
 
 def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
     """Return a deleted object prepared for re-creation: without status, uid and owners."""
-    annotations = _user_or_status_annotations(earlier, of_status=False)
+    annotations = _user_or_controller_annotations(earlier, of_status=False)
     # A claim that says that it is bound would be lost for good.
     annotations.pop(BIND_COMPLETED, None)
     annotations.pop(BOUND_BY_CONTROLLER, None)
@@ -188,6 +190,10 @@ def _prepare_for_recreation(kind: ResourceKind, earlier: Object) -> Object:
     return obj
 
 
-def _user_or_status_annotations(obj: Object, *, of_status: bool) -> dict[str, str]:
+def _user_or_controller_annotations(obj: Object, *, of_status: bool) -> dict[str, str]:
     annotations = annotations_of(obj).items()
-    return {name: value for name, value in annotations if is_status_annotation(name) == of_status}
+    return {
+        name: value
+        for name, value in annotations
+        if is_controller_managed_annotation(name) == of_status
+    }

@@ -16,8 +16,8 @@ from decube.kit.errors import Compacted
 from decube.kit.offload import estimate_json_cost, offload
 from decube.parts.orchestrator.history import replay
 from decube.parts.orchestrator.history.changes import differ_only_in_status
-from decube.parts.orchestrator.history.entries import TimelineFilter, watch_event_to_history_entry
-from decube.parts.orchestrator.history.replay import RevisionRange, WatchHistoryReader
+from decube.parts.orchestrator.history.entries import TimelineFilter, watch_event_to_timeline_entry
+from decube.parts.orchestrator.history.replay import StoreRevisionRange, WatchHistoryReader
 from decube.parts.orchestrator.history.types import Timeline, TimelineEntry
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.store.types import Event, KeyRange, RangeRequest, Revision
@@ -87,7 +87,7 @@ class _TimelinePageReader:
         window = _parse_continue_token(self._query.continue_token, current)
         oldest = await replay.oldest_readable_revision(self._store, current)
         window = await self._collect_entries_backwards(window, oldest)
-        has_more = window.last > oldest or not await self._add_oldest_uncompacted_versions(oldest)
+        has_more = window.last > oldest or not await self._add_oldest_known_object_versions(oldest)
         is_compacted = oldest > 1
         return Timeline(
             items=self._entries,
@@ -101,7 +101,9 @@ class _TimelinePageReader:
     def _is_page_full(self) -> bool:
         return len(self._entries) >= self._query.limit or self._size_bytes >= _PAGE_BYTES_MAX
 
-    async def _collect_entries_backwards(self, window: RevisionRange, oldest: int) -> RevisionRange:
+    async def _collect_entries_backwards(
+        self, window: StoreRevisionRange, oldest: int
+    ) -> StoreRevisionRange:
         """Add entries from `window` backwards. Return the range of revisions for the next page."""
         reader = WatchHistoryReader(
             self._store,
@@ -127,8 +129,8 @@ class _TimelinePageReader:
             return True
         return not differ_only_in_status(event.previous.value, event.kv.value)
 
-    async def _add_oldest_uncompacted_versions(self, oldest: int) -> bool:
-        """Add each named object's oldest uncompacted version. Return False if the page is full."""
+    async def _add_oldest_known_object_versions(self, oldest: int) -> bool:
+        """Add objects selected by name as of the last compaction; False if the page is full."""
         for source in self._sources:
             if not source.name:
                 continue
@@ -147,7 +149,7 @@ class _TimelinePageReader:
         value = max(event.kv.value, event.previous.value if event.previous else b"", key=len)
         entry = await offload(
             estimate_json_cost(value),
-            watch_event_to_history_entry,
+            watch_event_to_timeline_entry,
             source.kind,
             event,
             self._query.shown,
@@ -163,13 +165,13 @@ class _TimelinePageReader:
         return replace(entry, not_before=not_before, not_after=not_after)
 
 
-def _parse_continue_token(token: str, current: int) -> RevisionRange:
+def _parse_continue_token(token: str, current: int) -> StoreRevisionRange:
     """Return the range of revisions at which a continue token resumes. Raises `StatusError`."""
     if not token:
-        return RevisionRange(current)
+        return StoreRevisionRange(current)
     match = _TOKEN.fullmatch(token)
     if match is None:
         raise bad_request("the parameter continue is not the token of a timeline")
     if int(match[1]) > current:
         raise StatusError("Expired", "the continue token is from another store: start again")
-    return RevisionRange(int(match[1]), int(match[2]))
+    return StoreRevisionRange(int(match[1]), int(match[2]))

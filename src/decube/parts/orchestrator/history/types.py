@@ -10,11 +10,11 @@ EntryType = Literal["Created", "Updated", "StatusUpdated", "Terminating", "Delet
 """`Oldest` is the state of an object where the retained history begins."""
 
 
-class _HistoryApiStruct(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class _HistoryApiTypeBase(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     pass
 
 
-class FieldChange(_HistoryApiStruct, frozen=True):
+class FieldChange(_HistoryApiTypeBase, frozen=True):
     """A changed field, such as `spec.containers[web].image`. A Secret's values are omitted."""
 
     path: str
@@ -24,7 +24,7 @@ class FieldChange(_HistoryApiStruct, frozen=True):
     is_hidden: bool = False
 
 
-class TimelineEntry(_HistoryApiStruct, frozen=True, kw_only=True):
+class TimelineEntry(_HistoryApiTypeBase, frozen=True, kw_only=True):
     """One write in an object's change history: its revision, field manager and changed fields."""
 
     revision: int
@@ -47,7 +47,7 @@ class TimelineEntry(_HistoryApiStruct, frozen=True, kw_only=True):
     """Why the changes are unknown: this version or the previous one is unreadable."""
 
 
-class Timeline(_HistoryApiStruct, frozen=True, kw_only=True):
+class Timeline(_HistoryApiTypeBase, frozen=True, kw_only=True):
     """A page of change history, newest first. It can be empty and still have a continue token."""
 
     items: list[TimelineEntry]
@@ -60,7 +60,7 @@ class Timeline(_HistoryApiStruct, frozen=True, kw_only=True):
     """The resources that a namespace's timeline leaves out, because the user may not watch them."""
 
 
-class RevertRequest(_HistoryApiStruct, frozen=True, forbid_unknown_fields=True):
+class RevertRequest(_HistoryApiTypeBase, frozen=True, forbid_unknown_fields=True):
     """Asks to revert an object to a revision.
 
     With `resource_version`, only the object's status may have changed since that version; "0"
@@ -71,7 +71,7 @@ class RevertRequest(_HistoryApiStruct, frozen=True, forbid_unknown_fields=True):
     resource_version: Annotated[str, msgspec.Meta(pattern=r"\A[0-9]{0,18}\Z")] = ""
 
 
-class RevertResult(_HistoryApiStruct, frozen=True, kw_only=True):
+class RevertResult(_HistoryApiTypeBase, frozen=True, kw_only=True):
     """The fields that a revert changed.
 
     After a dry run, pass `resource_version` as the precondition of the real revert.

@@ -55,15 +55,15 @@ class TokenUserAndAudiences(NamedTuple):
     audiences: tuple[str, ...]
 
 
-class _MetadataWithUid(msgspec.Struct):
+class _PartialObjectMeta(msgspec.Struct):
     uid: str = ""
 
 
-class _ObjectWithUid(msgspec.Struct):
-    metadata: _MetadataWithUid = msgspec.field(default_factory=_MetadataWithUid)
+class _PartialObjectMetadata(msgspec.Struct):
+    metadata: _PartialObjectMeta = msgspec.field(default_factory=_PartialObjectMeta)
 
 
-_DECODER: Final = msgspec.json.Decoder(_ObjectWithUid)
+_DECODER: Final = msgspec.json.Decoder(_PartialObjectMetadata)
 
 
 class _TokenBoundObject:
@@ -203,7 +203,7 @@ class ServiceAccountAuthenticator:
     async def _validate_bound_object(self, bound: _TokenBoundObject, issued_s: float) -> None:
         """Reject a token if its ServiceAccount or bound object is gone, or it was revoked."""
         kind = bound.kind
-        row = await self._listers.get_stored_object(kind, bound.namespace, bound.name)
+        row = await self._listers.get_raw_from_cache_or_store(kind, bound.namespace, bound.name)
         if row is None or (
             hash(row.value) != bound.checked_hash
             and _DECODER.decode(row.value).metadata.uid != bound.uid

@@ -50,11 +50,11 @@ SUMMARIZED: Final = (_NAMESPACES, _NODES, _SECRETS, _ACCOUNTS, PODS)
 PREFIXES: Final = (REVOCATIONS, _POD_RANGES, *SUMMARIZED)
 
 
-class _MetadataWithUid(msgspec.Struct):
+class _PartialObjectMeta(msgspec.Struct):
     uid: str = ""
 
 
-class _PodSpecWithNodeName(msgspec.Struct, rename="camel"):
+class _PartialPodSpec(msgspec.Struct, rename="camel"):
     node_name: str = ""
 
 
@@ -63,14 +63,14 @@ class _ServiceAccountTokenSecretData(msgspec.Struct):
 
 
 class _PartialTokenBoundObject(msgspec.Struct):
-    metadata: _MetadataWithUid = msgspec.field(default_factory=_MetadataWithUid)
-    spec: _PodSpecWithNodeName | None = None
+    metadata: _PartialObjectMeta = msgspec.field(default_factory=_PartialObjectMeta)
+    spec: _PartialPodSpec | None = None
     type: str = ""
     data: _ServiceAccountTokenSecretData | None = None
     encrypted: str = ""
 
 
-class _CredentialFingerprint(msgspec.Struct, array_like=True):
+class _TokenBoundObjectIdentity(msgspec.Struct, array_like=True):
     """The fields of a stored object that decide whether its tokens survive a backup restore."""
 
     identity: str
@@ -80,10 +80,12 @@ class _CredentialFingerprint(msgspec.Struct, array_like=True):
 
 
 _OBJECTS: Final = msgspec.json.Decoder(_PartialTokenBoundObject)
-_SUMMARIES: Final = msgspec.json.Decoder(_CredentialFingerprint)
+_SUMMARIES: Final = msgspec.json.Decoder(_TokenBoundObjectIdentity)
 
 
-def encode_credential_fingerprint(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
+def encode_token_bound_object_identity(
+    key: bytes, value: bytes, encryption: Encryption | None
+) -> bytes:
     """Encode an object's UID, node and token hash, to compare them across a backup restore."""
     try:
         stored = _OBJECTS.decode(value)
@@ -97,7 +99,7 @@ def encode_credential_fingerprint(key: bytes, value: bytes, encryption: Encrypti
     node = stored.spec.node_name if stored.spec is not None else ""
     identity = identity or hashlib.sha256(value).hexdigest()
     return msgspec.json.encode(
-        _CredentialFingerprint(identity, node, is_token, bool(stored.metadata.uid))
+        _TokenBoundObjectIdentity(identity, node, is_token, bool(stored.metadata.uid))
     )
 
 

@@ -77,9 +77,9 @@ class CertificateRenewer(Collector):
     def renew_if_due(self) -> None:
         """Reissue certificates that expire soon, are not valid yet, or lack a host name. Blocks."""
         with self._lock:
-            self._renew_certificates_if_due()
+            self._renew_if_due_locked()
 
-    def _renew_certificates_if_due(self) -> None:
+    def _renew_if_due_locked(self) -> None:
         hosts, now = self._serving_certificate_hosts(), self._clock.now()
         if self.serving.material.leaf.needs_renewal(now) or not set(hosts) <= set(self._hosts):
             self._files.write_serving_certificate(hosts, now)

@@ -83,7 +83,7 @@ class TokenSigningKey:
 
 
 def derive_token_signing_key(secret: str) -> TokenSigningKey:
-    """Derive the cluster's key from the secret that its servers share."""
+    """Derive the key that signs service account tokens from the secret that the servers share."""
     return TokenSigningKey(derive_key(_PURPOSE, secret))
 
 

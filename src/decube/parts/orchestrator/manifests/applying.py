@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.offload import estimate_json_cost
-from decube.parts.orchestrator.manifests.files import Manifest, ManifestOrigin
+from decube.parts.orchestrator.manifests.files import Manifest, ManifestSourceFileInfo
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict
 from decube.parts.orchestrator.registry.apply import server_side_apply
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -27,7 +27,9 @@ FIELD_MANAGER: Final = "decube-manifests"
 _REASONS_THAT_QUOTE_VALUES: Final = ("BadRequest", "InternalError", "Invalid")
 
 
-def resolve_manifest_conflict(own: ManifestOrigin, stored: ManifestOrigin) -> ManifestOrigin | None:
+def choose_newer_manifest_source(
+    own: ManifestSourceFileInfo, stored: ManifestSourceFileInfo
+) -> ManifestSourceFileInfo | None:
     """Decide whether this server's manifest or the one last applied to an object wins.
 
     Returns the origin (file, time, hash) to annotate the object with, or None if the stored object
@@ -52,13 +54,13 @@ async def apply_manifest_unless_outdated(
         raise bad_request("metadata.namespace must be a string, and metadata.annotations a map")
     key = (namespace if kind.is_namespaced else "", metadata["name"])
     stored = await _read_stored_manifest_origin(registry, kind, key)
-    origin = resolve_manifest_conflict(manifest.origin, stored)
+    origin = choose_newer_manifest_source(manifest.origin, stored)
     if origin is None:
         return stored.source
 
     def fail_if_applied_concurrently(live: Object) -> None:
         # If another server was faster, the next attempt compares again.
-        if ManifestOrigin.from_annotations(live) != stored:
+        if ManifestSourceFileInfo.from_annotations(live) != stored:
             raise conflict(kind, key[1])
 
     annotations = {**(annotations or {}), **origin.as_annotations()}
@@ -92,10 +94,10 @@ def _resolve_manifest_kind(kinds: Iterable[ResourceKind], item: Object) -> Resou
 
 async def _read_stored_manifest_origin(
     registry: Registry, kind: ResourceKind, key: ObjectKey
-) -> ManifestOrigin:
+) -> ManifestSourceFileInfo:
     try:
-        return ManifestOrigin.from_annotations(await registry.get(kind, *key))
+        return ManifestSourceFileInfo.from_annotations(await registry.get(kind, *key))
     except StatusError as error:
         if error.reason != "NotFound":
             raise
-        return ManifestOrigin()
+        return ManifestSourceFileInfo()

@@ -36,7 +36,7 @@ _LAST_KINDS: Final = ("MutatingWebhookConfiguration", "ValidatingWebhookConfigur
 """A webhook can reject everything until its own pods run."""
 
 
-class ManifestOrigin(NamedTuple):
+class ManifestSourceFileInfo(NamedTuple):
     """The file, modification time and hash of the manifest from which an object was applied.
 
     Stored in the object's annotations, so that object and origin change atomically.
@@ -49,7 +49,7 @@ class ManifestOrigin(NamedTuple):
     digest: str = ""
 
     @classmethod
-    def from_annotations(cls, item: Object) -> ManifestOrigin:
+    def from_annotations(cls, item: Object) -> ManifestSourceFileInfo:
         """Read the origin from an object's annotations; empty if no manifest file was applied."""
         annotations = item.get("metadata", {}).get("annotations") or {}
         return cls(*(annotations.get(f"decube.io/manifest-{name}", "") for name in cls._fields))
@@ -63,7 +63,7 @@ class Manifest(NamedTuple):
     """One Kubernetes object from a manifest file."""
 
     item: Object
-    origin: ManifestOrigin
+    origin: ManifestSourceFileInfo
 
     @property
     def kind_and_name(self) -> str:
@@ -92,7 +92,7 @@ def read_manifest_file(file: Path, name: str, server: str) -> list[Manifest]:
         raise Invalid(f"{name} is not valid YAML or JSON: {error}") from error
     modified = datetime.fromtimestamp(status.st_mtime, UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
     return [
-        Manifest(item, ManifestOrigin(f"{server}:{name}", modified, _hash_manifest(item)))
+        Manifest(item, ManifestSourceFileInfo(f"{server}:{name}", modified, _hash_manifest(item)))
         for _, item in objects_in_documents(documents, name)
     ]
 

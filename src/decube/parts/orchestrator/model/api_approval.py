@@ -17,23 +17,23 @@ _REQUIREMENT: Final = f'protected groups must have approval annotation "{APPROVA
 _REFERENCE: Final = "see https://github.com/kubernetes/enhancements/pull/1111"
 
 
-class ApiApproval(NamedTuple):
+class CrdApiApprovalState(NamedTuple):
     """The state of a CRD's `api-approved.kubernetes.io` annotation, with a message for users."""
 
     state: Literal["Approved", "Unapproved", "Missing", "Invalid"]
     message: str
 
 
-def crd_api_approval_state(crd: CustomResourceDefinition) -> ApiApproval | None:
+def crd_api_approval_state(crd: CustomResourceDefinition) -> CrdApiApprovalState | None:
     """Check a CRD's `api-approved.kubernetes.io` annotation; None if its group is not protected."""
     if not f".{crd['spec']['group']}".endswith(_PROTECTED_GROUPS):
         return None
     annotation = annotations_of(crd).get(APPROVAL_ANNOTATION, "")
     if not annotation:
-        return ApiApproval("Missing", f"{_REQUIREMENT}, {_REFERENCE}")
+        return CrdApiApprovalState("Missing", f"{_REQUIREMENT}, {_REFERENCE}")
     if annotation.startswith("unapproved"):
-        return ApiApproval("Unapproved", f'not approved: "{annotation}"')
+        return CrdApiApprovalState("Unapproved", f'not approved: "{annotation}"')
     if _URL.fullmatch(annotation):
-        return ApiApproval("Approved", f"approved in {annotation}")
+        return CrdApiApprovalState("Approved", f"approved in {annotation}")
     choices = 'with either a URL or a reason starting with "unapproved"'
-    return ApiApproval("Invalid", f"{_REQUIREMENT} {choices}, {_REFERENCE}")
+    return CrdApiApprovalState("Invalid", f"{_REQUIREMENT} {choices}, {_REFERENCE}")

@@ -39,7 +39,7 @@ DELETED_CLAIM: Final = "volumes.decube.io/deleted-claim"
 """The annotation that holds the uid of a volume's claim once a user has deleted the claim."""
 FINALIZER: Final = "volumes.decube.io/files"
 ORPHANS: Final = "volumes.decube.io/orphans"
-"""A Node annotation: a `VolumeOwnershipRecord` by name for each directory without a volume."""
+"""A Node annotation: a `OnDiskVolumeRecord` by name for each directory without a volume."""
 
 
 class VolumeDirectoryState(StrEnum):
@@ -54,7 +54,7 @@ class VolumeDirectoryState(StrEnum):
     """The deletion request is outdated, so the directory becomes an orphan."""
 
 
-class VolumeOwnershipRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+class OnDiskVolumeRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """What a node stores about a local volume's directory: its last claim, size and policy.
 
     `claim` is `NAMESPACE/NAME`, and `policy` is the reclaim policy.
@@ -90,18 +90,18 @@ def volume_directory_state(volume: PersistentVolume) -> str:
     return annotations_of(volume).get(STATE, "")
 
 
-def local_volume_generation(volume: PersistentVolume) -> int:
+def generation_annotation_of(volume: PersistentVolume) -> int:
     """Return the counter in a local PV's annotations that detects stale deletion requests."""
     generation = annotations_of(volume).get(GENERATION, "")
     return int(generation) if generation.isdecimal() else 0
 
 
-def ownership_record_of_volume(volume: PersistentVolume) -> VolumeOwnershipRecord:
+def to_on_disk_volume_record(volume: PersistentVolume) -> OnDiskVolumeRecord:
     """Return a local PV's claim, size and reclaim policy, as its node stores them on disk."""
     spec = volume["spec"]
     reference = spec.get("claimRef") or {}
-    return VolumeOwnershipRecord(
-        generation=local_volume_generation(volume),
+    return OnDiskVolumeRecord(
+        generation=generation_annotation_of(volume),
         policy=spec["persistentVolumeReclaimPolicy"],
         claim=f"{reference.get('namespace')}/{reference.get('name')}" if reference else "",
         claim_uid=reference.get("uid", ""),
@@ -154,11 +154,11 @@ def new_local_volume_metadata(
     }
 
 
-def orphaned_volume_directories(node: Node) -> dict[str, VolumeOwnershipRecord]:
+def orphaned_volume_directories(node: Node) -> dict[str, OnDiskVolumeRecord]:
     """Return the directories without a PersistentVolume that a node's agent has reported."""
     try:
         return msgspec.json.decode(
-            annotations_of(node).get(ORPHANS, "{}"), type=dict[str, VolumeOwnershipRecord]
+            annotations_of(node).get(ORPHANS, "{}"), type=dict[str, OnDiskVolumeRecord]
         )
     except msgspec.DecodeError:
         return {}

@@ -19,7 +19,7 @@ JsonValue: TypeAlias = Any
 """Any decoded JSON value, for code that walks objects without knowing their types."""
 
 
-class TypedObject(TypedDict, total=False):
+class KubernetesObject(TypedDict, total=False):
     """The fields that every Kubernetes object has, like `client.Object`."""
 
     apiVersion: ReadOnly[str]
@@ -27,7 +27,7 @@ class TypedObject(TypedDict, total=False):
     metadata: ReadOnly[ObjectMeta]
 
 
-AnyObject: TypeAlias = TypedObject | Object
+AnyObject: TypeAlias = KubernetesObject | Object
 ObjectKey: TypeAlias = tuple[str, str]
 """The namespace and name of an object. The namespace is "" for a cluster-scoped kind."""
 AnyObjectT = TypeVar("AnyObjectT", bound=AnyObject)

@@ -55,14 +55,16 @@ class ClusterIpOrNodePortRange(NamedTuple):
         """Return a free cluster IP or node port, preferring the range's dynamic upper band."""
         # Each band is searched from `start`, so that concurrent requests pick different values.
         bands = (range(self.static_band, self.size), range(self.static_band))
-        offsets = chain.from_iterable(_rotate_range(band, start) for band in bands if band)
+        offsets = chain.from_iterable(
+            _iterate_with_wraparound(band, start) for band in bands if band
+        )
         values = (self.format_ip_or_port(self.first + offset) for offset in offsets)
         return next(
             (value for value in values if self.allocation_key(value) not in allocated_keys), None
         )
 
 
-def _rotate_range(numbers: range, steps: int) -> Iterable[int]:
+def _iterate_with_wraparound(numbers: range, steps: int) -> Iterable[int]:
     middle = numbers.start + steps % (numbers.stop - numbers.start)
     return chain(range(middle, numbers.stop), range(numbers.start, middle))
 

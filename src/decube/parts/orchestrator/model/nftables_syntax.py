@@ -30,7 +30,7 @@ class NftablesIpFamilySyntax(NamedTuple):
         return f"{self.ip} daddr . {self.protocol} . th dport"
 
     @property
-    def destination_set_type(self) -> str:
+    def ip_protocol_port_set_type(self) -> str:
         """The type of a set of destination IPs with protocols and ports."""
         return f"{self.address_type} . inet_proto . inet_service"
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
         PersistentVolumeClaim,
         PersistentVolumeSpec,
     )
-    from decube.parts.orchestrator.model.metadata import TypedObject
+    from decube.parts.orchestrator.model.metadata import KubernetesObject
 
 PROVISIONED_BY: Final = "pv.kubernetes.io/provisioned-by"
 STORAGE_PROVISIONER: Final = "volume.kubernetes.io/storage-provisioner"
@@ -60,7 +60,9 @@ def needs_default_storage_class(claim: PersistentVolumeClaim) -> bool:
     return not is_annotated and claim["spec"].get("storageClassName") is None
 
 
-def newest_default_class_name(classes: Iterable[TypedObject], annotations: tuple[str, ...]) -> str:
+def newest_default_class_name(
+    classes: Iterable[KubernetesObject], annotations: tuple[str, ...]
+) -> str:
     """Return the name of the newest class annotated as default, such as a StorageClass, or "".
 
     If creation timestamps are equal, the alphabetically first name wins.

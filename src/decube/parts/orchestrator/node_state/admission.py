@@ -67,7 +67,7 @@ class ResourceShortage(NamedTuple):
     capacity: int
 
     @property
-    def missing(self) -> int:
+    def amount_to_free(self) -> int:
         """The amount that other pods would have to free."""
         return self.requested + self.used - self.capacity
 
@@ -110,7 +110,9 @@ def find_resource_shortages(
         )
         for name in sorted(requests.keys() & capacities.keys())
     )
-    return [shortage for shortage in candidates if shortage.requested and shortage.missing > 0]
+    return [
+        shortage for shortage in candidates if shortage.requested and shortage.amount_to_free > 0
+    ]
 
 
 def pod_requests_with_pod_count(pod: Pod) -> dict[str, int]:

@@ -93,7 +93,7 @@ class NodeProblemTracker:
         if self.messages.pop(problem, None) is not None:
             self.changed.set()
 
-    def report_affected_objects(
+    def report_per_object_errors(
         self, problem: NodeProblem, details: Mapping[str, str], remedy: str = ""
     ) -> None:
         """Report a problem with one message per affected object; clear it if `details` is empty."""

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, SERVICES
-from decube.parts.orchestrator.model.metadata import ObjectKey, TypedObject, labels_of
+from decube.parts.orchestrator.model.metadata import KubernetesObject, ObjectKey, labels_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.parts.orchestrator.model.api import EndpointSlice
 
-ObjectT = TypeVar("ObjectT", bound="TypedObject")
+ObjectT = TypeVar("ObjectT", bound="KubernetesObject")
 
 
 class ServiceAndEndpointInformers:

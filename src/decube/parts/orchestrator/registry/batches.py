@@ -47,7 +47,7 @@ _CREATE_BATCH_SIZE: Final = BATCH_SIZE_MAX // 2
 _ATTEMPTS_MAX: Final = 8
 
 
-class BatchUpdate(NamedTuple, Generic[ObjectT]):
+class BatchUpdateItem(NamedTuple, Generic[ObjectT]):
     """A stored object, and a function that returns its updated version, or None to skip it.
 
     A terminating object is removed if the update drops its last finalizer.
@@ -58,7 +58,7 @@ class BatchUpdate(NamedTuple, Generic[ObjectT]):
 
 
 async def update_many(
-    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, atomic: bool = False
+    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdateItem], *, atomic: bool = False
 ) -> list[int]:
     """Update objects and return the new revision of each, or 0 for an unchanged one.
 
@@ -76,7 +76,7 @@ async def update_many(
 
 
 async def _update_batch(
-    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, atomic: bool
+    store: Store, kind: ResourceKind, updates: Sequence[BatchUpdateItem], *, atomic: bool
 ) -> list[int]:
     """Update several objects in one store transaction, retrying after conflicts."""
     rows: dict[int, KeyValue] = {index: update.row for index, update in enumerate(updates)}

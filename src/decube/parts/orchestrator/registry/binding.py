@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import PODS, built_in_kind
 from decube.parts.orchestrator.model.metadata import ObjectKey, annotations_of, is_terminating
 from decube.parts.orchestrator.model.pods import has_no_containers
-from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
+from decube.parts.orchestrator.registry.batches import BatchUpdateItem, update_many
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     read_stored_object,
@@ -79,7 +79,7 @@ async def bind_pod_to_node(
     row = await read_stored_object(store, PODS, *key)
     if is_dry_run:
         assign_node(decode_stored_object(PODS, row.value, row.mod_revision))
-    elif not any(await update_many(store, PODS, [BatchUpdate(row, assign_node)])):
+    elif not any(await update_many(store, PODS, [BatchUpdateItem(row, assign_node)])):
         raise not_found(PODS, name)
 
 

@@ -30,6 +30,6 @@ async def estimate_validation_cpu_cost(
         # Even a small definition can have patterns that are slow to compile.
         return weight + LARGE if kind is CUSTOM_RESOURCE_DEFINITIONS else weight
     schema = get_compiled_schema(custom)
-    if not schema.is_precomputed:
+    if not schema.are_derived_schemas_cached:
         await offload(LARGE + len(custom.schema_json) // 100, schema.precompute_derived_schemas)
     return weight * schema.validation_cpu_cost

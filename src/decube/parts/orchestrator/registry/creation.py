@@ -181,7 +181,7 @@ class ObjectCreator:
         revision, names = 0, list[str]()
         while len(names) < count:
             try:
-                revision, written = await self._commit_objects_from_template(
+                revision, written = await self._store_copies_with_generated_names(
                     kind, item, min(batch_size, count - len(names))
                 )
             except StatusError:
@@ -191,7 +191,7 @@ class ObjectCreator:
             names += written
         return revision, names
 
-    async def _commit_objects_from_template(
+    async def _store_copies_with_generated_names(
         self, kind: ResourceKind, item: Object, count: int
     ) -> tuple[int, list[str]]:
         metadata = item["metadata"]

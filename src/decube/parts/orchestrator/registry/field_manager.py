@@ -82,7 +82,7 @@ def merge_schema_of_kind(kind: ResourceKind) -> KindMergeSchema:
     return (
         _built_in_merge_schema(kind)
         if kind.custom is None
-        else get_compiled_schema(kind.custom).merge_schema
+        else get_compiled_schema(kind.custom).server_side_apply_schema
     )
 
 

@@ -34,7 +34,7 @@ from decube.parts.orchestrator.registry.admission.chain import AdmissionChain
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
     admit_node_restriction,
 )
-from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
+from decube.parts.orchestrator.registry.batches import BatchUpdateItem, update_many
 from decube.parts.orchestrator.registry.binding import bind_pod_to_node
 from decube.parts.orchestrator.registry.cel_validation import validate_cel_and_raise_errors
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
@@ -228,7 +228,7 @@ class Registry:
         # The cache lacks the conversions of custom resources, and the renewals of Leases.
         if self._listers is None or kind.custom is not None or kind is LEASES:
             return None
-        return self._listers.get_cached_object(kind, key)
+        return self._listers.get_raw_from_cache(kind, key)
 
     async def _update_from_cached_object(
         self,
@@ -437,7 +437,7 @@ class Registry:
     async def update_many(
         self,
         kind: ResourceKind[ObjectT],
-        updates: Sequence[BatchUpdate[ObjectT]],
+        updates: Sequence[BatchUpdateItem[ObjectT]],
         *,
         atomic: bool = False,
     ) -> list[int]:

@@ -99,7 +99,7 @@ class SchedulingAlgorithm:
         ).sum()
         missing = info.pod_group_min_size - int(assigned)
         if len(pods) < missing:
-            return new_unschedulable_plan(pods, _GROUP_INCOMPLETE)
+            return all_pods_unschedulable_plan(pods, _GROUP_INCOMPLETE)
         plan = SchedulingPlan()
         for pod in pods:
             node, diagnosis = self._framework.find_best_node(pod.info)
@@ -117,7 +117,7 @@ class SchedulingAlgorithm:
             for pod, _ in plan.bindings:
                 cache.remove_pod(pod.key)
             cache.removals = removals  # Nothing was freed.
-            return new_unschedulable_plan(pods, plan.failures[0].message)
+            return all_pods_unschedulable_plan(pods, plan.failures[0].message)
         claims_to_bind = self._framework.volume_binding.claims_to_bind
         delayed = [
             PodAwaitingVolumeBinding(pod, node, claims_to_bind(pod.info, node))
@@ -138,7 +138,7 @@ class SchedulingAlgorithm:
                 return SchedulingPlan(delayed=[PodAwaitingVolumeBinding(pod, node, claims)])
             return SchedulingPlan(bindings=[PodBinding(pod, node)])
         if not self._cache.nodes.node_count:
-            return new_unschedulable_plan([pod], NO_NODES)
+            return all_pods_unschedulable_plan([pod], NO_NODES)
         return SchedulingPlan(failures=[self._try_preemption(pod, diagnosis, reservation)])
 
     def _try_preemption(
@@ -165,6 +165,6 @@ class SchedulingAlgorithm:
         self._cache.add_pod(pod.key, AssignedPod(pod.info, node, pod.uid))
 
 
-def new_unschedulable_plan(pods: list[QueuedPod], message: str) -> SchedulingPlan:
+def all_pods_unschedulable_plan(pods: list[QueuedPod], message: str) -> SchedulingPlan:
     """Return a plan in which all the pods are unschedulable, with the same message."""
     return SchedulingPlan(failures=[SchedulingFailure(pod, message) for pod in pods])

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.volumes import (
     SELECTED_NODE,
     new_claim_ref,
 )
-from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, BatchUpdate
+from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, BatchUpdateItem
 from decube.parts.orchestrator.registry.binding import (
     pod_binding_conflict_reason,
     with_node_assigned,
@@ -72,7 +72,7 @@ class Binder:
                 self._recorder.record(PendingEvent(involved, "Scheduled", message, "Binding"))
         return revisions
 
-    async def start_claim_binding(self, delayed: Sequence[PodAwaitingVolumeBinding]) -> None:
+    async def bind_pod_volumes(self, delayed: Sequence[PodAwaitingVolumeBinding]) -> None:
         """Start the binding or provisioning of pods' claims, like `BindPodVolumes`."""
         for pod, node, claims in delayed:
             for claim, volume in claims:
@@ -156,7 +156,7 @@ class Binder:
         )
 
 
-def _new_pod_binding_update(binding: PodBinding, now: str) -> BatchUpdate:
+def _new_pod_binding_update(binding: PodBinding, now: str) -> BatchUpdateItem:
     """Return the storage update that sets a pod's `nodeName`, unless the binding conflicts."""
 
     def bind(pod: Pod) -> Pod | None:
@@ -166,10 +166,10 @@ def _new_pod_binding_update(binding: PodBinding, now: str) -> BatchUpdate:
             else with_node_assigned(pod, binding.node, now)
         )
 
-    return BatchUpdate(binding.pod.row, bind)
+    return BatchUpdateItem(binding.pod.row, bind)
 
 
-def _new_unschedulable_status_update(failure: SchedulingFailure, now: str) -> BatchUpdate:
+def _new_unschedulable_status_update(failure: SchedulingFailure, now: str) -> BatchUpdateItem:
     """Return the update that sets a pod's `PodScheduled` condition and `nominatedNodeName`."""
     condition: PodCondition = {
         "type": "PodScheduled",
@@ -188,7 +188,7 @@ def _new_unschedulable_status_update(failure: SchedulingFailure, now: str) -> Ba
             status.pop("nominatedNodeName", None)
         return None if status == pod.get("status") else {**pod, "status": status}
 
-    return BatchUpdate(failure.pod.row, update_status)
+    return BatchUpdateItem(failure.pod.row, update_status)
 
 
 def _status_with_condition(pod: Pod, condition: PodCondition, now: str) -> PodStatus:

@@ -75,7 +75,7 @@ class FilterDiagnosis(NamedTuple):
                 return reasons
         return []
 
-    def preemption_candidate_mask(self) -> NodeMask:
+    def nodes_where_preemption_might_help(self) -> NodeMask:
         """Return the rejected nodes on which preemption might help."""
         remaining, resolvable = self.exists.copy(), np.zeros_like(self.exists)
         for rejections in self.rejections:
@@ -134,7 +134,7 @@ class Framework:
         if failed is not None and failed_version == version:
             return failed
         state = self._states.get_or_compute(pod, self.cache.nodes.version)
-        diagnosis = self._run_filters_after_pre_filter(pod, state)
+        diagnosis = self._run_filter_phase(pod, state)
         if not np.count_nonzero(diagnosis.feasible):
             result = ScheduleResult("", diagnosis)
             self._failed[pod] = version, result
@@ -148,7 +148,7 @@ class Framework:
     def run_filters(self, pod: PodInfo) -> FilterDiagnosis:
         """Run the filter plugins for a pod on all nodes."""
         state = self._states.get_or_compute(pod, self.cache.nodes.version)
-        return self._run_filters_after_pre_filter(pod, state)
+        return self._run_filter_phase(pod, state)
 
     def _pre_filter(self, pod: PodInfo) -> _PreFilterState:
         """Run the filters that read only Node objects, and select the other plugins that apply."""
@@ -178,9 +178,7 @@ class Framework:
             [(weight, score) for applies, weight, score in scorers if applies],
         )
 
-    def _run_filters_after_pre_filter(
-        self, pod: PodInfo, state: _PreFilterState
-    ) -> FilterDiagnosis:
+    def _run_filter_phase(self, pod: PodInfo, state: _PreFilterState) -> FilterDiagnosis:
         if pod.claims and (message := self.volume_binding.pre_filter(pod)):
             exists = state.diagnosis.exists
             return FilterDiagnosis(np.zeros_like(exists), (), exists, message)

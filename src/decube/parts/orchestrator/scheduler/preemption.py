@@ -61,7 +61,7 @@ def find_best_preemption_candidate(
     PodDisruptionBudgets are violated only if there is no other way.
     """
     cache = framework.cache
-    resolvable = np.flatnonzero(diagnosis.preemption_candidate_mask())
+    resolvable = np.flatnonzero(diagnosis.nodes_where_preemption_might_help())
     reasons = Counter({_NOT_HELPFUL: cache.nodes.node_count - len(resolvable)})
     if not cache.has_lower_priority_pod(pod.priority):
         reasons[_NO_VICTIMS] = len(resolvable)
@@ -137,7 +137,7 @@ def _select_victims_by_dry_run(
     many as possible.
     """
     cache = framework.cache
-    with cache.preemption_dry_run():
+    with cache.preserve_change_counters():
         for key, _ in potential:
             cache.remove_pod(key)
         diagnosis = framework.run_filters(pod)

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 from decube.parts.orchestrator.scheduler.algorithm import (
     SchedulingAlgorithm,
     SchedulingPlan,
-    new_unschedulable_plan,
+    all_pods_unschedulable_plan,
 )
 from decube.parts.orchestrator.scheduler.binding import Binder
 from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
@@ -151,7 +151,9 @@ class Scheduler:
             for pod in pods:
                 self._cache.remove_pod(pod.key)
             self._status.errors += 1
-            return new_unschedulable_plan(pods, f"the scheduler failed for this pod: {error!r}")
+            return all_pods_unschedulable_plan(
+                pods, f"the scheduler failed for this pod: {error!r}"
+            )
         for binding in plan.bindings:
             self._handlers.mark_pod_assumed(binding)
         return plan
@@ -174,6 +176,6 @@ class Scheduler:
         for failure in plan.failures:
             self._queue.add_unschedulable(failure.pod)
         if plan.delayed:
-            await self._binder.start_claim_binding(plan.delayed)
+            await self._binder.bind_pod_volumes(plan.delayed)
         if plan.failures:
             await self._binder.handle_scheduling_failures(plan.failures)

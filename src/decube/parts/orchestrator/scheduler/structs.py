@@ -16,13 +16,11 @@ from decube.parts.orchestrator.model.api import NodeAffinity, NodeSelector, Tain
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 
 
-class _PartialObjectStruct(
-    msgspec.Struct, frozen=True, rename="camel", omit_defaults=True, gc=False
-):
+class _PartialObjectBase(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True, gc=False):
     """The base class of immutable structs that decode only some fields of an API type."""
 
 
-class OwnerReference(_PartialObjectStruct, frozen=True):
+class OwnerReference(_PartialObjectBase, frozen=True):
     """An entry of `metadata.ownerReferences`."""
 
     kind: str = ""
@@ -30,7 +28,7 @@ class OwnerReference(_PartialObjectStruct, frozen=True):
     controller: bool = False
 
 
-class ObjectMeta(_PartialObjectStruct, frozen=True):
+class ObjectMeta(_PartialObjectBase, frozen=True):
     """The `metadata` of pods, nodes and namespaces."""
 
     name: str = ""
@@ -43,7 +41,7 @@ class ObjectMeta(_PartialObjectStruct, frozen=True):
     owner_references: tuple[OwnerReference, ...] = ()
 
 
-class Namespace(_PartialObjectStruct, frozen=True):
+class Namespace(_PartialObjectBase, frozen=True):
     """A Namespace, whose labels a `namespaceSelector` matches."""
 
     metadata: ObjectMeta = ObjectMeta()
@@ -52,7 +50,7 @@ class Namespace(_PartialObjectStruct, frozen=True):
 # Pods
 
 
-class PodAffinityTerm(_PartialObjectStruct, frozen=True):
+class PodAffinityTerm(_PartialObjectBase, frozen=True):
     """A selection of pods, and the `topologyKey` that defines co-location with them."""
 
     label_selector: LabelSelector | None = None
@@ -63,14 +61,14 @@ class PodAffinityTerm(_PartialObjectStruct, frozen=True):
     mismatch_label_keys: tuple[str, ...] = ()
 
 
-class WeightedPodAffinityTerm(_PartialObjectStruct, frozen=True):
+class WeightedPodAffinityTerm(_PartialObjectBase, frozen=True):
     """A preferred pod affinity or anti-affinity term, with its weight."""
 
     weight: int = 0
     pod_affinity_term: PodAffinityTerm = PodAffinityTerm()
 
 
-class PodAffinity(_PartialObjectStruct, frozen=True):
+class PodAffinity(_PartialObjectBase, frozen=True):
     """The required and preferred terms of `podAffinity` or `podAntiAffinity`."""
 
     required: tuple[PodAffinityTerm, ...] = msgspec.field(
@@ -81,7 +79,7 @@ class PodAffinity(_PartialObjectStruct, frozen=True):
     )
 
 
-class Affinity(_PartialObjectStruct, frozen=True):
+class Affinity(_PartialObjectBase, frozen=True):
     """A pod's `spec.affinity`."""
 
     node_affinity: NodeAffinity = {}
@@ -89,7 +87,7 @@ class Affinity(_PartialObjectStruct, frozen=True):
     pod_anti_affinity: PodAffinity = PodAffinity()
 
 
-class TopologySpreadConstraint(_PartialObjectStruct, frozen=True):
+class TopologySpreadConstraint(_PartialObjectBase, frozen=True):
     """An entry of a pod's `spec.topologySpreadConstraints`."""
 
     max_skew: int = 1
@@ -102,7 +100,7 @@ class TopologySpreadConstraint(_PartialObjectStruct, frozen=True):
     match_label_keys: tuple[str, ...] = ()
 
 
-class ContainerPort(_PartialObjectStruct, frozen=True):
+class ContainerPort(_PartialObjectBase, frozen=True):
     """The `hostPort`, `hostIP` and protocol of a container's port."""
 
     host_port: int = 0
@@ -110,14 +108,14 @@ class ContainerPort(_PartialObjectStruct, frozen=True):
     protocol: str = "TCP"
 
 
-class ResourceRequirements(_PartialObjectStruct, frozen=True):
+class ResourceRequirements(_PartialObjectBase, frozen=True):
     """The `resources` of a container, pod or claim."""
 
     requests: dict[str, str] = {}
     limits: dict[str, str] = {}
 
 
-class Container(_PartialObjectStruct, frozen=True):
+class Container(_PartialObjectBase, frozen=True):
     """The fields of a container that affect scheduling."""
 
     image: str = ""
@@ -126,13 +124,13 @@ class Container(_PartialObjectStruct, frozen=True):
     restart_policy: str = ""
 
 
-class PersistentVolumeClaimVolumeSource(_PartialObjectStruct, frozen=True):
+class PersistentVolumeClaimVolumeSource(_PartialObjectBase, frozen=True):
     """The `persistentVolumeClaim` of a pod's volume."""
 
     claim_name: str = ""
 
 
-class Volume(_PartialObjectStruct, frozen=True):
+class Volume(_PartialObjectBase, frozen=True):
     """A pod's volume. Only claims and generic ephemeral volumes affect scheduling."""
 
     name: str = ""
@@ -140,13 +138,13 @@ class Volume(_PartialObjectStruct, frozen=True):
     ephemeral: dict[str, object] | None = None
 
 
-class PodSchedulingGate(_PartialObjectStruct, frozen=True):
+class PodSchedulingGate(_PartialObjectBase, frozen=True):
     """An entry of a pod's `spec.schedulingGates`."""
 
     name: str = ""
 
 
-class PodSpec(_PartialObjectStruct, frozen=True):
+class PodSpec(_PartialObjectBase, frozen=True):
     """The fields of a pod's `spec` that affect scheduling."""
 
     containers: tuple[Container, ...] = ()
@@ -165,7 +163,7 @@ class PodSpec(_PartialObjectStruct, frozen=True):
     volumes: tuple[Volume, ...] = ()
 
 
-class PodStatus(_PartialObjectStruct, frozen=True):
+class PodStatus(_PartialObjectBase, frozen=True):
     """The fields of a pod's `status` that affect scheduling."""
 
     phase: str = ""
@@ -175,7 +173,7 @@ class PodStatus(_PartialObjectStruct, frozen=True):
     resources: ResourceRequirements = ResourceRequirements()
 
 
-class Pod(_PartialObjectStruct, frozen=True):
+class Pod(_PartialObjectBase, frozen=True):
     """The fields of a Pod that affect scheduling."""
 
     metadata: ObjectMeta = ObjectMeta()
@@ -183,19 +181,19 @@ class Pod(_PartialObjectStruct, frozen=True):
     status: PodStatus = PodStatus()
 
 
-class PodDisruptionBudgetSpec(_PartialObjectStruct, frozen=True):
+class PodDisruptionBudgetSpec(_PartialObjectBase, frozen=True):
     """The `selector` of a PodDisruptionBudget."""
 
     selector: LabelSelector | None = None
 
 
-class PodDisruptionBudgetStatus(_PartialObjectStruct, frozen=True):
+class PodDisruptionBudgetStatus(_PartialObjectBase, frozen=True):
     """The number of disruptions that a PodDisruptionBudget currently allows."""
 
     disruptions_allowed: int = 0
 
 
-class PodDisruptionBudget(_PartialObjectStruct, frozen=True):
+class PodDisruptionBudget(_PartialObjectBase, frozen=True):
     """The fields of a PodDisruptionBudget that preemption reads."""
 
     spec: PodDisruptionBudgetSpec = PodDisruptionBudgetSpec()
@@ -205,28 +203,28 @@ class PodDisruptionBudget(_PartialObjectStruct, frozen=True):
 # Nodes
 
 
-class NodeSpec(_PartialObjectStruct, frozen=True):
+class NodeSpec(_PartialObjectBase, frozen=True):
     """The fields of a node's `spec` that affect scheduling."""
 
     unschedulable: bool = False
     taints: tuple[Taint, ...] = ()
 
 
-class ContainerImage(_PartialObjectStruct, frozen=True):
+class ContainerImage(_PartialObjectBase, frozen=True):
     """An entry of a node's `status.images`."""
 
     names: tuple[str, ...] = ()
     size_bytes: int = 0
 
 
-class NodeStatus(_PartialObjectStruct, frozen=True):
+class NodeStatus(_PartialObjectBase, frozen=True):
     """The fields of a node's `status` that affect scheduling."""
 
     allocatable: dict[str, str] = {}
     images: tuple[ContainerImage, ...] = ()
 
 
-class Node(_PartialObjectStruct, frozen=True):
+class Node(_PartialObjectBase, frozen=True):
     """The fields of a Node that affect scheduling."""
 
     metadata: ObjectMeta = ObjectMeta()
@@ -237,7 +235,7 @@ class Node(_PartialObjectStruct, frozen=True):
 # Storage
 
 
-class VolumeOrClaimObjectMeta(_PartialObjectStruct, frozen=True):
+class VolumeOrClaimObjectMeta(_PartialObjectBase, frozen=True):
     """The `metadata` of volumes and claims. Unlike for pods, annotations are needed."""
 
     name: str = ""
@@ -247,13 +245,13 @@ class VolumeOrClaimObjectMeta(_PartialObjectStruct, frozen=True):
     owner_references: tuple[OwnerReference, ...] = ()
 
 
-class VolumeOrClaimStatus(_PartialObjectStruct, frozen=True):
+class VolumeOrClaimStatus(_PartialObjectBase, frozen=True):
     """The `status.phase` of a volume or claim."""
 
     phase: str = ""
 
 
-class PersistentVolumeClaimSpec(_PartialObjectStruct, frozen=True):
+class PersistentVolumeClaimSpec(_PartialObjectBase, frozen=True):
     """The fields of a claim's `spec` that volume binding reads."""
 
     volume_name: str = ""
@@ -265,7 +263,7 @@ class PersistentVolumeClaimSpec(_PartialObjectStruct, frozen=True):
     resources: ResourceRequirements = ResourceRequirements()
 
 
-class PersistentVolumeClaim(_PartialObjectStruct, frozen=True):
+class PersistentVolumeClaim(_PartialObjectBase, frozen=True):
     """The fields of a PersistentVolumeClaim that affect scheduling."""
 
     metadata: VolumeOrClaimObjectMeta = VolumeOrClaimObjectMeta()
@@ -273,27 +271,27 @@ class PersistentVolumeClaim(_PartialObjectStruct, frozen=True):
     status: VolumeOrClaimStatus = VolumeOrClaimStatus()
 
 
-class ClaimReference(_PartialObjectStruct, frozen=True):
+class ClaimReference(_PartialObjectBase, frozen=True):
     """A PersistentVolume's `spec.claimRef`."""
 
     namespace: str = ""
     name: str = ""
 
 
-class VolumeNodeAffinity(_PartialObjectStruct, frozen=True):
+class VolumeNodeAffinity(_PartialObjectBase, frozen=True):
     """The nodes from which a PersistentVolume is accessible."""
 
     required: NodeSelector | None = None
 
 
-class CSIPersistentVolumeSource(_PartialObjectStruct, frozen=True):
+class CSIPersistentVolumeSource(_PartialObjectBase, frozen=True):
     """A PersistentVolume's `spec.csi`."""
 
     driver: str = ""
     volume_handle: str = ""
 
 
-class PersistentVolumeSpec(_PartialObjectStruct, frozen=True):
+class PersistentVolumeSpec(_PartialObjectBase, frozen=True):
     """The fields of a PersistentVolume's `spec` that volume binding reads."""
 
     capacity: dict[str, str] = {}
@@ -306,7 +304,7 @@ class PersistentVolumeSpec(_PartialObjectStruct, frozen=True):
     csi: CSIPersistentVolumeSource | None = None
 
 
-class PersistentVolume(_PartialObjectStruct, frozen=True):
+class PersistentVolume(_PartialObjectBase, frozen=True):
     """The fields of a PersistentVolume that affect scheduling."""
 
     metadata: VolumeOrClaimObjectMeta = VolumeOrClaimObjectMeta()
@@ -314,20 +312,20 @@ class PersistentVolume(_PartialObjectStruct, frozen=True):
     status: VolumeOrClaimStatus = VolumeOrClaimStatus()
 
 
-class TopologySelectorLabelRequirement(_PartialObjectStruct, frozen=True):
+class TopologySelectorLabelRequirement(_PartialObjectBase, frozen=True):
     """A node label and its allowed values."""
 
     key: str = ""
     values: tuple[str, ...] = ()
 
 
-class TopologySelectorTerm(_PartialObjectStruct, frozen=True):
+class TopologySelectorTerm(_PartialObjectBase, frozen=True):
     """An entry of a StorageClass's `allowedTopologies`."""
 
     match_label_expressions: tuple[TopologySelectorLabelRequirement, ...] = ()
 
 
-class StorageClass(_PartialObjectStruct, frozen=True):
+class StorageClass(_PartialObjectBase, frozen=True):
     """The fields of a StorageClass that affect scheduling."""
 
     provisioner: str = ""
@@ -335,44 +333,44 @@ class StorageClass(_PartialObjectStruct, frozen=True):
     allowed_topologies: tuple[TopologySelectorTerm, ...] = ()
 
 
-class VolumeNodeResources(_PartialObjectStruct, frozen=True):
+class VolumeNodeResources(_PartialObjectBase, frozen=True):
     """The maximum number of volumes of one CSI driver on a node."""
 
     count: int | None = None
 
 
-class CSINodeDriver(_PartialObjectStruct, frozen=True):
+class CSINodeDriver(_PartialObjectBase, frozen=True):
     """A CSI driver that is installed on a node."""
 
     name: str = ""
     allocatable: VolumeNodeResources = VolumeNodeResources()
 
 
-class CSINodeSpec(_PartialObjectStruct, frozen=True):
+class CSINodeSpec(_PartialObjectBase, frozen=True):
     """The CSI drivers of a node. As in Kubernetes, an empty list is stored as null."""
 
     drivers: tuple[CSINodeDriver, ...] | None = ()
 
 
-class CSINode(_PartialObjectStruct, frozen=True):
+class CSINode(_PartialObjectBase, frozen=True):
     """The fields of a CSINode that limit the number of volumes on a node."""
 
     spec: CSINodeSpec = CSINodeSpec()
 
 
-class CSIDriverSpec(_PartialObjectStruct, frozen=True):
+class CSIDriverSpec(_PartialObjectBase, frozen=True):
     """Whether a CSI driver publishes CSIStorageCapacity objects."""
 
     storage_capacity: bool = False
 
 
-class CSIDriver(_PartialObjectStruct, frozen=True):
+class CSIDriver(_PartialObjectBase, frozen=True):
     """The fields of a CSIDriver that affect scheduling."""
 
     spec: CSIDriverSpec = CSIDriverSpec()
 
 
-class CSIStorageCapacity(_PartialObjectStruct, frozen=True):
+class CSIStorageCapacity(_PartialObjectBase, frozen=True):
     """The free capacity of a storage class in a topology segment."""
 
     node_topology: LabelSelector | None = None

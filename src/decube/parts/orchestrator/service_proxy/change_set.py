@@ -118,9 +118,7 @@ class NftablesChangeSet:
         self, address: str, first_index: int, old: ServiceFrontend, new: ServiceFrontend
     ) -> None:
         if not (old.affinity_timeout_s or new.affinity_timeout_s):
-            self._diff_endpoints_without_affinity(
-                address, first_index, old.endpoints, new.endpoints
-            )
+            self._diff_endpoints_by_index(address, first_index, old.endpoints, new.endpoints)
             return
         old_slots, old_ids = _nft_elements_for_endpoints(address, first_index, old)
         new_slots, new_ids = _nft_elements_for_endpoints(address, first_index, new)
@@ -128,7 +126,7 @@ class NftablesChangeSet:
         self.added_slots += sorted(new_slots - old_slots)
         self.update_set("endpoint_ids", old_ids, new_ids)
 
-    def _diff_endpoints_without_affinity(
+    def _diff_endpoints_by_index(
         self, address: str, first_index: int, old: tuple[str, ...], new: tuple[str, ...]
     ) -> None:
         if old == new:

@@ -17,7 +17,7 @@ from decube.client.kubernetes.informer import Change, SharedInformer
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Unavailable
 from decube.kit.net.ip_families import IPV4
-from decube.parts.orchestrator.model.metadata import ObjectKey, TypedObject, labels_of
+from decube.parts.orchestrator.model.metadata import KubernetesObject, ObjectKey, labels_of
 from decube.parts.orchestrator.node_state.problems import (
     PROXY_DEGRADED,
     NodeProblem,
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.node_state.services import ServiceAndEndpointInformers
 
-ObjectT = TypeVar("ObjectT", bound=TypedObject)
+ObjectT = TypeVar("ObjectT", bound=KubernetesObject)
 _SERVICE_PROXY_NAME: Final = "service.kubernetes.io/service-proxy-name"
 """The label of Services that another proxy handles."""
 _RETRY_PERIOD_S: Final = 10.0
@@ -120,13 +120,13 @@ class ServiceProxy:
     ) -> None:
         async for changes in informer.changes():
             for proxy in self._proxies:
-                update(proxy.desired, map(_filter_by_proxy_name_label, changes))
+                update(proxy.desired, map(_as_deletion_if_for_other_proxy, changes))
             self._unsynced.discard(informer)
             self._request_sync()
 
     async def _listen_on_proxy_health_ports(self) -> None:
         await self._health.listen()
-        self._problems.report_affected_objects(
+        self._problems.report_per_object_errors(
             _HEALTH_PORT_BUSY,
             self._health.errors_by_port,
             "Services work, but load balancers cannot check this proxy until the port is free",
@@ -193,7 +193,7 @@ class ServiceProxy:
             for proxy in self._proxies
             for (namespace, name), message in proxy.errors_by_service.items()
         }
-        self._problems.report_affected_objects(_NOT_SERVED, errors)
+        self._problems.report_per_object_errors(_NOT_SERVED, errors)
 
 
 class _SingleStackProxy:
@@ -248,7 +248,7 @@ class _SingleStackProxy:
         return errors | desired.invalid
 
 
-def _filter_by_proxy_name_label(change: Change[ObjectT]) -> Change[ObjectT]:
+def _as_deletion_if_for_other_proxy(change: Change[ObjectT]) -> Change[ObjectT]:
     """Turn a watch event into a deletion if the `service-proxy-name` label names another proxy."""
     if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
         return Change(change.key, None)

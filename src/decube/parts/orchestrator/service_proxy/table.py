@@ -69,7 +69,7 @@ def nft_script_for_empty_table(
     family: IpFamily, missing: Collection[OptionalServiceFeature] = ()
 ) -> str:
     """Return the `nft` script that recreates the Service table, empty, with supported features."""
-    features = _nft_scripts_by_feature(family)
+    features = _nft_scripts_for_optional_features(family)
     return "".join(
         (
             nft_delete_table_script(family, TABLE_NAME),
@@ -142,7 +142,7 @@ def features_required_by_frontend(frontend: ServiceFrontend) -> set[OptionalServ
 def strip_unsupported_features(
     frontend: ServiceFrontend, missing: Collection[OptionalServiceFeature]
 ) -> ServiceFrontend:
-    """Remove the features that nftables lacks from a Service address.
+    """Return a Service frontend without the features that this node's nftables lacks.
 
     If `loadBalancerSourceRanges` cannot be enforced, all traffic to the address is dropped.
     """
@@ -157,7 +157,7 @@ def strip_unsupported_features(
 
 def _nft_base_table_script(family: IpFamily) -> str:
     syntax = NFTABLES_SYNTAX[family]
-    ip, address, frontend = syntax.ip, syntax.address_type, syntax.destination_set_type
+    ip, address, frontend = syntax.ip, syntax.address_type, syntax.ip_protocol_port_set_type
     return f"""table {service_table_name(family)} {{
   map services {{ type {frontend} : verdict; }}
   map services_for_others {{ type {frontend} : verdict; }}
@@ -186,10 +186,10 @@ def _nft_base_table_script(family: IpFamily) -> str:
 """
 
 
-def _nft_scripts_by_feature(family: IpFamily) -> dict[OptionalServiceFeature, str]:
+def _nft_scripts_for_optional_features(family: IpFamily) -> dict[OptionalServiceFeature, str]:
     """Return each optional Service feature's `nft` commands. Later inserted rules match first."""
     syntax, table = NFTABLES_SYNTAX[family], service_table_name(family)
-    ip, frontend = syntax.ip, syntax.destination_set_type
+    ip, frontend = syntax.ip, syntax.ip_protocol_port_set_type
     frontend_and_client = f"{ip} daddr . {syntax.header_protocol} . th dport . {ip} saddr"
     return {
         OptionalServiceFeature.AFFINITY: (

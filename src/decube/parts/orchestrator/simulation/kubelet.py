@@ -31,7 +31,7 @@ from decube.parts.orchestrator.node_state.pod_status import (
 )
 from decube.parts.orchestrator.node_state.resize import resize_deferral_reason
 from decube.parts.orchestrator.simulation.nodes import host_ip
-from decube.parts.orchestrator.simulation.pod_lifecycle import next_pod_transition
+from decube.parts.orchestrator.simulation.pod_lifecycle import simulate_pod_sync
 from decube.parts.orchestrator.simulation.pod_network import PodIPAllocator
 from decube.parts.orchestrator.simulation.pod_resize import (
     does_resize_increase_requests,
@@ -183,7 +183,7 @@ class SimulatedKubelet:
         if self._informer.objects.get(key) is not pod:
             return  # It has changed meanwhile, and is synced again.
         addresses = PodAddresses(host_ip(node), self._pod_ips.allocate(node, key), self._families)
-        transition = next_pod_transition(pod, addresses, self._clock.now(), deferral)
+        transition = simulate_pod_sync(pod, addresses, self._clock.now(), deferral)
         if deferral:
             self._requeue_pod(key, _RETRY_S)
         elif transition.requeue_after_s is not None:

@@ -49,7 +49,7 @@ _DEFAULT_STOP_S: Final = 1.5
 """Long enough that a client can still read a running pod that it deleted, as on a real node."""
 
 
-class PodTransition(NamedTuple):
+class PodSyncResult(NamedTuple):
     """The updated pod, None if it is unchanged, and the delay until it must be synced again.
 
     A pod with `deletionGracePeriodSeconds` 0 has terminated and is to be deleted.
@@ -59,60 +59,60 @@ class PodTransition(NamedTuple):
     requeue_after_s: float | None = None
 
 
-def next_pod_transition(
+def simulate_pod_sync(
     pod: Pod, addresses: PodAddresses, now: datetime, resize_deferral: str = ""
-) -> PodTransition:
+) -> PodSyncResult:
     """Return a simulated pod's next state. `resize_deferral` is why its resize must wait, or ""."""
     if has_no_containers(pod):
-        return PodTransition()
+        return PodSyncResult()
     if is_terminating(pod):
         return _sync_terminating_pod(pod, now)
     if is_terminal(pod):
-        return PodTransition()
+        return PodSyncResult()
     if pod.get("status", {}).get("containerStatuses"):
         changed, requeue_after_s = _sync_running_pod(pod, addresses, now)
     else:
         changed, requeue_after_s = _sync_pending_pod(pod, addresses, now)
         if changed is None:
-            return PodTransition(None, requeue_after_s)
+            return PodSyncResult(None, requeue_after_s)
     status = resized_pod_status(pod, (changed or pod)["status"], resize_deferral, rfc3339(now))
     is_unchanged = status == pod.get("status")
-    return PodTransition(None if is_unchanged else {**pod, "status": status}, requeue_after_s)
+    return PodSyncResult(None if is_unchanged else {**pod, "status": status}, requeue_after_s)
 
 
-def _sync_terminating_pod(pod: Pod, now: datetime) -> PodTransition:
+def _sync_terminating_pod(pod: Pod, now: datetime) -> PodSyncResult:
     metadata = pod["metadata"]
     grace_s = metadata.get("deletionGracePeriodSeconds", 0)
     if not grace_s:
-        return PodTransition()  # Only its finalizers keep it.
+        return PodSyncResult()  # Only its finalizers keep it.
     deadline = datetime.fromisoformat(metadata["deletionTimestamp"])
     default_s = _DEFAULT_STOP_S if phase_of(pod) == "Running" else 0.0
     stop_s = (
         grace_s
-        if _should_simulate_hang(pod)
+        if _is_pod_annotated_to_hang(pod)
         else min(_parse_seconds_annotation(pod, _STOP_SECONDS, default_s), grace_s)
     )
     remaining_s = (deadline - now).total_seconds() - grace_s + stop_s
     if remaining_s > 0:
-        return PodTransition(requeue_after_s=remaining_s)
-    return PodTransition({**pod, "metadata": {**metadata, "deletionGracePeriodSeconds": 0}})
+        return PodSyncResult(requeue_after_s=remaining_s)
+    return PodSyncResult({**pod, "metadata": {**metadata, "deletionGracePeriodSeconds": 0}})
 
 
-def _sync_pending_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
-    if _should_simulate_hang(pod):
-        return PodTransition(
+def _sync_pending_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodSyncResult:
+    if _is_pod_annotated_to_hang(pod):
+        return PodSyncResult(
             _pod_with_simulated_status(pod, addresses, SimulatedPodState("Pending"), now)
         )
     scheduled = find_condition(pod.get("status", {}).get("conditions"), "PodScheduled")
     waited_s = _seconds_since(scheduled["lastTransitionTime"], now) if scheduled else 0.0
     remaining_s = _parse_seconds_annotation(pod, _START_SECONDS, 0.0) - waited_s
     if remaining_s > 0:
-        return PodTransition(requeue_after_s=remaining_s)
+        return PodSyncResult(requeue_after_s=remaining_s)
     started = _pod_with_simulated_status(pod, addresses, SimulatedPodState("Running"), now)
-    return PodTransition(started, _sync_running_pod(started, addresses, now).requeue_after_s)
+    return PodSyncResult(started, _sync_running_pod(started, addresses, now).requeue_after_s)
 
 
-def _sync_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+def _sync_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodSyncResult:
     """Keep a started pod's status current, and end its containers after their run duration."""
     container, run_s = _first_unfinished_container(pod), _container_run_duration_s(pod)
     running, restarts = container["state"].get("running"), container.get("restartCount", 0)
@@ -120,34 +120,34 @@ def _sync_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTr
         return _sync_crash_looping_pod(pod, addresses, now)
     status = refresh_running_pod_status(pod, now)
     if status != pod["status"]:
-        return PodTransition({**pod, "status": status}, None if run_s is None else 0.0)
+        return PodSyncResult({**pod, "status": status}, None if run_s is None else 0.0)
     if run_s is None:
-        return PodTransition()
+        return PodSyncResult()
     remaining_s = run_s - _seconds_since(running["startedAt"], now)
     if remaining_s > 0:
-        return PodTransition(requeue_after_s=remaining_s)
+        return PodSyncResult(requeue_after_s=remaining_s)
     state = _pod_state_after_container_exit(
         pod, restarts, rfc3339(datetime.fromisoformat(running["startedAt"]))
     )
     exited = _pod_with_simulated_status(pod, addresses, state, now)
     if state.phase != "Running":
-        return PodTransition(exited)
+        return PodSyncResult(exited)
     restarted, requeue_after_s = _sync_crash_looping_pod(exited, addresses, now)
-    return PodTransition(restarted or exited, requeue_after_s)
+    return PodSyncResult(restarted or exited, requeue_after_s)
 
 
-def _sync_crash_looping_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+def _sync_crash_looping_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodSyncResult:
     """Restart exited containers after the `CrashLoopBackOff` delay."""
     container = _first_unfinished_container(pod)
     terminated = container.get("lastState", {}).get("terminated")
     if terminated is None:
-        return PodTransition()
+        return PodSyncResult()
     restarts = container.get("restartCount", 0)
     remaining_s = _restart_backoff_s(pod, restarts) - _seconds_since(terminated["finishedAt"], now)
     if remaining_s > 0:
-        return PodTransition(requeue_after_s=remaining_s)
+        return PodSyncResult(requeue_after_s=remaining_s)
     state = SimulatedPodState("Running", restarts + 1)
-    return PodTransition(
+    return PodSyncResult(
         _pod_with_simulated_status(pod, addresses, state, now), _container_run_duration_s(pod)
     )
 
@@ -203,7 +203,7 @@ def _container_exit_code(pod: Pod) -> int:
     return predicted.code if predicted else 0
 
 
-def _should_simulate_hang(pod: Pod) -> bool:
+def _is_pod_annotated_to_hang(pod: Pod) -> bool:
     return annotations_of(pod).get(_OUTCOME) == "hang"
 
 

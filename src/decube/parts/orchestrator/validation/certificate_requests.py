@@ -12,7 +12,7 @@ from decube.access.users import ADMINISTRATORS
 from decube.kit.crypto.certificates import read_csr
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.validation.signers import validate_signer_name
-from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates
+from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
 
 if TYPE_CHECKING:
     from cryptography.x509 import CertificateSigningRequest
@@ -50,7 +50,7 @@ def validate_csr_spec(spec: CertificateSigningRequestSpec, errors: FieldErrorLis
     validate_signer_name(signer, "spec.signerName", errors)
     if not spec.get("usages"):
         errors.required("spec.usages")
-    for index, usage, is_repeated in enumerate_marking_duplicates(spec.get("usages", ())):
+    for index, usage, is_repeated in enumerate_with_duplicate_flag(spec.get("usages", ())):
         if usage not in _USAGES:
             errors.unsupported(f"spec.usages[{index}]", usage, _USAGES)
         if is_repeated:

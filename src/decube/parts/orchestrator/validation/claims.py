@@ -8,7 +8,7 @@ from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.resources import set_resource_requirements_defaults
-from decube.parts.orchestrator.validation.values import validate_format
+from decube.parts.orchestrator.validation.values import validate_string_format
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
@@ -53,7 +53,7 @@ def validate_claim_spec(spec: PersistentVolumeClaimSpec, path: str, errors: Fiel
     elif parse_quantity(size).nano <= 0:
         errors.invalid(size_path, size, "must be greater than zero")
     if class_name := spec.get("storageClassName"):
-        validate_format(class_name, formats.subdomain, f"{path}.storageClassName", errors)
+        validate_string_format(class_name, formats.subdomain, f"{path}.storageClassName", errors)
     if spec["volumeMode"] not in VOLUME_MODES:
         errors.unsupported(f"{path}.volumeMode", spec["volumeMode"], VOLUME_MODES)
     for name in ("dataSource", "dataSourceRef"):
@@ -71,7 +71,7 @@ def _validate_data_source(
         if not source[name]:
             errors.required(f"{path}.{name}")
     if group := source.get("apiGroup"):
-        validate_format(group, formats.subdomain, f"{path}.apiGroup", errors)
+        validate_string_format(group, formats.subdomain, f"{path}.apiGroup", errors)
     elif source["kind"] != "PersistentVolumeClaim":
         detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup"
         errors.invalid(path, source["kind"], detail)

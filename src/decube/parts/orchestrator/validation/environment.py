@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
-    validate_format,
     validate_path_has_no_backsteps,
     validate_required_string_format,
+    validate_string_format,
 )
 
 if TYPE_CHECKING:
@@ -98,7 +98,9 @@ def validate_env(
     for index, source in enumerate(container.get("envFrom", ())):
         source_path = f"{path}.envFrom[{index}]"
         if source.get("prefix"):
-            validate_format(source["prefix"], _env_var_name_error, f"{source_path}.prefix", errors)
+            validate_string_format(
+                source["prefix"], _env_var_name_error, f"{source_path}.prefix", errors
+            )
         references = 0
         for field in ("configMapRef", "secretRef"):
             if field in source:
@@ -153,7 +155,7 @@ def validate_field_ref(
             errors.invalid(f"{path}.fieldPath", field_path, detail)
         else:
             key = key.lower() if name.endswith("annotations") else key
-            validate_format(key, formats.qualified_name_error, path, errors)
+            validate_string_format(key, formats.qualified_name_error, path, errors)
     elif field_path not in _ALL_FIELD_PATHS:
         detail = f"error converting fieldPath: field label not supported: {field_path}"
         errors.invalid(f"{path}.fieldPath", field_path, detail)
@@ -185,11 +187,11 @@ def validate_resource_field_ref(
         errors.invalid(f"{path}.divisor", name, detail)
 
 
-def _validate_key_selector(
+def _validate_config_map_or_secret_ref(
     reference: ConfigMapKeySelector | SecretKeySelector, path: str, errors: FieldErrorList
 ) -> None:
     """Validate a `configMapKeyRef` or `secretKeyRef`."""
-    validate_format(reference.get("name", ""), formats.subdomain, f"{path}.name", errors)
+    validate_string_format(reference.get("name", ""), formats.subdomain, f"{path}.name", errors)
     validate_required_string_format(
         reference["key"], formats.config_map_key_error, f"{path}.key", errors
     )
@@ -209,7 +211,7 @@ def _validate_file_key_ref(reference: FileKeySelector, path: str, errors: FieldE
 _SOURCE_VALIDATORS: Final[dict[str, Callable[[Any, str, FieldErrorList], None]]] = {
     "fieldRef": validate_field_ref,
     "resourceFieldRef": validate_resource_field_ref,
-    "configMapKeyRef": _validate_key_selector,
-    "secretKeyRef": _validate_key_selector,
+    "configMapKeyRef": _validate_config_map_or_secret_ref,
+    "secretKeyRef": _validate_config_map_or_secret_ref,
     "fileKeyRef": _validate_file_key_ref,
 }

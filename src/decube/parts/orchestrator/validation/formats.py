@@ -34,7 +34,7 @@ class RegexFormatValidator:
 
 
 class _FormatValidationCache(dict[str, str]):
-    """Maps strings to their error messages, and stores only the valid ones, which are short."""
+    """Looks up a string's format error. Caches only valid strings, as invalid ones can be huge."""
 
     def __init__(self, format_check: Callable[[str], str]) -> None:
         self._format_check = format_check

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
     ip_address_error,
-    validate_format,
     validate_ip,
+    validate_string_format,
 )
 
 if TYPE_CHECKING:
@@ -30,6 +30,6 @@ def validate_load_balancer_ingress(
     elif "ipMode" in ingress:
         errors.forbidden(f"{path}.ipMode", "may not be specified when `ip` is not set")
     if hostname := ingress.get("hostname"):
-        validate_format(hostname, formats.subdomain, f"{path}.hostname", errors)
+        validate_string_format(hostname, formats.subdomain, f"{path}.hostname", errors)
         if not ip_address_error(hostname):
             errors.invalid(f"{path}.hostname", hostname, "must be a DNS name, not an IP address")

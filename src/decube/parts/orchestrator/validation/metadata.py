@@ -11,10 +11,10 @@ from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
-    enumerate_marking_duplicates,
+    enumerate_with_duplicate_flag,
     validate_enum,
-    validate_format,
     validate_required_string_format,
+    validate_string_format,
 )
 
 if TYPE_CHECKING:
@@ -203,12 +203,12 @@ def validate_object_meta_update(
 def validate_conditions(conditions: Sequence[Condition], path: str, errors: FieldErrorList) -> None:
     """Validate a list of `metav1.Condition`, like `ValidateConditions`."""
     types = (condition["type"] for condition in conditions)
-    for index, name, is_repeated in enumerate_marking_duplicates(types):
+    for index, name, is_repeated in enumerate_with_duplicate_flag(types):
         condition, field_path = conditions[index], f"{path}[{index}]"
         if is_repeated:
             errors.duplicate(field_path, name)
         if name:
-            validate_format(name, formats.qualified_name_error, f"{field_path}.type", errors)
+            validate_string_format(name, formats.qualified_name_error, f"{field_path}.type", errors)
         else:
             errors.required(f"{field_path}.type", "is required")
         validate_enum(condition["status"], CONDITION_STATUSES, f"{field_path}.status", errors)
@@ -254,6 +254,8 @@ def validate_selector_requirement(
             errors.required(f"{path}.values", detail)
     else:
         errors.invalid(f"{path}.operator", operator or "", "not a valid selector operator")
-    validate_format(requirement.get("key", ""), formats.qualified_name_error, f"{path}.key", errors)
+    validate_string_format(
+        requirement.get("key", ""), formats.qualified_name_error, f"{path}.key", errors
+    )
     for index, value in enumerate(() if allow_any_value else values):
-        validate_format(value, formats.label_value, f"{path}.values[{index}]", errors)
+        validate_string_format(value, formats.label_value, f"{path}.values[{index}]", errors)

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.validation.pod_level_resources import validate_po
 from decube.parts.orchestrator.validation.resources import (
     set_resource_list_defaults,
     set_resource_requirements_defaults,
-    validate_pod_resource_name,
+    validate_pod_level_resource_name,
     validate_resource_requirements,
 )
 from decube.parts.orchestrator.validation.scheduling import (
@@ -33,7 +33,7 @@ from decube.parts.orchestrator.validation.security_contexts import (
     validate_os_specific_fields,
     validate_pod_security_context,
 )
-from decube.parts.orchestrator.validation.values import validate_format, validate_ip
+from decube.parts.orchestrator.validation.values import validate_ip, validate_string_format
 from decube.parts.orchestrator.validation.volumes import set_volume_defaults, validate_volumes
 
 if TYPE_CHECKING:
@@ -104,7 +104,7 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     validate_containers(ContainerValidationContext(volumes, spec, claims), path, errors)
     if resources := spec.get("resources"):
         validate_resource_requirements(
-            resources, f"{path}.resources", errors, validate_pod_resource_name
+            resources, f"{path}.resources", errors, validate_pod_level_resource_name
         )
     if overhead := spec.get("overhead"):
         validate_resource_requirements({"limits": overhead}, f"{path}.overhead", errors)
@@ -144,13 +144,13 @@ def _validate_scheduling_fields(spec: PodSpec, path: str, errors: FieldErrorList
         validate_affinity(affinity, f"{path}.affinity", errors)
     for index, readiness_gate in enumerate(spec.get("readinessGates", ())):
         gate_path = f"{path}.readinessGates[{index}].conditionType"
-        validate_format(
+        validate_string_format(
             readiness_gate["conditionType"], formats.qualified_name_error, gate_path, errors
         )
     gates: set[str] = set()
     for index, gate in enumerate(spec.get("schedulingGates", ())):
         gate_path = f"{path}.schedulingGates[{index}]"
-        validate_format(gate["name"], formats.qualified_name_error, gate_path, errors)
+        validate_string_format(gate["name"], formats.qualified_name_error, gate_path, errors)
         if gate["name"] in gates:
             errors.duplicate(gate_path, gate["name"])
         gates.add(gate["name"])
@@ -172,14 +172,14 @@ def _validate_network_fields(spec: PodSpec, path: str, errors: FieldErrorList) -
         _validate_dns_config(spec, f"{path}.dnsConfig", errors)
     for name in ("hostname", "subdomain"):
         if spec.get(name):
-            validate_format(spec[name], formats.dns_label_error, f"{path}.{name}", errors)
+            validate_string_format(spec[name], formats.dns_label_error, f"{path}.{name}", errors)
     if "hostnameOverride" in spec:
         _validate_hostname_override(spec, f"{path}.hostnameOverride", errors)
     for index, alias in enumerate(spec.get("hostAliases", ())):
         field_path = f"{path}.hostAliases[{index}]"
         validate_ip(alias["ip"], f"{field_path}.ip", errors)
         for name_index, hostname in enumerate(alias.get("hostnames", ())):
-            validate_format(
+            validate_string_format(
                 hostname, formats.subdomain, f"{field_path}.hostnames[{name_index}]", errors
             )
 
@@ -229,7 +229,9 @@ def _validate_dns_search_domains(searches: list[str], path: str, errors: FieldEr
         errors.invalid(path, searches, detail)
     for index, search in enumerate(searches):
         if search != ".":
-            validate_format(search.removesuffix("."), _search_domain, f"{path}[{index}]", errors)
+            validate_string_format(
+                search.removesuffix("."), _search_domain, f"{path}[{index}]", errors
+            )
 
 
 def _validate_hostname_override(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
@@ -240,4 +242,4 @@ def _validate_hostname_override(spec: PodSpec, path: str, errors: FieldErrorList
         errors.forbidden(path, "may not be specified when hostNetwork is true")
     if len(name) > _HOSTNAME_MAX:
         errors.too_long(path, _HOSTNAME_MAX)
-    validate_format(name, formats.subdomain, path, errors)
+    validate_string_format(name, formats.subdomain, path, errors)

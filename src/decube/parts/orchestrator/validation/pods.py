@@ -32,7 +32,7 @@ from decube.parts.orchestrator.validation.scheduling import (
     POD_AFFINITIES,
     PREFERRED,
     REQUIRED,
-    validate_gated_node_affinity_update,
+    validate_node_affinity_only_narrowed,
 )
 
 if TYPE_CHECKING:
@@ -220,8 +220,8 @@ def validate_pod_update(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
     ):
         errors.forbidden("spec", _IMMUTABLE_SPEC)
     elif is_gated:
-        _validate_gated_node_selector_update(new, old, errors)
-        validate_gated_node_affinity_update(new, old, errors)
+        _validate_node_selector_only_added(new, old, errors)
+        validate_node_affinity_only_narrowed(new, old, errors)
 
 
 def _immutable_pod_spec_fields(spec: PodSpec, *, is_gated: bool) -> Object:
@@ -263,9 +263,7 @@ def _validate_tolerations_only_added(new: PodSpec, old: PodSpec, errors: FieldEr
         errors.forbidden("spec.tolerations", detail)
 
 
-def _validate_gated_node_selector_update(
-    new: PodSpec, old: PodSpec, errors: FieldErrorList
-) -> None:
+def _validate_node_selector_only_added(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> None:
     """Validate that an update of a gated pod only adds entries to `nodeSelector`."""
     selector = new.get("nodeSelector", {})
     if any(selector.get(key) != value for key, value in old.get("nodeSelector", {}).items()):

@@ -92,7 +92,7 @@ def validate_resource_name(name: str, path: str, errors: FieldErrorList) -> bool
     return False
 
 
-def validate_pod_resource_name(name: str, path: str, errors: FieldErrorList) -> None:
+def validate_pod_level_resource_name(name: str, path: str, errors: FieldErrorList) -> None:
     """Validate a resource name in the pod-level `spec.resources`."""
     is_valid = validate_resource_name(name, path, errors)
     if is_valid and name not in _CPU_AND_MEMORY and not name.startswith(HUGE_PAGES_PREFIX):

@@ -10,7 +10,7 @@ from decube.parts.orchestrator.validation.metadata import (
     validate_label_selector,
     validate_selector_requirement,
 )
-from decube.parts.orchestrator.validation.values import validate_format
+from decube.parts.orchestrator.validation.values import validate_string_format
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -74,7 +74,9 @@ def validate_node_selector(selector: NodeSelector, path: str, errors: FieldError
         _validate_node_selector_term(term, f"{path}.nodeSelectorTerms[{index}]", errors)
 
 
-def validate_gated_node_affinity_update(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> None:
+def validate_node_affinity_only_narrowed(
+    new: PodSpec, old: PodSpec, errors: FieldErrorList
+) -> None:
     """Validate that an update only narrows the node affinity of a pod with scheduling gates.
 
     Like `validateNodeAffinityMutation`.
@@ -132,19 +134,19 @@ def _validate_match_fields_requirement(
         errors.invalid(f"{path}.key", requirement["key"], "not a valid field selector key")
         return
     for index, value in enumerate(values):
-        validate_format(value, formats.subdomain, f"{path}.values[{index}]", errors)
+        validate_string_format(value, formats.subdomain, f"{path}.values[{index}]", errors)
 
 
 def _validate_pod_affinity_term(term: PodAffinityTerm, path: str, errors: FieldErrorList) -> None:
     validate_label_selector(term.get("labelSelector"), f"{path}.labelSelector", errors)
     validate_label_selector(term.get("namespaceSelector"), f"{path}.namespaceSelector", errors)
     for namespace in term.get("namespaces", ()):
-        validate_format(namespace, formats.dns_label_error, f"{path}.namespace", errors)
+        validate_string_format(namespace, formats.dns_label_error, f"{path}.namespace", errors)
     for name in ("matchLabelKeys", "mismatchLabelKeys"):
         _validate_match_label_keys(term, name, path, errors)
     if not term["topologyKey"]:
         errors.required(f"{path}.topologyKey", "can not be empty")
-    validate_format(
+    validate_string_format(
         term["topologyKey"], formats.qualified_name_error, f"{path}.topologyKey", errors
     )
 
@@ -163,7 +165,9 @@ def _validate_match_label_keys(
     selected = Counter(requirement["key"] for requirement in selector.get("matchExpressions", ()))
     selected.update(selector.get("matchLabels", {}).keys())
     for index, key in enumerate(keys):
-        validate_format(key, formats.qualified_name_error, f"{path}.{keys_field}[{index}]", errors)
+        validate_string_format(
+            key, formats.qualified_name_error, f"{path}.{keys_field}[{index}]", errors
+        )
         # `prepare_pod_for_create` has added the key to the selector once.
         if keys_field == "matchLabelKeys" and selected[key] > 1:
             detail = "exists in both matchLabelKeys and labelSelector"
@@ -232,7 +236,7 @@ def validate_tolerations(tolerations: list[Toleration], path: str, errors: Field
             detail = "effect must be 'NoExecute' when `tolerationSeconds` is set"
             errors.invalid(f"{field_path}.effect", effect, detail)
         if operator in ("", "Equal"):
-            validate_format(value, formats.label_value, f"{field_path}.operator", errors)
+            validate_string_format(value, formats.label_value, f"{field_path}.operator", errors)
         elif operator not in _TOLERATION_OPERATORS:
             errors.unsupported(f"{field_path}.operator", operator, _TOLERATION_OPERATORS)
         elif value:

@@ -59,7 +59,7 @@ def _validate_pod_security_context_fields(
     for name, allowed in _POD_POLICIES.items():
         if name in context and context.get(name) not in allowed:
             errors.unsupported(f"{path}.{name}", context.get(name), allowed)
-    _validate_security_profiles(context, path, errors)
+    _validate_seccomp_and_apparmor(context, path, errors)
 
 
 def validate_os_specific_fields(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
@@ -98,10 +98,10 @@ def validate_container_security_context(
             errors.invalid(path, context, f"{detail}`privileged` to true")
         if "CAP_SYS_ADMIN" in context.get("capabilities", {}).get("add", ()):
             errors.invalid(path, context, f"{detail}`capabilities.Add` CAP_SYS_ADMIN")
-    _validate_security_profiles(context, path, errors)
+    _validate_seccomp_and_apparmor(context, path, errors)
 
 
-def _validate_security_profiles(
+def _validate_seccomp_and_apparmor(
     context: Mapping[str, Any], path: str, errors: FieldErrorList
 ) -> None:
     """Validate `seccompProfile` and `appArmorProfile`."""

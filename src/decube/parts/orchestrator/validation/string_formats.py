@@ -112,6 +112,6 @@ def compile_schema_pattern(pattern: str) -> Callable[[str], object]:
     return search
 
 
-def regex_program_size(pattern: str) -> int:
+def compiled_regex_size(pattern: str) -> int:
     """Return the size of a compiled regex, a measure of matching cost. Raises `ValueError`."""
     return int(compile_pattern(pattern).programsize)

@@ -32,7 +32,7 @@ _PERCENT_FORMAT: Final = (
 _PERCENT_MAX: Final = 100
 
 
-def validate_format(
+def validate_string_format(
     value: str, format_check: Callable[[str], str], path: str, errors: FieldErrorList
 ) -> None:
     """Add a field error if `format_check`, such as `dns_label_error`, rejects a string."""
@@ -140,7 +140,7 @@ def ip_address_error(address: str) -> str:
 
 def _ip_address_error_slow_path(address: str) -> str:
     try:
-        parsed = ipaddress.ip_address(_empty_if_ipv6_has_zone(address))
+        parsed = ipaddress.ip_address(_discard_ip_with_zone_id(address))
     except ValueError:
         if re.fullmatch(r"\d{1,9}(\.\d{1,9}){3}", address, re.ASCII) and all(
             int(octet) <= 255  # noqa: PLR2004 - a byte
@@ -159,7 +159,7 @@ def validate_cidr(cidr: str, path: str, errors: FieldErrorList) -> None:
     try:
         # `int` alone would also accept a sign, spaces and underscores.
         bits = int(length) if length.isascii() and length.isdigit() else -1
-        network = ipaddress.ip_network((_empty_if_ipv6_has_zone(address), bits), strict=False)
+        network = ipaddress.ip_network((_discard_ip_with_zone_id(address), bits), strict=False)
     except ValueError:
         example = "(e.g. 10.9.8.0/24 or 2001:db8::/64)"
         errors.invalid(path, cidr, f"must be a valid CIDR value, {example}")
@@ -176,7 +176,7 @@ def validate_one_per_ip_family(
         errors.invalid(path, addresses, f"may specify no more than one {noun} for each IP family")
 
 
-def _empty_if_ipv6_has_zone(address: str) -> str:
+def _discard_ip_with_zone_id(address: str) -> str:
     """Return "" for an IP with a zone (`fe80::1%eth0`), which Python parses but the API rejects."""
     return "" if "%" in address else address
 
@@ -201,7 +201,7 @@ def validate_path_has_no_backsteps(file_path: str, path: str, errors: FieldError
         errors.invalid(path, file_path, "must not contain '..'")
 
 
-def enumerate_marking_duplicates(values: Iterable[T]) -> Iterator[tuple[int, T, bool]]:
+def enumerate_with_duplicate_flag(values: Iterable[T]) -> Iterator[tuple[int, T, bool]]:
     """Like `enumerate`, but also yield whether each value has occurred before."""
     seen: set[T] = set()
     for index, value in enumerate(values):

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
-    validate_format,
     validate_path_has_no_backsteps,
+    validate_string_format,
 )
 
 if TYPE_CHECKING:
@@ -138,7 +138,7 @@ def _validate_csi_source(source: CSIVolumeSource, path: str, errors: FieldErrorL
     if "nodePublishSecretRef" in source:
         name = source["nodePublishSecretRef"].get("name", "")
         if name:
-            validate_format(name, formats.subdomain, f"{path}.name", errors)
+            validate_string_format(name, formats.subdomain, f"{path}.name", errors)
         else:
             errors.required(f"{path}.nodePublishSecretRef.name")
 

@@ -17,7 +17,7 @@ from decube.kit.exit_codes import StartFailure
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.parts.orchestrator.agent.cluster_networks import (
     ClusterNetworkConfigLoader,
-    read_saved_cluster_networks,
+    read_saved_network_config,
 )
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ async def test_the_last_response_counts_until_there_is_another(
         for response, expected in ((CURRENT, OWN), (DOWN, OWN), (OLDER, DEFAULT_NETWORKS)):
             responses.append(response)
             tracker = ClusterNetworkConfigLoader(api, tmp_path)
-            await tracker.fetch_networks_at_startup()
+            await tracker.fetch_config_or_use_saved()
             assert tracker.networks == expected
 
 
@@ -59,8 +59,8 @@ async def test_an_agent_that_assumed_other_networks_exits_and_then_knows_them(
     with closing(api):
         responses.append(DOWN)
         tracker = ClusterNetworkConfigLoader(api, tmp_path)
-        await tracker.fetch_networks_at_startup()
+        await tracker.fetch_config_or_use_saved()
         responses.append(CURRENT)
         with pytest.raises(StartFailure, match=r"the cluster has 10\.42\.0\.0/16"):
             await tracker.verify_cidrs_match_api_server(SystemClock())
-    assert read_saved_cluster_networks(tmp_path) == OWN
+    assert read_saved_network_config(tmp_path) == OWN

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from decube.parts.orchestrator.agent.node_shutdown import should_restart_after_boot
+from decube.parts.orchestrator.agent.node_shutdown import should_restart_pod_after_reboot
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod
@@ -31,4 +31,4 @@ def test_which_pods_restart(
     metadata = {"ownerReferences": [{"kind": owner, "controller": True}] if owner else []}
     spec = {"restartPolicy": policy, "volumes": [{"name": "data", **volume}]}
     pod = cast("Pod", {"metadata": metadata, "spec": spec})
-    assert should_restart_after_boot(pod, is_static=False) == restarts
+    assert should_restart_pod_after_reboot(pod, is_static=False) == restarts

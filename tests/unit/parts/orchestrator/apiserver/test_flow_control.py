@@ -13,7 +13,7 @@ from tests.support.orchestrator.control_plane import new_control_plane
 from decube.access.users import User
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.apiserver.flow_control.matching import (
-    FlowRequestAttributes,
+    RequestDigest,
     matches_flow_schema,
 )
 from decube.parts.orchestrator.apiserver.flow_control.priority_levels import (
@@ -47,27 +47,27 @@ QUEUE = {"type": "Queue", "queuing": {"queues": 8, "handSize": 1, "queueLengthLi
 @pytest.mark.parametrize(
     ("digest", "schema"),
     [
-        (FlowRequestAttributes("a", ("system:masters",), "get", "", "pods"), "exempt"),
-        (FlowRequestAttributes("a", USER, "get", path="/readyz/etcd"), "probes"),
-        (FlowRequestAttributes("a", USER, "get", path="/readyz-not"), "global-default"),
-        (FlowRequestAttributes("n", NODE, "patch", "", "nodes", "status"), "system-node-high"),
-        (FlowRequestAttributes("n", NODE, "get", "", "nodes", "proxy"), "system-nodes"),
-        (FlowRequestAttributes("n", NODE, "list", "coordination.k8s.io", "leases"), "system-nodes"),
+        (RequestDigest("a", ("system:masters",), "get", "", "pods"), "exempt"),
+        (RequestDigest("a", USER, "get", path="/readyz/etcd"), "probes"),
+        (RequestDigest("a", USER, "get", path="/readyz-not"), "global-default"),
+        (RequestDigest("n", NODE, "patch", "", "nodes", "status"), "system-node-high"),
+        (RequestDigest("n", NODE, "get", "", "nodes", "proxy"), "system-nodes"),
+        (RequestDigest("n", NODE, "list", "coordination.k8s.io", "leases"), "system-nodes"),
         (
-            FlowRequestAttributes(SYSTEM_ACCOUNT, ACCOUNT, "update", *LEASES),
+            RequestDigest(SYSTEM_ACCOUNT, ACCOUNT, "update", *LEASES),
             "system-leader-election",
         ),
         (
-            FlowRequestAttributes(SYSTEM_ACCOUNT, ACCOUNT, "list", *LEASES),
+            RequestDigest(SYSTEM_ACCOUNT, ACCOUNT, "list", *LEASES),
             "kube-system-service-accounts",
         ),
         (
-            FlowRequestAttributes("system:serviceaccount:a:b", ACCOUNT, "get", *LEASES),
+            RequestDigest("system:serviceaccount:a:b", ACCOUNT, "get", *LEASES),
             "service-accounts",
         ),
     ],
 )
-def test_the_default_schemas_classify_requests(digest: FlowRequestAttributes, schema: str) -> None:
+def test_the_default_schemas_classify_requests(digest: RequestDigest, schema: str) -> None:
     schemas = default_flow_schemas().items()
     assert next(name for name, spec in schemas if matches_flow_schema(digest, spec)) == schema
 

@@ -10,7 +10,7 @@ from decube.parts.orchestrator.node_state.resize import (
     PodWithAllocatedRequests,
     resize_deferral_reason,
 )
-from decube.parts.orchestrator.simulation.pod_lifecycle import next_pod_transition
+from decube.parts.orchestrator.simulation.pod_lifecycle import simulate_pod_sync
 from decube.parts.orchestrator.simulation.pod_resize import does_resize_increase_requests
 from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
@@ -50,8 +50,7 @@ def test_only_a_pod_that_grows_waits_on_an_overcommitted_node() -> None:
 def test_a_simulated_pod_keeps_its_resources_while_its_resize_is_deferred() -> None:
     def advance(item: Object, deferral: str = "") -> Object:
         return (
-            next_pod_transition(item, PodAddresses("10.0.0.1", "10.1.0.1"), NOW, deferral).pod
-            or item
+            simulate_pod_sync(item, PodAddresses("10.0.0.1", "10.1.0.1"), NOW, deferral).pod or item
         )
 
     deferred = advance(pod("a", 2, **advance(pod("a", 1))["status"]), "no room")

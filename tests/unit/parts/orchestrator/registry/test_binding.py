@@ -11,7 +11,7 @@ from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
-from decube.parts.orchestrator.registry.batches import BatchUpdate
+from decube.parts.orchestrator.registry.batches import BatchUpdateItem
 from decube.parts.orchestrator.registry.binding import with_node_assigned
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -87,7 +87,7 @@ async def test_many_pods_change_though_others_changed_them(
         lambda pod: {**pod, "metadata": {**pod["metadata"], "labels": label}},
         WriteOptions(),
     )
-    revisions = await registry.update_many(PODS, [BatchUpdate(row, to_node) for row in rows])
+    revisions = await registry.update_many(PODS, [BatchUpdateItem(row, to_node) for row in rows])
     assert revisions[0] == revisions[1] > 0
     pod = await registry.get(PODS, "default", "a")
     assert (pod["metadata"]["labels"], pod["spec"]["nodeName"]) == (label, "node-1")
@@ -99,6 +99,6 @@ async def test_a_deleted_pod_stops_only_its_group(
 ) -> None:
     rows = [await read_stored_object(store, PODS, "default", name) for name in ("a", "b")]
     await registry.delete(PODS, "default", "a", DeleteOptions(grace_period_seconds=0))
-    updates = [BatchUpdate(row, to_node) for row in rows]
+    updates = [BatchUpdateItem(row, to_node) for row in rows]
     revisions = await registry.update_many(PODS, updates, atomic=atomic)
     assert [bool(revision) for revision in revisions] == [False, not atomic]

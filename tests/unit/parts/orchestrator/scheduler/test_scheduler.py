@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.kinds import (
     built_in_kind,
 )
 from decube.parts.orchestrator.model.volumes import SELECTED_NODE
-from decube.parts.orchestrator.registry.batches import BatchUpdate
+from decube.parts.orchestrator.registry.batches import BatchUpdateItem
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -251,6 +251,6 @@ async def test_a_pod_that_cannot_be_read_delays_no_other(cluster: Cluster) -> No
         return {**pod, "spec": spec}
 
     row = await read_stored_object(cluster.store, PODS, "default", "wrong")
-    assert await cluster.registry.update_many(PODS, [BatchUpdate(row, spoil)])
+    assert await cluster.registry.update_many(PODS, [BatchUpdateItem(row, spoil)])
     await cluster.pod("right")
     assert await cluster.node_of("right") == "node-1"

@@ -9,7 +9,7 @@ import pytest
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.simulation.pod_lifecycle import next_pod_transition
+from decube.parts.orchestrator.simulation.pod_lifecycle import simulate_pod_sync
 from decube.parts.orchestrator.simulation.pod_status import PodAddresses
 
 ADDRESSES = PodAddresses("172.16.0.1", "10.128.0.1")
@@ -34,7 +34,7 @@ def history(item: dict[str, Any], until_s: float = 100) -> list[tuple[float, str
     """Return when the pod changes, how kubectl shows it, and its restarts."""
     found, passed_s = [], 0.0
     while passed_s <= until_s:
-        transition = next_pod_transition(item, ADDRESSES, START + timedelta(seconds=passed_s))
+        transition = simulate_pod_sync(item, ADDRESSES, START + timedelta(seconds=passed_s))
         if transition.pod is not None:
             item = transition.pod
             (container,) = item["status"]["containerStatuses"]
@@ -53,7 +53,7 @@ def conditions(item: dict[str, Any]) -> dict[str, str]:
 
 def test_a_pod_runs_until_it_is_deleted() -> None:
     assert history(pod()) == [(0, "Running", 0)]
-    running = next_pod_transition(pod(), ADDRESSES, START).pod
+    running = simulate_pod_sync(pod(), ADDRESSES, START).pod
     assert running is not None
     status = running["status"]
     assert (status["podIP"], status["hostIP"]) == ("10.128.0.1", "172.16.0.1")
@@ -94,15 +94,15 @@ def test_a_pod_of_a_job_succeeds() -> None:
 def test_a_pod_waits_for_its_readiness_gates() -> None:
     item = pod()
     item["spec"]["readinessGates"] = [{"conditionType": "example.com/ready"}]
-    running = next_pod_transition(item, ADDRESSES, START).pod
+    running = simulate_pod_sync(item, ADDRESSES, START).pod
     assert running is not None
     assert conditions(running)["Ready"] == "False"
     met = {"type": "example.com/ready", "status": "True"}
     running["status"]["conditions"].append(met)
-    ready = next_pod_transition(running, ADDRESSES, START).pod
+    ready = simulate_pod_sync(running, ADDRESSES, START).pod
     assert ready is not None
     assert conditions(ready)["Ready"] == "True"
-    assert next_pod_transition(ready, ADDRESSES, START).pod is None
+    assert simulate_pod_sync(ready, ADDRESSES, START).pod is None
 
 
 @pytest.mark.parametrize(
@@ -112,26 +112,26 @@ def test_a_pod_waits_for_its_readiness_gates() -> None:
 def test_a_deleted_pod_stops(annotations: dict[str, str], stops_after_s: float) -> None:
     """Without annotations, it was gone before a client could read its last state."""
     item = pod(**annotations)
-    started = next_pod_transition(item, ADDRESSES, START).pod
+    started = simulate_pod_sync(item, ADDRESSES, START).pod
     assert started is not None
     item = started
     item["metadata"] |= {
         "deletionTimestamp": rfc3339(START + timedelta(seconds=30)),
         "deletionGracePeriodSeconds": 30,
     }
-    assert next_pod_transition(item, ADDRESSES, START).requeue_after_s == stops_after_s
-    stopped = next_pod_transition(item, ADDRESSES, START + timedelta(seconds=stops_after_s)).pod
+    assert simulate_pod_sync(item, ADDRESSES, START).requeue_after_s == stops_after_s
+    stopped = simulate_pod_sync(item, ADDRESSES, START + timedelta(seconds=stops_after_s)).pod
     assert stopped is not None
     assert stopped["metadata"]["deletionGracePeriodSeconds"] == 0
 
 
 def test_a_running_pod_shows_which_spec_its_node_has_seen() -> None:
     """Clients waited forever for the node to notice a changed spec."""
-    running = next_pod_transition(pod(), ADDRESSES, START).pod
+    running = simulate_pod_sync(pod(), ADDRESSES, START).pod
     assert running is not None
-    assert next_pod_transition(running, ADDRESSES, START).pod is None
+    assert simulate_pod_sync(running, ADDRESSES, START).pod is None
     running["metadata"]["generation"] = 2
-    changed = next_pod_transition(running, ADDRESSES, START).pod
+    changed = simulate_pod_sync(running, ADDRESSES, START).pod
     assert changed is not None
     observed = {"observedGeneration": 2}
     updated = [condition | observed for condition in running["status"]["conditions"]]
@@ -140,7 +140,7 @@ def test_a_running_pod_shows_which_spec_its_node_has_seen() -> None:
 
 def status_after(item: dict[str, Any], *times_s: float) -> dict[str, Any]:
     for time_s in times_s:
-        item = next_pod_transition(item, ADDRESSES, START + timedelta(seconds=time_s)).pod or item
+        item = simulate_pod_sync(item, ADDRESSES, START + timedelta(seconds=time_s)).pod or item
     return item["status"]
 
 

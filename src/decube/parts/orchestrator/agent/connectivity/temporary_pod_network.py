@@ -38,7 +38,7 @@ from decube.parts.orchestrator.agent.network.masquerade import load_masquerade_r
 from decube.parts.orchestrator.agent.network.policy_chains import (
     PodLabelsAndIps,
     parse_network_policy,
-    plan_nftables_chains,
+    plan_policy_chains,
 )
 from decube.parts.orchestrator.agent.network.policy_table import (
     Ipv6BlockingTable,
@@ -84,7 +84,7 @@ async def check_nftables_support() -> str:
         rules, ipv6_block = NetworkPolicyNftablesTable(), Ipv6BlockingTable()
         pod = PodLabelsAndIps("default", {}, (_SAMPLE_ADDRESS,))
         await rules.sync(
-            plan_nftables_chains([pod], [*filter(None, [parse_network_policy(_POLICY)])])
+            plan_policy_chains([pod], [*filter(None, [parse_network_policy(_POLICY)])])
         )
         await ipv6_block.sync()
         if reason := next(iter(rules.rejected.values()), ipv6_block.error):
@@ -134,7 +134,7 @@ async def _set_up_pod_network(networks: ClusterNetworks, directory: Path) -> Non
     await pod_network.load_bridge_netfilter()
     await reconcile_host_network_once(
         lambda _: pod_network.plan_loopback_cluster_ips(networks),
-        lambda _: pod_network.plan_bridge_netfilter(),
+        lambda _: pod_network.plan_br_netfilter_sysctls(),
         partial(pod_network.plan_pod_bridge, config),
     )
 

@@ -24,11 +24,11 @@ from decube.parts.orchestrator.agent.csi.client import (
 from decube.parts.orchestrator.agent.csi.paths import CsiDirectoryLayout, CsiVolumeData
 from decube.parts.orchestrator.agent.csi.registration import CsiDriverRegistry, CsiNodeWriter
 from decube.parts.orchestrator.agent.csi.volume_spec import (
+    csi_spec_from_inline_volume,
+    csi_spec_from_pv,
     driver_token_requests,
-    inline_volume_spec,
     passes_tokens_in_csi_secrets,
     pending_resize_capacity,
-    persistent_volume_spec,
     pod_info_volume_attributes,
     requires_republish,
     supports_fs_group,
@@ -98,7 +98,7 @@ class CsiMounter:
         """
         driver = await self._references.get_csi_driver(volume["csi"]["driver"])
         if not is_remount or requires_republish(driver):
-            spec = inline_volume_spec(pod, volume, driver)
+            spec = csi_spec_from_inline_volume(pod, volume, driver)
             await self._stage_and_publish_volume(pod, spec, driver, is_remount=is_remount)
 
     async def mount_persistent_volume(
@@ -108,7 +108,7 @@ class CsiMounter:
         volume = bound.volume
         driver = await self._references.get_csi_driver(volume["spec"]["csi"]["driver"])
         node = pod["spec"]["nodeName"]
-        spec = persistent_volume_spec(volume, driver, node, is_read_only=is_read_only)
+        spec = csi_spec_from_pv(volume, driver, node, is_read_only=is_read_only)
         if not is_remount or requires_republish(driver):
             await self._stage_and_publish_volume(pod, spec, driver, is_remount=is_remount)
         if not is_read_only and (size := pending_resize_capacity(bound)):
@@ -270,12 +270,12 @@ class CsiMounter:
 
     def uids_of_pods_with_volumes(self) -> set[str]:
         """Return the uids of the pods that have CSI volumes."""
-        return {uid for uid, _ in self._paths.read_decube_volume_data_files()}
+        return {uid for uid, _ in self._paths.list_volumes_mounted_by_agent()}
 
     async def _report_volumes_in_use(self) -> None:
         names = {
             csi_volume_name_in_node_status(record.volume_handle, record.driver_name)
-            for _, record in self._paths.read_decube_volume_data_files()
+            for _, record in self._paths.list_volumes_mounted_by_agent()
             if record.attachment_id
         }
         await self._node_writer.write_volumes_in_use(sorted(names))

@@ -114,7 +114,7 @@ class CsiDirectoryLayout:
                 continue
             yield uid, record
 
-    def read_decube_volume_data_files(self) -> Iterator[tuple[str, CsiVolumeData]]:
+    def list_volumes_mounted_by_agent(self) -> Iterator[tuple[str, CsiVolumeData]]:
         """Yield the pod uid and `vol_data.json` of each volume mounted by DeCube, not a kubelet."""
         return (
             (uid, record)

@@ -165,7 +165,7 @@ class CsiNodeWriter:
         self._drivers: list[CSINodeDriver] | None = None
         self._in_use: list[str] | None = None
 
-    def invalidate_write_cache(self) -> None:
+    def force_next_write(self) -> None:
         """Force the next write of the CSINode and `volumesInUse`, as after a Node is recreated."""
         self._drivers = self._in_use = None
 

@@ -66,7 +66,9 @@ class CsiVolumeSpec(NamedTuple):
         return self.record.volume_lifecycle_mode == "Ephemeral"
 
 
-def inline_volume_spec(pod: Pod, volume: Volume, driver: CSIDriver | None) -> CsiVolumeSpec:
+def csi_spec_from_inline_volume(
+    pod: Pod, volume: Volume, driver: CSIDriver | None
+) -> CsiVolumeSpec:
     """Return the spec of an inline `csi` volume. Raises `PodConfigError`."""
     source, uid = volume["csi"], uid_of(pod)
     if "Ephemeral" not in _csi_driver_spec(driver).get("volumeLifecycleModes", ()):
@@ -87,10 +89,10 @@ def inline_volume_spec(pod: Pod, volume: Volume, driver: CSIDriver | None) -> Cs
     )
 
 
-def persistent_volume_spec(
+def csi_spec_from_pv(
     volume: PersistentVolume, driver: CSIDriver | None, node: str, *, is_read_only: bool
 ) -> CsiVolumeSpec:
-    """Return the spec of a PersistentVolume with a `csi` source."""
+    """Build the `CsiVolumeSpec` for mounting a PersistentVolume with a `csi` source."""
     spec, source = volume["spec"], volume["spec"]["csi"]
     record = CsiVolumeData(
         spec_vol_id=name_of(volume),

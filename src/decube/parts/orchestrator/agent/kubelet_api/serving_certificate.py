@@ -46,7 +46,7 @@ class ServingCertificateManager:
         self._next_request_s = 0.0
 
     async def ensure_tls_context(self) -> ssl.SSLContext:
-        """Return the context for a new connection. Raises `Unavailable` without a certificate."""
+        """Return the server's TLS context. Raises `Unavailable` without a certificate."""
         async with self._lock:
             if (
                 self._needs_new_certificate()

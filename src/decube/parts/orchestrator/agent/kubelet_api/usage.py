@@ -100,7 +100,9 @@ class UsageCollector:
         def read_kernel_counters() -> MeasuredNodeStats:
             time_ns, node_stats = self._node.now_ns(), _read_node_stats()
             usage = [
-                _measure_pod(pods[sandbox.uid], sandbox, instances.get(sandbox.id, ()), reported)
+                _measure_pod_usage(
+                    pods[sandbox.uid], sandbox, instances.get(sandbox.id, ()), reported
+                )
                 for sandbox in sandboxes
                 if sandbox.is_ready and sandbox.uid in pods
             ]
@@ -123,7 +125,7 @@ class UsageCollector:
         return by_sandbox
 
 
-def _measure_pod(
+def _measure_pod_usage(
     pod: Pod,
     sandbox: Sandbox,
     instances: Sequence[ContainerInstance],

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.agent.network.pod_network import plan_loopback_cl
 from decube.parts.orchestrator.agent.network.policy_table import remove_network_policy_tables
 from decube.parts.orchestrator.agent.network.reconciler import (
     apply_network_changes,
-    observe_network,
+    read_host_network_state,
 )
 from decube.parts.orchestrator.service_proxy.nft import is_nft_installed
 
@@ -35,7 +35,7 @@ _OWN_LINK_NAME: Final = re.compile(r"decube[0-9]+")
 async def remove_pod_network_from_host(cni_directory: Path, networks: ClusterNetworks) -> None:
     """Delete the agent's CNI configuration, routes, devices and rules. Raises `Unavailable`."""
     (cni_directory / CNI_CONFIG_FILE).unlink(missing_ok=True)
-    own = _find_agent_routes_and_interfaces(await observe_network(), networks)
+    own = _find_agent_routes_and_interfaces(await read_host_network_state(), networks)
     errors = await apply_network_changes([NetworkChange("delete", target) for target in own])
     if is_nft_installed():
         await remove_network_policy_tables()

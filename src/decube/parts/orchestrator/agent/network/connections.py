@@ -67,7 +67,7 @@ class RouteAndFirewallManager:
         )
         self._update_routes_and_firewall()
 
-    def supervised_tasks(self) -> dict[NodeProblem, Callable[[], Awaitable[None]]]:
+    def background_tasks(self) -> dict[NodeProblem, Callable[[], Awaitable[None]]]:
         """Return the background tasks, each keyed by the Node condition that reports its crash."""
         return {
             NodeProblem(NETWORK_DEGRADED, "RoutesCrashed"): self._membership.run,
@@ -94,11 +94,11 @@ class RouteAndFirewallManager:
 
     def _update_routes_and_firewall(self) -> None:
         mode, peers = self._membership.mode, self._membership.peers
-        self.paths.update(
+        self.paths.set_routing_inputs(
             InterNodeRoutingInputs(self._addresses.addresses, self._pod_cidrs.cidrs, mode, peers)
         )
         if mode is not None:
             ips = tuple(sorted({ip for peer in peers.values() for ip in peer.addresses}))
-            self._firewall.update(
+            self._firewall.set_allowed_traffic(
                 AllowedPodTraffic(self._networks.pod_cidrs, ips, tunnel_port(mode))
             )

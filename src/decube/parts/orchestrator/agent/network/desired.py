@@ -116,7 +116,7 @@ class Sysctl(Struct, frozen=True):
 
     @property
     def path(self) -> Path:
-        """The parameter's file."""
+        """The path of this sysctl below `/proc/sys`."""
         return Path("/proc/sys", self.name)
 
     def __str__(self) -> str:

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.agent.network.host_port_table import (
 )
 from decube.parts.orchestrator.agent.network.reconciler import (
     DesiredNetworkProvider,
-    observe_network,
+    read_host_network_state,
 )
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.metadata import uid_of
@@ -166,7 +166,7 @@ class HostPortController:
 
     async def _clean_conntrack(self, current: Collection[HostPortMapping]) -> None:
         """Delete the UDP conntrack entries of host ports that do not point to the current pod."""
-        observed = await observe_network()
+        observed = await read_host_network_state()
         local_ips = {address.cidr.partition("/")[0] for address in observed.addresses}
         local_ips -= {self._networks.api_address, self._networks.dns_address}
         for family in {mapping.family for mapping in self._recent_udp}:

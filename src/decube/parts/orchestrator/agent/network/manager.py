@@ -91,7 +91,7 @@ class NetworkManager:
             runtime, self._reconciler, networks, problems, clock, data_directory=options.data
         )
         overlaps = NetworkOverlapDetector(networks, problems)
-        self._reconciler.add_observer(
+        self._reconciler.add_post_reconcile_callback(
             lambda observed: overlaps.report_overlaps(
                 observed, pod_cidrs.cidrs, addresses.addresses
             )
@@ -150,7 +150,7 @@ class NetworkManager:
             components[NodeProblem(NETWORK_DEGRADED, "ModulesCrashed")] = (
                 self._keep_br_netfilter_loaded
             )
-            components |= self._connector.supervised_tasks()
+            components |= self._connector.background_tasks()
             components[NodeProblem(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
         async with asyncio.TaskGroup() as tasks:
             for crash, run in components.items():
@@ -187,7 +187,7 @@ class NetworkManager:
             )
             self._reconciler.add_desired_state_provider(
                 DesiredNetworkProvider(
-                    _BRIDGE_FILTER_FAILED, impact, lambda _: pod_network.plan_bridge_netfilter()
+                    _BRIDGE_FILTER_FAILED, impact, lambda _: pod_network.plan_br_netfilter_sysctls()
                 )
             )
             impact = "the network of pods cannot be set up"

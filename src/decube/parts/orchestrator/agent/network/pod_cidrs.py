@@ -83,7 +83,9 @@ class PodCidrTracker:
         if outdated and not self._outdated_ips:
             message = "the node has new pod CIDRs, and restarts the pods that have old IPs"
             self._problems.report(_PODS_MOVING, message)
-            asyncio.get_running_loop().call_later(_RELEASE_POLL_S, self._poll_for_stale_ip_release)
+            asyncio.get_running_loop().call_later(
+                _RELEASE_POLL_S, self._poll_until_old_pod_ips_freed
+            )
         self._outdated_ips |= outdated
         return bool(outdated)
 
@@ -91,10 +93,12 @@ class PodCidrTracker:
         is_inside = any(ip_address(ip) in ip_network(cidr) for cidr in self.cidrs)
         return bool(self.cidrs) and not is_inside and self._cni.is_ip_allocated(ip)
 
-    def _poll_for_stale_ip_release(self) -> None:
+    def _poll_until_old_pod_ips_freed(self) -> None:
         self._outdated_ips = set(filter(self._is_ip_from_former_pod_cidr, self._outdated_ips))
         if self._outdated_ips:
-            asyncio.get_running_loop().call_later(_RELEASE_POLL_S, self._poll_for_stale_ip_release)
+            asyncio.get_running_loop().call_later(
+                _RELEASE_POLL_S, self._poll_until_old_pod_ips_freed
+            )
         else:
             self._problems.clear(_PODS_MOVING)
 

@@ -75,7 +75,7 @@ def plan_loopback_cluster_ips(networks: ClusterNetworks) -> DesiredNetwork:
     )
 
 
-def plan_bridge_netfilter() -> DesiredNetwork:
+def plan_br_netfilter_sysctls() -> DesiredNetwork:
     """Return the desired sysctls that apply Service and NetworkPolicy rules to bridged traffic."""
     return DesiredNetwork(sysctls=tuple(_BRIDGE_NETFILTER.values()))
 

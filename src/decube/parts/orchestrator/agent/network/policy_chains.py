@@ -40,7 +40,7 @@ class ParsedNetworkPolicy(NamedTuple):
     """Set if the rules are malformed. The policy then denies everything."""
 
 
-class NftablesChain(NamedTuple):
+class NetworkPolicyChain(NamedTuple):
     """An nftables chain that accepts the connections matching `expressions` and drops the rest."""
 
     name: str
@@ -48,7 +48,7 @@ class NftablesChain(NamedTuple):
     groups: frozenset[PeerPodSelector]
 
 
-PodChains = dict[str, dict[str, NftablesChain]]
+PodChains = dict[str, dict[str, NetworkPolicyChain]]
 """The chain of each isolated pod, by verdict map and then by pod IP."""
 
 
@@ -77,7 +77,7 @@ def parse_network_policy(
     return ParsedNetworkPolicy(namespace, selector, rules)
 
 
-def plan_nftables_chains(
+def plan_policy_chains(
     pods: Iterable[PodLabelsAndIps],
     policies: Collection[ParsedNetworkPolicy],
     family: IpFamily = IPV4,
@@ -95,16 +95,16 @@ def plan_nftables_chains(
         for direction, name in _VERDICT_MAPS.items():
             key = family, direction
             if rule_lists := [rules[key] for rules in selecting if key in rules]:
-                chains[name][ip] = _build_nftables_chain(
+                chains[name][ip] = _build_policy_chain(
                     [rule for rules in rule_lists for rule in rules]
                 )
     return chains
 
 
-def _build_nftables_chain(rules: Sequence[NftablesAllowRule]) -> NftablesChain:
+def _build_policy_chain(rules: Sequence[NftablesAllowRule]) -> NetworkPolicyChain:
     expressions = tuple(sorted({rule.expression for rule in rules}))
     # Joined, no rules and one empty expression, which allows everything, would be the same text.
     name = "only_" + sha256(repr(expressions).encode()).hexdigest()[:20]
-    return NftablesChain(
+    return NetworkPolicyChain(
         name, expressions, frozenset(group for rule in rules for group in rule.groups)
     )

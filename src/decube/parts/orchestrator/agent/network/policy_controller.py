@@ -24,7 +24,7 @@ from decube.kit.net.ip_families import IPV6
 from decube.parts.orchestrator.agent.network.policy_chains import (
     PodLabelsAndIps,
     parse_network_policy,
-    plan_nftables_chains,
+    plan_policy_chains,
 )
 from decube.parts.orchestrator.agent.network.policy_table import (
     TABLE_NAME,
@@ -135,7 +135,7 @@ class NetworkPolicyController:
             # A failed sync blocks only the pods that a policy selects.
             pods = [self._pods[uid]] if uid in self._pods else []
             plans = (
-                plan_nftables_chains(pods, self._policies.values(), family)
+                plan_policy_chains(pods, self._policies.values(), family)
                 for family in self._families
             )
             if any(chains for plan in plans for chains in plan.values()):
@@ -264,7 +264,7 @@ class NetworkPolicyController:
             else:
                 backoff.reset()
                 self._problems.clear(_RULES_FAILED)
-                self._problems.report_affected_objects(
+                self._problems.report_per_object_errors(
                     _RULE_SKIPPED, self._errors_by_network_policy()
                 )
 
@@ -298,7 +298,7 @@ class NetworkPolicyController:
     def _desired_chains(self, family: IpFamily) -> PodChains:
         if family not in self._desired:
             pods, policies = self._pods.values(), self._policies.values()
-            self._desired[family] = plan_nftables_chains(pods, policies, family)
+            self._desired[family] = plan_policy_chains(pods, policies, family)
         return self._desired[family]
 
     async def _retry_rejected_rules_periodically(self) -> None:

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from decube.kit.net.ip_families import IpFamily
-    from decube.parts.orchestrator.agent.network.policy_chains import NftablesChain, PodChains
+    from decube.parts.orchestrator.agent.network.policy_chains import NetworkPolicyChain, PodChains
     from decube.parts.orchestrator.policies.protocol import PeerIpUpdate, PeerPodSelector
 
 TABLE_NAME: Final = "decube_policies"
@@ -93,7 +93,7 @@ class NetworkPolicyNftablesTable:
         """The elements added to or removed from each group since the last commit."""
         self._applied: PodChains | None = None
         self._sets: dict[str, PeerPodSelector] = {}
-        self._chains: dict[str, NftablesChain] = {}
+        self._chains: dict[str, NetworkPolicyChain] = {}
         self._pod_elements: dict[str, dict[str, str]] = {}
 
     def update_peer_pod_ips(self, update: PeerIpUpdate) -> None:
@@ -169,7 +169,7 @@ class NetworkPolicyNftablesTable:
             self.is_synced = False
         self.rejected = rejected
 
-    def _rules_accepted_by_nft(self, chain: NftablesChain) -> list[str]:
+    def _rules_accepted_by_nft(self, chain: NetworkPolicyChain) -> list[str]:
         return [expression for expression in chain.expressions if expression not in self.rejected]
 
     def _nft_update_commands(self, desired: PodChains) -> Iterator[str]:
@@ -220,7 +220,9 @@ class NetworkPolicyNftablesTable:
         self._pod_elements = pod_elements
 
     def _nft_add_set_command(self, group: PeerPodSelector) -> str:
-        key_type = self._syntax.destination_set_type if group.port else self._syntax.address_type
+        key_type = (
+            self._syntax.ip_protocol_port_set_type if group.port else self._syntax.address_type
+        )
         return f"add set {self._table} {group.nftables_set_name} {{ type {key_type}; }}\n"
 
     def _nft_add_chain_commands(self, chain: str, expressions: Iterable[str]) -> Iterator[str]:

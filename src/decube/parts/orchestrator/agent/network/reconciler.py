@@ -84,7 +84,7 @@ class HostNetworkReconciler:
         self._contributions[contribution.problem] = contribution
         self.request_sync()
 
-    def add_observer(self, observer: Callable[[ObservedNetwork], None]) -> None:
+    def add_post_reconcile_callback(self, observer: Callable[[ObservedNetwork], None]) -> None:
         """Register a callback that gets the observed host network after each reconciliation."""
         self._observers.append(observer)
 
@@ -161,10 +161,7 @@ class HostNetworkReconciler:
         deadline_s = self._clock.monotonic_s() + period_s
         while not self._is_requested.is_set():
             remaining_s = deadline_s - self._clock.monotonic_s()
-            if (
-                remaining_s <= 0
-                or _read_file_contents(self._polled_contents) != self._polled_contents
-            ):
+            if remaining_s <= 0 or _read_files(self._polled_contents) != self._polled_contents:
                 return
             await wait_at_most(self._is_requested.wait(), min(remaining_s, _POLL_PERIOD_S))
 
@@ -176,7 +173,7 @@ async def reconcile_host_network_once(*planners: NetworkPlanner) -> None:
         raise Unavailable(_summarize_errors(errors))
 
 
-async def observe_network() -> ObservedNetwork:
+async def read_host_network_state() -> ObservedNetwork:
     """Return the host's current links, addresses, routes and neighbours. Raises `Unavailable`."""
     try:
         # In a thread, because the kernel makes it wait for other changes of the network.
@@ -232,7 +229,7 @@ async def _apply_changes_until_converged(
     errors: dict[NetworkChange, str] = {}
     attempts: list[set[NetworkChange]] = []
     while True:
-        observed = await observe_network()
+        observed = await read_host_network_state()
         outcomes = [_diff_desired_and_observed(plan, observed) for plan in planners]
         changes = [change for outcome in outcomes for change in outcome.changes]
         # If nothing has succeeded since these changes failed, they would fail again.
@@ -258,11 +255,11 @@ def _diff_desired_and_observed(plan: NetworkPlanner, observed: ObservedNetwork) 
     if desired is None:
         return _NetworkDiff(None, {}, [], [])
     paths = [sysctl.path for sysctl in desired.sysctls] + [file.path for file in desired.files]
-    contents = _read_file_contents(paths)
+    contents = _read_files(paths)
     return _NetworkDiff(desired, contents, plan_network_changes(desired, observed, contents), [])
 
 
-def _read_file_contents(paths: Iterable[Path]) -> dict[Path, str]:
+def _read_files(paths: Iterable[Path]) -> dict[Path, str]:
     """Return the content of each file, "" if it cannot be read."""
     contents = dict.fromkeys(paths, "")
     for path in contents:
@@ -279,11 +276,11 @@ def _apply_change(kernel: NetlinkClient, change: NetworkChange) -> None:
         target.path.parent.mkdir(parents=True, exist_ok=True)
         replace_file(target.path, target.content.encode(), mode=0o644)
     elif verb == "delete":
-        rtnetlink.delete_network_object(kernel, target)
+        rtnetlink.delete_netlink_object(kernel, target)
     elif verb == "create" and isinstance(target, Link):
         rtnetlink.create_link(kernel, target)
     else:
-        rtnetlink.set_network_object(kernel, target)
+        rtnetlink.upsert_netlink_object(kernel, target)
 
 
 def _summarize_errors(messages: Sequence[str]) -> str:

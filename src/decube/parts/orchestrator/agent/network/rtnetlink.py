@@ -117,7 +117,7 @@ def create_link(kernel: NetlinkClient, link: Link) -> None:
     kernel.request(_RTM_NEWLINK, payload, NLM_F_CREATE | NLM_F_EXCL)
 
 
-def set_network_object(
+def upsert_netlink_object(
     kernel: NetlinkClient, target: Link | Address | Route | Neighbour | FdbEntry
 ) -> None:
     """Update a link like `ip link set`, or add or replace an address, route or neighbour."""
@@ -134,7 +134,7 @@ def set_network_object(
         kernel.request(_RTM_NEWNEIGH, _encode_neighbour(target), flags)
 
 
-def delete_network_object(
+def delete_netlink_object(
     kernel: NetlinkClient, target: Link | Address | Route | Neighbour | FdbEntry
 ) -> None:
     """Delete an interface, address, route, neighbour or FDB entry of the host."""

@@ -54,7 +54,7 @@ def request_sockets_from_standby() -> InheritedListeningSockets | None:
     return None
 
 
-def stop_standby_process() -> None:
+def stop_standby_dns_and_api_proxy() -> None:
     """Stop the standby DNS and API proxy process, if any, and wait for its exit. Blocks."""
     if handover := request_sockets_from_standby():
         for inherited in handover.sockets:

@@ -131,7 +131,7 @@ class DnsAndApiProxyManager:
 
         Raises `OSError`.
         """
-        loop, control = asyncio.get_running_loop(), self._open_handover_listener()
+        loop, control = asyncio.get_running_loop(), self._listen_for_socket_handover()
         self._is_standby_outdated.clear()
         servers = frozenset(self._servers.addresses.all())
         process = self._start_idle_standby_process(control)
@@ -163,7 +163,7 @@ class DnsAndApiProxyManager:
 
     def _start_idle_standby_process(self, control: socket.socket) -> subprocess.Popen[bytes]:
         """Spawn the standby DNS and API proxy with `Popen`, so that it outlives the event loop."""
-        config = standby.StandbyConfig(
+        config = standby.StandbyDnsAndApiProxyConfig(
             [shared.fileno() for shared in (control, *self._sockets.values())],
             str(self._directory),
             self._networks.cluster_domain,
@@ -198,7 +198,7 @@ class DnsAndApiProxyManager:
             self._is_standby_outdated.set()
         return self._sockets[kind, address, port].dup()
 
-    def _open_handover_listener(self) -> socket.socket:
+    def _listen_for_socket_handover(self) -> socket.socket:
         if self._control is None:
             with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as control:
                 control.settimeout(0)

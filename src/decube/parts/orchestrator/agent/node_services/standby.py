@@ -37,7 +37,7 @@ _CHECK_INTERVAL_S: Final = 1.0
 _CLOCK: Final = SystemClock()
 
 
-class StandbyConfig(NamedTuple):
+class StandbyDnsAndApiProxyConfig(NamedTuple):
     """The sockets, DNS settings and API servers that the agent passes to its standby process.
 
     Passed as a JSON argument. After an upgrade, newer code may read it.
@@ -59,7 +59,7 @@ def node_has_pods(data_directory: Path) -> bool:
 class _StandbyDnsAndApiProxy:
     """Serves DNS and the API's cluster IP while no agent runs, then hands over its sockets."""
 
-    def __init__(self, config: StandbyConfig) -> None:
+    def __init__(self, config: StandbyDnsAndApiProxyConfig) -> None:
         self._config = config
         self._directory = Path(config.data_directory)
         self._sockets = list(map(socket_from_inherited_fd, config.descriptors))
@@ -67,7 +67,7 @@ class _StandbyDnsAndApiProxy:
         self._is_dismissed = asyncio.Event()
 
     async def run(self) -> None:
-        resolver = self._create_resolver()
+        resolver = self._create_dns_resolver()
         tasks = [
             asyncio.create_task(self._serve_inherited_socket(shared, resolver))
             for shared in self._sockets
@@ -77,7 +77,7 @@ class _StandbyDnsAndApiProxy:
         await asyncio.wait((*tasks, dismissal), return_when=asyncio.FIRST_COMPLETED)
         await cancel_and_wait(*tasks, dismissal)
 
-    def _create_resolver(self) -> Resolver:
+    def _create_dns_resolver(self) -> Resolver:
         zone = ClusterDnsZone(self._config.cluster_domain, self._config.dns_address)
         ZoneJournal(self._directory / ZONE_FILE, zone).load()
         upstreams, own = ResolvConf(HOST_RESOLV_CONF, _CLOCK), (self._config.dns_address, DNS_PORT)
@@ -134,4 +134,6 @@ def _pids_holding_file_lock(file: Path) -> set[int]:
 
 
 if __name__ == "__main__":
-    asyncio.run(_StandbyDnsAndApiProxy(StandbyConfig(**json.loads(sys.argv[1]))).run())
+    asyncio.run(
+        _StandbyDnsAndApiProxy(StandbyDnsAndApiProxyConfig(**json.loads(sys.argv[1]))).run()
+    )

@@ -102,7 +102,7 @@ class PodResourceAllocation(msgspec.Struct):
                 resize.restarting.add(instance.id)
         self.resources, self.resize = new, resize
 
-    def prune_exited_containers(self, state: PodRuntimeState) -> None:
+    def drop_exited_containers_from_resize(self, state: PodRuntimeState) -> None:
         """Drop the containers that have exited or restarted from the resize in progress."""
         if self.resize is None:
             return

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
 )
 from decube.parts.orchestrator.agent.runtime.handlers import LifecycleHookRunner
 from decube.parts.orchestrator.agent.runtime.images import ImageManager
-from decube.parts.orchestrator.agent.runtime.isolation import SandboxIsolationManager
+from decube.parts.orchestrator.agent.runtime.isolation import PodCgroupAndUsernsManager
 from decube.parts.orchestrator.agent.runtime.logs import (
     pod_log_directory,
     termination_message_from_log,
@@ -52,7 +52,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.static_pods import StaticPodManager
     from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
     from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
-    from decube.parts.orchestrator.agent.volumes.local import LocalPersistentVolumeManager
+    from decube.parts.orchestrator.agent.volumes.local import LocalPathVolumeManager
     from decube.parts.orchestrator.model.api import Pod, PodStatus
 
 
@@ -81,7 +81,7 @@ class PodWorkerDependencies:
         config: NodeConfig,
         directory: Path,
         csi: CsiMounter,
-        local: LocalPersistentVolumeManager,
+        local: LocalPathVolumeManager,
         image_sources: ImageSourceManager,
     ) -> None:
         self.name = name
@@ -109,7 +109,7 @@ class PodWorkerDependencies:
             node_name=name,
             cluster_domain=config.networks.cluster_domain,
         )
-        self.isolation = SandboxIsolationManager(runtime, directory / "pods")
+        self.isolation = PodCgroupAndUsernsManager(runtime, directory / "pods")
         self.prober = Prober(runtime, self.events, self._wake_pod_worker)
         self.hooks = LifecycleHookRunner(runtime, self.events)
         self.waiting_reasons: dict[str, dict[str, WaitingReason]] = {}
@@ -129,7 +129,7 @@ class PodWorkerDependencies:
 
     def retry_image_pulls(self) -> None:
         """Clear all image pull backoffs, and request a sync of the affected pods."""
-        for uid in self.images.clear_pull_backoffs():
+        for uid in self.images.clear_all_pull_backoffs():
             self.wake_worker(uid)
 
     def now_ns(self) -> int:
@@ -150,7 +150,7 @@ class PodWorkerDependencies:
     async def _read_container_status(
         self, uid: str, listed: ContainerInstance
     ) -> ContainerInstance | None:
-        """Add an exited container's timestamps, exit code and message; None if it was removed."""
+        """Return a container with its CRI status and termination message; None if it is gone."""
         if listed.id in self._exited:
             return self._exited[listed.id]
         try:

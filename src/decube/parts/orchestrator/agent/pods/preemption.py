@@ -24,16 +24,16 @@ def select_pods_to_preempt(
     pod: Pod, shortages: Iterable[ResourceShortage], candidates: Iterable[Pod]
 ) -> list[Pod]:
     """Return the pods to preempt so that a critical pod fits; empty if that is impossible."""
-    missing = {shortage.resource: shortage.missing for shortage in shortages}
+    amount_to_free = {shortage.resource: shortage.amount_to_free for shortage in shortages}
     remaining = [candidate for candidate in candidates if _may_preempt(pod, candidate)]
-    if _shortage_after_preempting(missing, remaining):
+    if _shortage_after_preempting(amount_to_free, remaining):
         return []
     victims: list[Pod] = []
     for name in _QOS_CLASSES:
         of_class = [other for other in remaining if qos_class(other["spec"]) == name]
         remaining = [other for other in remaining if qos_class(other["spec"]) != name]
         victims += _select_victims_greedily(
-            _shortage_after_preempting(missing, victims + remaining), of_class
+            _shortage_after_preempting(amount_to_free, victims + remaining), of_class
         )
     return victims
 
@@ -43,30 +43,32 @@ def _may_preempt(pod: Pod, victim: Pod) -> bool:
     return not has_critical_priority(victim) or victim["spec"]["priority"] < priority
 
 
-def _select_victims_greedily(missing: Mapping[str, int], pods: list[Pod]) -> list[Pod]:
+def _select_victims_greedily(amount_to_free: Mapping[str, int], pods: list[Pod]) -> list[Pod]:
     """Select preemption victims greedily: the pod that frees most of the shortage goes first."""
 
     def sort_key(pod: Pod) -> tuple[float, int, int]:
         rest, requests = (
-            _shortage_after_preempting(missing, [pod]),
+            _shortage_after_preempting(amount_to_free, [pod]),
             pod_requests_with_pod_count(pod),
         )
-        distance = sum((amount / missing[name]) ** 2 for name, amount in rest.items())
+        distance = sum((amount / amount_to_free[name]) ** 2 for name, amount in rest.items())
         return distance, requests.get(MEMORY, 0), requests.get(CPU, 0)
 
     selected = []
-    while missing:
+    while amount_to_free:
         best, *pods = sorted(pods, key=sort_key)
         selected.append(best)
-        missing = _shortage_after_preempting(missing, [best])
+        amount_to_free = _shortage_after_preempting(amount_to_free, [best])
     return selected
 
 
-def _shortage_after_preempting(missing: Mapping[str, int], pods: Iterable[Pod]) -> dict[str, int]:
+def _shortage_after_preempting(
+    amount_to_free: Mapping[str, int], pods: Iterable[Pod]
+) -> dict[str, int]:
     """Return the resources that a critical pod still lacks after the given pods are preempted."""
     requests = list(map(pod_requests_with_pod_count, pods))
     rest = {
         name: amount - sum(freed.get(name, 0) for freed in requests)
-        for name, amount in missing.items()
+        for name, amount in amount_to_free.items()
     }
     return {name: amount for name, amount in rest.items() if amount > 0}

@@ -97,7 +97,7 @@ class PodResizer:
         """Allocate and actuate a pod's desired resources. Return the delay until the next try."""
         clock = self._node.clock
         self._admit_or_defer_resize(pod, state)
-        self._allocation.prune_exited_containers(state)
+        self._allocation.drop_exited_containers_from_resize(state)
         if clock.monotonic_s() >= self._retry_at_s:
             try:
                 self._file.write(self._allocation)

@@ -44,7 +44,7 @@ from decube.parts.orchestrator.agent.runtime.state import (
     WaitingReason,
 )
 from decube.parts.orchestrator.agent.volumes.manager import ContainerMountContext
-from decube.parts.orchestrator.agent.volumes.sources import needs_image_or_recursive_ro_mounts
+from decube.parts.orchestrator.agent.volumes.sources import mounts_need_runtime_features
 from decube.parts.orchestrator.model.metadata import uid_of
 
 if TYPE_CHECKING:
@@ -137,7 +137,7 @@ class PodSyncer:
             self._runtime_handler = await self._node.references.get_runtime_class_handler(pod)
         config = sandbox_config(pod, attempt, self._node.config, self._runtime_handler)
         try:
-            return await self._node.isolation.set_up_sandbox_isolation(
+            return await self._node.isolation.ensure_cgroup_and_userns(
                 pod, config, self._resizer.current_pod_cgroup_limits(pod)
             )
         except PodConfigError as error:
@@ -229,7 +229,7 @@ class PodSyncer:
         environment = service_links | self._variables[name]
         running = {instance.name for instance in state.containers if instance.state == "running"}
         features = RuntimeFeatures()
-        if needs_image_or_recursive_ro_mounts(pod, container):
+        if mounts_need_runtime_features(pod, container):
             features = await node.runtime.features(self._runtime_handler or "")
         context = ContainerMountContext(environment, features, running)
         mounts = await node.volumes.prepare_container_mounts(pod, container, context)

@@ -29,7 +29,7 @@ from decube.parts.orchestrator.agent.pods.termination import (
 from decube.parts.orchestrator.agent.runtime.plan import (
     PodAction,
     has_pod_succeeded,
-    is_started_pod_missing_sandbox,
+    never_restart_pod_lost_sandbox,
     plan_pod_sync,
 )
 from decube.parts.orchestrator.agent.runtime.reported_state import (
@@ -161,7 +161,7 @@ class PodWorker:
         self._kill_request = first._replace(grace_s_max=min(first.grace_s_max, request.grace_s_max))
         self._request_sync(is_urgent=self._grace_period_s() < old_grace_s)
 
-    def resume(self) -> None:
+    def cancel_temporary_kill(self) -> None:
         """Restart the pod after a temporary stop, such as for a node shutdown that was aborted."""
         if self._kill_request is not None and self._kill_request.is_temporary:
             self._kill_request = None
@@ -258,7 +258,7 @@ class PodWorker:
         self.has_stopped.clear()
         if not await self._admit_or_fail_pod(state):
             return _REJECTED_STATIC_POD_REQUEUE_S if self.is_static else None
-        if not self.is_static and is_started_pod_missing_sandbox(self.pod, state):
+        if not self.is_static and never_restart_pod_lost_sandbox(self.pod, state):
             self.kill(_LOST)
             return 0.0
         resize_after_s = (
@@ -477,7 +477,7 @@ class PodWorker:
     async def _write_status(self, status: PodStatus, *, is_forced: bool) -> None:
         if not self.is_gone and status != (pod := self.pod).get("status"):
             written = await self._node.patch_pod_status(pod, status, is_forced=is_forced)
-            self._node.metrics.record_status_change(pod, status, self._first_seen_s)
+            self._node.metrics.record_pod_status_change(pod, status, self._first_seen_s)
             if self.pod is pod:  # Otherwise the informer has delivered a version that may be newer.
                 self.pod = written
 

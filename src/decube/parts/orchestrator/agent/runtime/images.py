@@ -60,7 +60,7 @@ class ImageManager:
         """Drop the pull backoff of a removed pod."""
         self._backoffs.pop(uid, None)
 
-    def clear_pull_backoffs(self) -> list[str]:
+    def clear_all_pull_backoffs(self) -> list[str]:
         """Reset the backoff of all failed image pulls. Return the uids of the affected pods."""
         uids = [uid for uid, by_image in self._backoffs.items() if by_image]
         self._backoffs.clear()

@@ -31,14 +31,14 @@ _FIRST_HOST_ID: Final = 0x7000_0000
 _FIRST_ID_FILE: Final = "first-host-id"
 
 
-class SandboxIsolationManager:
+class PodCgroupAndUsernsManager:
     """Prepares the host for a pod's sandbox, like `PodContainerManager` and `UsernsManager`."""
 
     def __init__(self, runtime: ContainerRuntime, pods_directory: Path) -> None:
         self._runtime = runtime
         self._pods_directory = pods_directory
 
-    async def set_up_sandbox_isolation(
+    async def ensure_cgroup_and_userns(
         self, pod: Pod, sandbox: SandboxConfig, limits: Resources
     ) -> SandboxConfig:
         """Set up the pod's cgroup and user namespace IDs, and return `sandbox` with both.

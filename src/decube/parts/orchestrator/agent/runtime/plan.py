@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_round
+from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_all_round
 from decube.parts.orchestrator.agent.runtime.state import (
     PodRuntimeState,
     containers_in_termination_order,
@@ -141,7 +141,7 @@ class _ContainerActionPlanner:
         self.backing_off: list[ContainerInstance] = []
         self._pod = pod
         self._state = state
-        self._round = current_restart_round(pod, state)
+        self._round = current_restart_all_round(pod, state)
         self._state_of_round = self._round.without_pre_restart_containers(state)
         self._sandbox_id = sandbox_id
         self._probe_result = probe_result
@@ -160,7 +160,7 @@ class _ContainerActionPlanner:
         reason = "restarts with all containers of the pod"
         self.actions += (StopContainerAction(instance, reason, 0) for instance in outdated)
         trigger = self._round.trigger
-        return not outdated and (trigger is None or not self._apply_crash_loop_backoff(trigger))
+        return not outdated and (trigger is None or not self._requeue_if_in_backoff(trigger))
 
     def plan_init_containers(self) -> bool:
         """Plan init containers and sidecars. Return whether the regular containers can start."""
@@ -208,7 +208,7 @@ class _ContainerActionPlanner:
             or self._state.restart_reason_for_spec_change(container, instance)
             or (
                 should_restart_container(container, policy, instance.exit_code)
-                and not self._apply_crash_loop_backoff(instance)
+                and not self._requeue_if_in_backoff(instance)
             )
         ):
             previous = self._state.latest_container_instance(container["name"])
@@ -217,7 +217,7 @@ class _ContainerActionPlanner:
             )
         return False
 
-    def _apply_crash_loop_backoff(self, exited: ContainerInstance) -> bool:
+    def _requeue_if_in_backoff(self, exited: ContainerInstance) -> bool:
         """Return whether a container is in restart backoff, and if so, requeue for when it ends."""
         elapsed_s = (self._now_ns - exited.finished_ns) / _NS_PER_S
         remaining_s = restart_backoff_s(exited) - elapsed_s
@@ -250,7 +250,7 @@ def is_pod_finished(pod: Pod, state: PodRuntimeState) -> bool:
         return True  # A controller can set the phase while containers still run.
     spec, state = (
         pod["spec"],
-        current_restart_round(pod, state).without_pre_restart_containers(state),
+        current_restart_all_round(pod, state).without_pre_restart_containers(state),
     )
     policy = spec.get("restartPolicy", "Always")
     for container in spec.get("initContainers", ()):
@@ -271,7 +271,7 @@ def has_pod_succeeded(pod: Pod, state: PodRuntimeState) -> bool:
     )
 
 
-def is_started_pod_missing_sandbox(pod: Pod, state: PodRuntimeState) -> bool:
+def never_restart_pod_lost_sandbox(pod: Pod, state: PodRuntimeState) -> bool:
     """Return whether a started pod with `restartPolicy: Never` has no sandbox on this node.
 
     Detects a pod that has already finished, but whose older status was restored from a backup.

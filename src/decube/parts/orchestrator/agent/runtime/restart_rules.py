@@ -33,17 +33,17 @@ class RestartAllContainersRound(NamedTuple):
 
     def includes_container(self, instance: ContainerInstance) -> bool:
         """Return whether a container instance started in this `RestartAllContainers` round."""
-        return _container_restart_round(instance) == self.number
+        return _restart_all_round_of_container(instance) == self.number
 
     def without_pre_restart_containers(self, state: PodRuntimeState) -> PodRuntimeState:
         """Return a pod's state without the containers from before `RestartAllContainers`."""
         return state._replace(containers=list(filter(self.includes_container, state.containers)))
 
 
-def current_restart_round(pod: Pod, state: PodRuntimeState) -> RestartAllContainersRound:
+def current_restart_all_round(pod: Pod, state: PodRuntimeState) -> RestartAllContainersRound:
     """Return a pod's `RestartAllContainers` round, like `ShouldAllContainersRestart`."""
     latest = RestartAllContainersRound(
-        max(map(_container_restart_round, state.containers), default=0)
+        max(map(_restart_all_round_of_container, state.containers), default=0)
     )
     for container in init_and_regular_containers(pod["spec"]):
         instance = state.latest_container_instance(container["name"])
@@ -58,5 +58,5 @@ def current_restart_round(pod: Pod, state: PodRuntimeState) -> RestartAllContain
     return latest
 
 
-def _container_restart_round(instance: ContainerInstance) -> int:
+def _restart_all_round_of_container(instance: ContainerInstance) -> int:
     return int(instance.annotations.get(ROUND_ANNOTATION, "0"))

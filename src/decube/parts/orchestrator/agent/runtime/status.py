@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.runtime.plan import is_pod_finished
 from decube.parts.orchestrator.agent.runtime.reported_state import STATUS_UNKNOWN
-from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_round
+from decube.parts.orchestrator.agent.runtime.restart_rules import current_restart_all_round
 from decube.parts.orchestrator.agent.runtime.state import (
     RECURSIVE_READ_ONLY_ANNOTATION,
     PodRuntimeState,
@@ -132,7 +132,7 @@ def _containers_pending_restart(pod: Pod, state: PodRuntimeState) -> list[str]:
     """Return the containers that have yet to start again after `RestartAllContainers`."""
     if not has_restart_all_containers_rule(pod):
         return []
-    restart_round, spec = current_restart_round(pod, state), pod["spec"]
+    restart_round, spec = current_restart_all_round(pod, state), pod["spec"]
     return [
         instance.name
         for container in (*spec.get("initContainers", ()), *spec["containers"])

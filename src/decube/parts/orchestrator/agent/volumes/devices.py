@@ -26,7 +26,7 @@ _DEVICE_LOCK: Final = threading.Lock()
 """Two pods with the same claim must not both find its device blank."""
 
 
-class FilesystemDevice(NamedTuple):
+class MountableBlockDevice(NamedTuple):
     """A block device to mount: its path, `fsType` ("" for any) and mount options."""
 
     path: Path
@@ -34,16 +34,20 @@ class FilesystemDevice(NamedTuple):
     options: tuple[str, ...] = ()
 
 
-def block_device_of_local_volume(volume: PersistentVolume, path: Path) -> FilesystemDevice | None:
+def block_device_of_local_volume(
+    volume: PersistentVolume, path: Path
+) -> MountableBlockDevice | None:
     """Return the block device of a `local` PV with `volumeMode: Filesystem`, else None."""
     spec = volume["spec"]
     if "local" not in spec or spec.get("volumeMode") == "Block" or not path.is_block_device():
         return None
     options = tuple(spec.get("mountOptions", ()))
-    return FilesystemDevice(path, spec["local"].get("fsType", ""), options)
+    return MountableBlockDevice(path, spec["local"].get("fsType", ""), options)
 
 
-def ensure_device_mounted(device: FilesystemDevice, target: Path, *, is_read_only: bool) -> None:
+def ensure_device_mounted(
+    device: MountableBlockDevice, target: Path, *, is_read_only: bool
+) -> None:
     """Mount a device unless it is mounted, and format it if it is blank.
 
     The mount itself is writable, because all mounts of a device share that state, and the runtime
@@ -66,7 +70,7 @@ def ensure_device_mounted(device: FilesystemDevice, target: Path, *, is_read_onl
     )
 
 
-def grow_filesystem(device: FilesystemDevice, target: Path) -> None:
+def grow_filesystem(device: MountableBlockDevice, target: Path) -> None:
     """Grow a mounted filesystem to the size of its device. Raises `DecubeError` and `OSError`."""
     match filesystem := _probe_device_with_blkid(device.path).get("TYPE"):
         case "ext3" | "ext4":

@@ -29,14 +29,14 @@ from decube.parts.orchestrator.model.local_volumes import (
     NODE_LABEL,
     ORPHANS,
     STATE,
+    OnDiskVolumeRecord,
     VolumeDirectoryState,
-    VolumeOwnershipRecord,
+    generation_annotation_of,
     is_data_deletion_requested,
     is_local_path_volume,
-    local_volume_generation,
     node_name_of_volume,
     orphaned_volume_directories,
-    ownership_record_of_volume,
+    to_on_disk_volume_record,
     volume_directory_state,
 )
 from decube.parts.orchestrator.node_state.problems import (
@@ -66,7 +66,7 @@ _VOLUME_NAME: Final = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
 _DELETED_PREFIX: Final = ".deleted-"
 
 
-class LocalPersistentVolumeManager:
+class LocalPathVolumeManager:
     """Creates, deletes and reports the directories of this node's local-path PersistentVolumes."""
 
     def __init__(
@@ -82,7 +82,7 @@ class LocalPersistentVolumeManager:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
         self._dirty: set[str] = set()
         self._changed = asyncio.Event()
-        self._orphans: dict[str, VolumeOwnershipRecord] = {}
+        self._orphans: dict[str, OnDiskVolumeRecord] = {}
         self._missing: dict[str, str] = {}
         self._failures: dict[str, str] = {}
 
@@ -155,9 +155,9 @@ class LocalPersistentVolumeManager:
             name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
             for name, record in self._orphans.items()
         }
-        self._problems.report_affected_objects(_ORPHANED, claims, _ORPHAN_REMEDY)
-        self._problems.report_affected_objects(_MISSING, self._missing, _MISSING_REMEDY)
-        self._problems.report_affected_objects(_FAILED, self._failures)
+        self._problems.report_per_object_errors(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.report_per_object_errors(_MISSING, self._missing, _MISSING_REMEDY)
+        self._problems.report_per_object_errors(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""
@@ -183,12 +183,12 @@ class LocalPersistentVolumeManager:
         self, name: str, volume: PersistentVolume | None, pod_uid: str
     ) -> None:
         storage = self._storage
-        exists, record = self.volume_directory_exists(name), storage.read_ownership_record(name)
+        exists, record = self.volume_directory_exists(name), storage.read_volume_record(name)
         self._orphans.pop(name, None)
         self._missing.pop(name, None)
         if volume is None:
             if exists:
-                self._orphans[name] = record or VolumeOwnershipRecord()
+                self._orphans[name] = record or OnDiskVolumeRecord()
             return
         plan = compute_desired_directory_state(volume, record, exists=exists, pod_uid=pod_uid)
         if plan.state == VolumeDirectoryState.DELETED:
@@ -206,7 +206,7 @@ class LocalPersistentVolumeManager:
             await self._api.patch(PERSISTENT_VOLUMES, "", name, {"metadata": patch})
         # Save the record last: a record that is newer than its volume indicates a restore.
         if plan.record is not None and plan.record != record:
-            await asyncio.to_thread(storage.save_ownership_record, name, plan.record)
+            await asyncio.to_thread(storage.save_volume_record, name, plan.record)
 
     async def _report_orphaned_directories(self, node: Node | None) -> None:
         """List the directories that have no PersistentVolume in an annotation of the Node."""
@@ -221,19 +221,19 @@ class DesiredVolumeDirectoryState(NamedTuple):
     """Whether a local PersistentVolume's directory should exist, and the metadata to save."""
 
     state: VolumeDirectoryState
-    record: VolumeOwnershipRecord | None = None
+    record: OnDiskVolumeRecord | None = None
 
 
 def compute_desired_directory_state(
     volume: PersistentVolume,
-    record: VolumeOwnershipRecord | None,
+    record: OnDiskVolumeRecord | None,
     *,
     exists: bool,
     pod_uid: str = "",
 ) -> DesiredVolumeDirectoryState:
     """Decide whether a local volume's directory should exist, and which metadata to save."""
-    generation = local_volume_generation(volume)
-    current = ownership_record_of_volume(volume)
+    generation = generation_annotation_of(volume)
+    current = to_on_disk_volume_record(volume)
     last = record or replace(current, policy="Delete")
     is_restored = generation < last.generation
     if is_data_deletion_requested(volume):
@@ -260,7 +260,7 @@ class LocalVolumeDirectoryStore:
     """The directories of local-path PersistentVolumes. All methods block, and raise `OSError`.
 
     In the agent's data directory, `storage/NAME/` holds the files of a volume, and
-    `storage-records/NAME.json` its `VolumeOwnershipRecord`.
+    `storage-records/NAME.json` its `OnDiskVolumeRecord`.
     """
 
     def __init__(self, directory: Path) -> None:
@@ -296,7 +296,7 @@ class LocalVolumeDirectoryStore:
         elif path.exists():
             # Rename first, so that no pod finds a half-deleted volume after a crash.
             path.rename(self._volumes / f"{_DELETED_PREFIX}{name}")
-        self._ownership_record_file(name).unlink(missing_ok=True)
+        self._volume_record_file(name).unlink(missing_ok=True)
         self.purge_deleted_volume_directories()
 
     def purge_deleted_volume_directories(self) -> None:
@@ -304,20 +304,20 @@ class LocalVolumeDirectoryStore:
         for path in self._volumes.glob(f"{_DELETED_PREFIX}*"):
             shutil.rmtree(path)
 
-    def read_ownership_record(self, name: str) -> VolumeOwnershipRecord | None:
+    def read_volume_record(self, name: str) -> OnDiskVolumeRecord | None:
         """Return the saved metadata of a local volume, None if it is missing or unreadable."""
         try:
             return msgspec.json.decode(
-                self._ownership_record_file(name).read_bytes(), type=VolumeOwnershipRecord
+                self._volume_record_file(name).read_bytes(), type=OnDiskVolumeRecord
             )
         except (FileNotFoundError, msgspec.DecodeError):
             return None
 
-    def save_ownership_record(self, name: str, record: VolumeOwnershipRecord) -> None:
+    def save_volume_record(self, name: str, record: OnDiskVolumeRecord) -> None:
         """Replace the metadata file of a local volume."""
         self._records.mkdir(mode=0o700, exist_ok=True)
-        replace_file(self._ownership_record_file(name), msgspec.json.encode(record))
+        replace_file(self._volume_record_file(name), msgspec.json.encode(record))
         sync_directory(self._records)
 
-    def _ownership_record_file(self, name: str) -> Path:
+    def _volume_record_file(self, name: str) -> Path:
         return self._records / f"{name}.json"

@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
     from decube.parts.orchestrator.agent.runtime.images import ImageManager
-    from decube.parts.orchestrator.agent.volumes.local import LocalPersistentVolumeManager
+    from decube.parts.orchestrator.agent.volumes.local import LocalPathVolumeManager
     from decube.parts.orchestrator.model.api import Container, PersistentVolume, Pod, Volume
 
 
@@ -91,7 +91,7 @@ class VolumeManager:
         *,
         api: KubernetesClient,
         images: ImageManager,
-        local: LocalPersistentVolumeManager,
+        local: LocalPathVolumeManager,
         node_name: str,
         cluster_domain: str,
     ) -> None:
@@ -154,7 +154,7 @@ class VolumeManager:
             persistent, self._persistent_volume_path(persistent)
         ):
             path = self.pod_volume_directory(pod, volume["name"])
-            await self._directories.run_file_operation(
+            await self._directories.run_file_operation_in_thread(
                 uid_of(pod), partial(grow_filesystem, device, path)
             )
 
@@ -165,7 +165,7 @@ class VolumeManager:
 
     def uids_of_pods_with_volumes(self) -> set[str]:
         """Return the uids of the pods that have files or CSI volumes on this node."""
-        return self._directories.uids() | self._csi.uids_of_pods_with_volumes()
+        return self._directories.list_pod_uids() | self._csi.uids_of_pods_with_volumes()
 
     def images_mounted_as_volumes(self) -> set[str]:
         """Return the references of the `image` volumes of running pods."""
@@ -190,7 +190,7 @@ class VolumeManager:
         elif "emptyDir" in volume:
             path = self.pod_volume_directory(pod, volume["name"])
             create = partial(ensure_empty_dir, pod, volume, path)
-            await self._directories.run_file_operation(uid_of(pod), create)
+            await self._directories.run_file_operation_in_thread(uid_of(pod), create)
         elif "nfs" in volume:
             await self._mount_nfs(pod, volume, nfs_export(volume["nfs"]))
         elif "csi" in volume:
@@ -213,7 +213,7 @@ class VolumeManager:
     async def _mount_nfs(self, pod: Pod, volume: Volume, export: NfsExport) -> Path:
         """Mount a pod's NFS volume unless it is already mounted, and return its host path."""
         path = self.pod_volume_directory(pod, volume["name"])
-        await self._directories.run_file_operation(
+        await self._directories.run_file_operation_in_thread(
             uid_of(pod), partial(ensure_nfs_mounted, export, path)
         )
         return path
@@ -245,7 +245,7 @@ class VolumeManager:
             path = self.pod_volume_directory(pod, volume["name"])
             is_read_only = is_volume_read_only(volume)
             mount = partial(ensure_device_mounted, device, path, is_read_only=is_read_only)
-            await self._directories.run_file_operation(uid_of(pod), mount)
+            await self._directories.run_file_operation_in_thread(uid_of(pod), mount)
         return path
 
     async def prepare_container_mounts(
@@ -321,7 +321,7 @@ class VolumeManager:
             target = self._directories.sub_path_mount_point(uid_of(pod), container["name"], index)
             is_private = mount.propagation == "None"
             bind = partial(bind_sub_path, source, sub_path, target, is_private=is_private)
-            await self._directories.run_file_operation(uid_of(pod), bind)
+            await self._directories.run_file_operation_in_thread(uid_of(pod), bind)
         return replace(mount, source=str(target))
 
     def _make_kubelet_managed_mounts(self, pod: Pod, container: Container) -> list[Mount]:
@@ -361,7 +361,7 @@ class VolumeManager:
         self._claims.pop(uid, None)
         self._projected.untrack_pod(uid)
         # First, because the bind mount of a `subPath` keeps the device of a CSI volume busy.
-        await self._directories.unmount(uid)
+        await self._directories.unmount_pod_volumes(uid)
         await self._csi.unmount_pod_volumes(uid)
 
     async def tear_down(self, pod: Pod) -> None:

@@ -43,7 +43,7 @@ class PodDirectoryStore:
             root.mkdir(parents=True, exist_ok=True)
             root.chmod(0o700)  # Other users of the host must not read Secrets.
 
-    def uids(self) -> set[str]:
+    def list_pod_uids(self) -> set[str]:
         """Return the uids of the pods that have a directory."""
         return {path.name for path in list_pod_directories(self._data)}
 
@@ -59,11 +59,11 @@ class PodDirectoryStore:
         """Return where the `subPath` of one of a container's `volumeMounts` is bind-mounted."""
         return self._data / _SUB_PATHS / uid / container / str(index)
 
-    async def run_file_operation(self, uid: str, change: Callable[[], T]) -> T:
+    async def run_file_operation_in_thread(self, uid: str, change: Callable[[], T]) -> T:
         """Run a blocking operation on a pod's files or mounts in a thread. Raises `Internal`.
 
-        The operation outlives a cancellation, and `unmount` waits for it. It has a thread of its
-        own, because it blocks for as long as an NFS server is unreachable.
+        The operation outlives a cancellation, and `unmount_pod_volumes` waits for it. It has a
+        thread of its own, because it blocks for as long as an NFS server is unreachable.
         """
         operation = asyncio.create_task(run_in_network_thread(change), name="pod-directory")
         self._operations[operation] = uid
@@ -78,7 +78,7 @@ class PodDirectoryStore:
         if not operation.cancelled():
             operation.exception()  # Its caller may be gone, and asyncio would log the error.
 
-    async def unmount(self, uid: str) -> None:
+    async def unmount_pod_volumes(self, uid: str) -> None:
         """Unmount everything in a pod's directories. Raises `Internal`."""
         if pending := [task for task, owner in self._operations.items() if owner == uid]:
             await asyncio.wait(pending)
@@ -90,7 +90,7 @@ class PodDirectoryStore:
 
     async def _run_on_each_pod_directory(self, uid: str, change: Callable[[Path], None]) -> None:
         for root in _ROOTS:
-            await self.run_file_operation(uid, partial(change, self._data / root / uid))
+            await self.run_file_operation_in_thread(uid, partial(change, self._data / root / uid))
 
 
 def list_pod_directories(data_directory: Path) -> list[Path]:

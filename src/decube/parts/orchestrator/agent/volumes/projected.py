@@ -248,7 +248,7 @@ def _downward_api_value(
 
 
 class ProjectedFile(NamedTuple):
-    """The content, mode and owner of a projected file. The owner -1 is the agent."""
+    """The content, mode and owner UID of a projected file. UID -1 means the agent's own user."""
 
     data: bytes
     mode: int
@@ -297,7 +297,7 @@ def write_volume_files_atomically(
     return True
 
 
-def has_volume_files(directory: Path) -> bool:
+def is_volume_populated(directory: Path) -> bool:
     """Return whether the files of a volume have been written to a directory."""
     return (directory / _DATA_LINK).exists()
 
@@ -320,7 +320,7 @@ def _verify_path_is_in_volume(name: str) -> None:
 def _read_volume_files(directory: Path) -> dict[str, bytes] | None:
     """Return the current files of a volume, None before the first write."""
     data = directory / _DATA_LINK
-    if not has_volume_files(directory):
+    if not is_volume_populated(directory):
         return None
     return {
         str(path.relative_to(data)): path.read_bytes() for path in data.rglob("*") if path.is_file()

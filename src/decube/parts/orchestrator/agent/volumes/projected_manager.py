@@ -30,8 +30,8 @@ from decube.parts.orchestrator.agent.volumes.projected import (
     ProjectedFile,
     VolumeSourceWatchKey,
     build_projected_volume_files,
-    has_volume_files,
     is_atomic_writer_volume,
+    is_volume_populated,
     token_requests_of_volume,
     watched_sources_of_volume,
     write_volume_files_atomically,
@@ -64,7 +64,7 @@ _SIGNER_WAIT_S_MAX: Final = 10.0
 
 
 @dataclass(eq=False)
-class _ProjectedVolume:
+class _ProjectedVolumeState:
     """A pod's projected volume: its spec, its watched sources, and whether it needs a rewrite."""
 
     pod: Pod
@@ -94,7 +94,7 @@ class ProjectedVolumeManager:
         self._references = references
         self._events = events
         self._clock = clock
-        self._volumes: dict[str, dict[str, _ProjectedVolume]] = {}
+        self._volumes: dict[str, dict[str, _ProjectedVolumeState]] = {}
         """By pod uid and volume name."""
         self._needs_sync = asyncio.Event()
 
@@ -102,7 +102,7 @@ class ProjectedVolumeManager:
         """Start refreshing a pod's projected volumes, or pass them a newer version of the pod."""
         if (volumes := self._volumes.get(uid_of(pod))) is None:
             self._volumes[uid_of(pod)] = {
-                spec["name"]: self._new_volume(pod, spec)
+                spec["name"]: self._new_projected_volume_state(pod, spec)
                 for spec in pod["spec"].get("volumes", ())
                 if is_atomic_writer_volume(spec)
             }
@@ -116,7 +116,7 @@ class ProjectedVolumeManager:
                 self._mark_volume_stale(volume)
             volume.pod = pod
 
-    def _new_volume(self, pod: Pod, spec: Volume) -> _ProjectedVolume:
+    def _new_projected_volume_state(self, pod: Pod, spec: Volume) -> _ProjectedVolumeState:
         certificates = [
             PodCertificateManager(
                 pod, source["podCertificate"], self._api, self._events, self._clock
@@ -124,7 +124,7 @@ class ProjectedVolumeManager:
             for source in spec.get("projected", {}).get("sources") or ()
             if "podCertificate" in source
         ]
-        return _ProjectedVolume(pod, spec, watched_sources_of_volume(pod, spec), certificates)
+        return _ProjectedVolumeState(pod, spec, watched_sources_of_volume(pod, spec), certificates)
 
     def untrack_pod(self, uid: str) -> None:
         """Stop updating a pod's volumes. No write of them starts afterwards."""
@@ -156,7 +156,7 @@ class ProjectedVolumeManager:
         self.track_pod(pod)
         volume = self._volumes[uid_of(pod)][name]
         path = self._directories.volume_path(uid_of(pod), name)
-        if not has_volume_files(path):
+        if not is_volume_populated(path):
             await self._write_volume(volume, is_in_use=False)
         elif not is_in_use and _needs_tmpfs(volume.spec, path):
             with suppress(DecubeError):  # Containers restart without the API server.
@@ -201,14 +201,14 @@ class ProjectedVolumeManager:
                 tasks[manager] = partial(manager.run, partial(self._mark_volume_stale, volume))
         return tasks
 
-    def _all_volumes(self) -> Iterator[_ProjectedVolume]:
+    def _all_volumes(self) -> Iterator[_ProjectedVolumeState]:
         return (volume for by_name in self._volumes.values() for volume in by_name.values())
 
-    def _mark_volume_stale(self, volume: _ProjectedVolume) -> None:
+    def _mark_volume_stale(self, volume: _ProjectedVolumeState) -> None:
         volume.is_stale = True
         self._needs_sync.set()
 
-    def _needs_token_refresh(self, volume: _ProjectedVolume) -> bool:
+    def _needs_token_refresh(self, volume: _ProjectedVolumeState) -> bool:
         return any(
             self._references.token_requires_refresh(volume.pod, *request)
             for request in token_requests_of_volume(volume.spec)
@@ -265,7 +265,7 @@ class ProjectedVolumeManager:
 
         return all(await asyncio.gather(*(run_rewrite_worker() for _ in range(_CONCURRENT_WRITES))))
 
-    async def _rewrite_volume(self, volume: _ProjectedVolume) -> bool:
+    async def _rewrite_volume(self, volume: _ProjectedVolumeState) -> bool:
         """Rewrite a volume's files. On failure, keep the old ones and return False to retry."""
         previous_error = volume.last_error
         try:
@@ -274,13 +274,13 @@ class ProjectedVolumeManager:
         except DecubeError as error:
             # The worker reports why a volume cannot be set up in the first place.
             path = self._directories.volume_path(uid_of(volume.pod), volume.spec["name"])
-            if error.message != previous_error and has_volume_files(path):
+            if error.message != previous_error and is_volume_populated(path):
                 message = f'volume "{volume.spec["name"]}" cannot be updated: {error.message}'
                 self._events.record_pod_event(volume.pod, "FailedMount", message, is_warning=True)
             return not volume.is_stale
         return True
 
-    async def _write_volume(self, volume: _ProjectedVolume, *, is_in_use: bool) -> None:
+    async def _write_volume(self, volume: _ProjectedVolumeState, *, is_in_use: bool) -> None:
         """Read the sources of a volume, and write its files. Raises `DecubeError`."""
         async with volume.lock:
             pod, uid, volume.is_stale = volume.pod, uid_of(volume.pod), False
@@ -294,7 +294,7 @@ class ProjectedVolumeManager:
                 )
                 if uid in self._volumes:
                     write = partial(_write_volume_files, volume, path, files, self._clock.now())
-                    await self._directories.run_file_operation(
+                    await self._directories.run_file_operation_in_thread(
                         uid, partial(write, is_in_use=is_in_use)
                     )
             except DecubeError as error:
@@ -306,7 +306,7 @@ class ProjectedVolumeManager:
 
 
 def _write_volume_files(
-    volume: _ProjectedVolume,
+    volume: _ProjectedVolumeState,
     path: Path,
     files: Mapping[str, ProjectedFile],
     now: datetime,
@@ -314,7 +314,7 @@ def _write_volume_files(
     is_in_use: bool,
 ) -> None:
     """Write a volume's files, first mounting a tmpfs if it needs one and is not in use."""
-    if _needs_tmpfs(volume.spec, path) and not (is_in_use and has_volume_files(path)):
+    if _needs_tmpfs(volume.spec, path) and not (is_in_use and is_volume_populated(path)):
         shutil.rmtree(path, ignore_errors=True)
         path.mkdir(parents=True, exist_ok=True)
         mount_tmpfs(path, mode=0o755)

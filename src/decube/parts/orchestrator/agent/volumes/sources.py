@@ -82,7 +82,7 @@ def verify_node_affinity(persistent: PersistentVolume, node: Node) -> None:
         )
 
 
-def needs_image_or_recursive_ro_mounts(pod: Pod, container: Container) -> bool:
+def mounts_need_runtime_features(pod: Pod, container: Container) -> bool:
     """Return whether a pod has `image` volumes, or the container a `recursiveReadOnly` mount."""
     return any("image" in volume for volume in pod["spec"].get("volumes", ())) or any(
         "recursiveReadOnly" in mount for mount in container.get("volumeMounts", ())

@@ -83,7 +83,9 @@ class ApiServerAccessControl:
         async def reauthenticate() -> object:
             await check_session(scope)
             await self._authenticate_credential(credential)
-            return self._guard.policy_version, self._node_authorizer.node_and_pods_fingerprint(user)
+            return self._guard.policy_version, self._node_authorizer.hash_node_and_pod_identities(
+                user
+            )
 
         def reauthorize() -> None:
             if registration and registration != self._node_authorizer.node_create_revision(user):
@@ -92,7 +94,7 @@ class ApiServerAccessControl:
                 if request.impersonator is not None:
                     authorize_impersonation_headers(self._guard, request.impersonator, request)
                 if request.target is not None:
-                    self.authorize_request(user, request.target, request.query)
+                    self.authorize_resource_request(user, request.target, request.query)
             except StatusError as error:
                 raise Denied(error.message) from error
 
@@ -110,7 +112,7 @@ class ApiServerAccessControl:
         result = self._guard.authenticate(credential)
         return result if isinstance(result, User) else await result
 
-    def authorize_request(
+    def authorize_resource_request(
         self, user: User, target: ResourceRequest, query: Mapping[str, str]
     ) -> None:
         """Authorize a resource request by its path and query. Raises `StatusError`."""

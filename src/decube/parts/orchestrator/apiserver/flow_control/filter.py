@@ -11,7 +11,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.apiserver.flow_control.matching import (
-    FlowRequestAttributes,
+    RequestDigest,
     matches_flow_schema,
 )
 from decube.parts.orchestrator.apiserver.flow_control.priority_levels import (
@@ -118,7 +118,7 @@ class FlowControlFilter:
         return found
 
     def _find_matching_flow_schema(
-        self, digest: FlowRequestAttributes
+        self, digest: RequestDigest
     ) -> FlowSchemaWithPriorityLevel | None:
         return next(
             (
@@ -130,7 +130,7 @@ class FlowControlFilter:
         )
 
     async def _wait_for_seat(
-        self, request_class: FlowSchemaWithPriorityLevel, digest: FlowRequestAttributes
+        self, request_class: FlowSchemaWithPriorityLevel, digest: RequestDigest
     ) -> None:
         schema, level = request_class.schema_name, request_class.level_name
         method = request_class.spec.get("distinguisherMethod", {}).get("type", "")
@@ -182,11 +182,11 @@ def _flow_schema_precedence_key(
     return name != EXEMPT, precedence or 1000, name
 
 
-def _build_request_digest(request: ApiRequest, user: User) -> FlowRequestAttributes:
+def _build_request_digest(request: ApiRequest, user: User) -> RequestDigest:
     if (target := request.target) is not None:
         kind = target.kind
         named = (kind.group, kind.resource, target.subresource, target.authorization_namespace)
-        return FlowRequestAttributes(user.name, user.groups, target.verb, *named)
+        return RequestDigest(user.name, user.groups, target.verb, *named)
     info = parse_request_info(request.method, request.path, request.query)
     named = (info.group, info.resource, info.subresource, info.namespace)
-    return FlowRequestAttributes(user.name, user.groups, info.verb, *named, request.path)
+    return RequestDigest(user.name, user.groups, info.verb, *named, request.path)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     )
 
 
-class FlowRequestAttributes(NamedTuple):
+class RequestDigest(NamedTuple):
     """The request attributes that FlowSchemas match on. `resource` is "" for a non-resource URL."""
 
     user: str
@@ -31,8 +31,8 @@ class FlowRequestAttributes(NamedTuple):
     path: str = ""
 
 
-def matches_flow_schema(request: FlowRequestAttributes, spec: FlowSchemaSpec) -> bool:
-    """Return whether one of a FlowSchema's rules names both the user and the request."""
+def matches_flow_schema(request: RequestDigest, spec: FlowSchemaSpec) -> bool:
+    """Return whether a rule of a FlowSchema matches both the user and the resource or URL."""
     for rule in spec.get("rules") or ():
         if not any(_matches_subject(request, subject) for subject in rule.get("subjects") or ()):
             continue
@@ -50,7 +50,7 @@ def matches_flow_schema(request: FlowRequestAttributes, spec: FlowSchemaSpec) ->
     return False
 
 
-def _matches_subject(request: FlowRequestAttributes, subject: FlowcontrolV1Subject) -> bool:
+def _matches_subject(request: RequestDigest, subject: FlowcontrolV1Subject) -> bool:
     match subject:
         case {"kind": "User", "user": {"name": name}}:
             return name in ("*", request.user)
@@ -62,7 +62,7 @@ def _matches_subject(request: FlowRequestAttributes, subject: FlowcontrolV1Subje
     return False
 
 
-def _matches_resource_rule(request: FlowRequestAttributes, rule: ResourcePolicyRule) -> bool:
+def _matches_resource_rule(request: RequestDigest, rule: ResourcePolicyRule) -> bool:
     resource = "/".join(filter(None, (request.resource, request.subresource)))
     return (
         _contains_value_or_wildcard(rule.get("verbs"), request.verb)
@@ -76,7 +76,7 @@ def _matches_resource_rule(request: FlowRequestAttributes, rule: ResourcePolicyR
     )
 
 
-def _matches_non_resource_rule(request: FlowRequestAttributes, rule: NonResourcePolicyRule) -> bool:
+def _matches_non_resource_rule(request: RequestDigest, rule: NonResourcePolicyRule) -> bool:
     return _contains_value_or_wildcard(rule.get("verbs"), request.verb) and any(
         url in ("*", request.path) or request.path.startswith(f"{url.rstrip('*').rstrip('/')}/")
         for url in rule.get("nonResourceURLs") or ()

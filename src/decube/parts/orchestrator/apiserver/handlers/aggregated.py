@@ -86,7 +86,7 @@ class AggregatedApiHandler:
         if target is None:
             self._access.authorize_non_resource_url(user, request)
         else:
-            self._access.authorize_request(user, target, request.query)
+            self._access.authorize_resource_request(user, target, request.query)
         if not server.is_available:
             hint = f"`kubectl describe apiservice {server.name}` shows the reason"
             raise StatusError("ServiceUnavailable", f"service unavailable: {hint}")

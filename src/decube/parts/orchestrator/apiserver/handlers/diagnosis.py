@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 WHY_PATH: Final = "/decube/v1/why/"
 
 
-class ObjectTroubleshootingHandler:
+class ObjectHealthDiagnosisHandler:
     """Explains why an object is unhealthy, using only the objects that the user may read."""
 
     def __init__(

@@ -58,7 +58,7 @@ _READ_TIMEOUT_S: Final = 30
 _NOISY_PREFIXES: Final = (EVENTS.key_prefix, LEASES.key_prefix)
 
 
-class HistoryHandler:
+class ObjectChangeHistoryHandler:
     """Authorizes and serves requests to read an object's change history, or to revert it."""
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
@@ -170,13 +170,15 @@ class HistoryHandler:
         await self._watch_caches.wait_until_synced(target.kind)
         store = store_with_version_conversion(self._store, target.kind, self._converter)
         revert = ObjectReverter(store, self._registry, source, body)
-        if not await revert.is_deleted():
+        if not await revert.is_object_deleted():
             self._access.authorize(user, target)
-            return json_response(await revert.update(self._write_options(target, request, user)))
+            return json_response(
+                await revert.revert_existing_object(self._write_options(target, request, user))
+            )
         request.audited_target = target._replace(verb="create")
         # As for any create, a rule with `resourceNames` does not allow it.
         collection = target._replace(verb="create", name="")
         self._access.authorize(user, collection)
         options = self._write_options(collection, request, user)
         create = partial(self._writes.create_object, collection, options=options)
-        return json_response(await revert.create(create))
+        return json_response(await revert.recreate_deleted_object(create))

@@ -464,9 +464,9 @@ class _ListEncoder:
             weight = await estimate_validation_cpu_cost(
                 self._kind, max((row.value for row in rows), key=len)
             )
-        return await offload(weight, self._encode_list_items, rows)
+        return await offload(weight, self._encode_items_blocking, rows)
 
-    def _encode_list_items(self, rows: list[KeyValue]) -> bytes:
+    def _encode_items_blocking(self, rows: list[KeyValue]) -> bytes:
         kind = self._kind
         if self._representation == "Table":
             table = stored_objects_to_table(kind, rows, self._include, self._now)

@@ -76,7 +76,7 @@ class ResourceMetricsHandler:
             reports = await _decode_usage_reports(
                 await request.read_body(), request.header(b"content-type")
             )
-            _reject_reports_for_other_nodes(reports, request.user_name)
+            _restrict_usage_reports_to_own_node(reports, request.user_name)
             self._usage.store_reports(reports)
             return json_response(success_status(), _CREATED)
         representation = representation_from_accept_header(request.header(b"accept"))
@@ -163,7 +163,7 @@ def _format_usage(used: ContainerUsage | NodeUsage) -> dict[str, str]:
     return {"cpu": str(Quantity(used.cpu_nano_cores)), "memory": str(memory)}
 
 
-def _total_usage_cell_renderer(resource: str) -> Cell:
+def _usage_column_formatter(resource: str) -> Cell:
     """Return a function that renders the containers' total usage of a resource, such as `250m`."""
 
     def format_total_usage(metrics: Object, _: datetime) -> str:
@@ -177,8 +177,8 @@ def _total_usage_cell_renderer(resource: str) -> Cell:
 
 _COLUMNS: Final = (
     NAME,
-    Column("cpu", _total_usage_cell_renderer("cpu"), format="quantity"),
-    Column("memory", _total_usage_cell_renderer("memory"), format="quantity"),
+    Column("cpu", _usage_column_formatter("cpu"), format="quantity"),
+    Column("memory", _usage_column_formatter("memory"), format="quantity"),
     Column("Window", field_cell_renderer("window"), format="duration"),
 )
 
@@ -195,7 +195,7 @@ def _metrics_table(items: list[Object], now: datetime, query: QueryParameters) -
     return build_table_object(_COLUMNS, rows)
 
 
-def _reject_reports_for_other_nodes(reports: UsageReportList, user: str) -> None:
+def _restrict_usage_reports_to_own_node(reports: UsageReportList, user: str) -> None:
     """Raise `StatusError` if an agent reports the usage of another node."""
     node = user.removeprefix(NODE_USER_PREFIX)
     if node != user and any(report.name != node for report in reports.nodes):

@@ -90,7 +90,7 @@ class ApiRequest:
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
     @property
-    def original_path(self) -> str:
+    def path_with_mount_prefix(self) -> str:
         """The URL path before any mount prefix, such as `/kubernetes`, was stripped."""
         return f"{self.scope.get('root_path', '')}{self.path}"
 

@@ -53,11 +53,11 @@ class _DocumentWireFormat(NamedTuple):
     """The content type and encoder functions of one `/openapi/v2` format: JSON or protobuf."""
 
     content_type: bytes
-    encode_section_entries: Callable[[str, Mapping[str, Any]], bytes]
+    encode_swagger_map_entries: Callable[[str, Mapping[str, Any]], bytes]
     encode_document: Callable[[Mapping[str, Any], Mapping[str, Sequence[bytes]]], bytes]
 
 
-def _encode_section_entries_as_json(_section: str, members: Mapping[str, Any]) -> bytes:
+def _encode_json_object_members(_section: str, members: Mapping[str, Any]) -> bytes:
     return msgspec.json.encode(members)[1:-1]
 
 
@@ -72,11 +72,11 @@ def _encode_json_document(
 
 
 _JSON: Final = _DocumentWireFormat(
-    b"application/json", _encode_section_entries_as_json, _encode_json_document
+    b"application/json", _encode_json_object_members, _encode_json_document
 )
 _PROTOBUF: Final = _DocumentWireFormat(
     b"application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
-    v2_protobuf.encode_section_entries,
+    v2_protobuf.encode_swagger_map_entries,
     v2_protobuf.encode_document,
 )
 _custom_fragments: Final[
@@ -141,11 +141,11 @@ def _merge_partial_openapi_specs(
     return wire_format.encode_document(_HEAD, sections)
 
 
-def _encode_compressed_partial_spec(
+def _encode_and_compress_partial_spec(
     wire_format: _DocumentWireFormat, document: Mapping[str, Mapping[str, Any]]
 ) -> _Fragment:
     return tuple(
-        zlib.compress(wire_format.encode_section_entries(name, document.get(name, {})))
+        zlib.compress(wire_format.encode_swagger_map_entries(name, document.get(name, {})))
         for name in _SECTIONS
     )
 
@@ -175,7 +175,7 @@ def _encode_built_in_kinds_openapi(wire_format: _DocumentWireFormat) -> _Fragmen
         for kind in built_in_kinds()
         for path, item in openapi_v2_paths_for_kind(kind, names)
     }
-    return _encode_compressed_partial_spec(
+    return _encode_and_compress_partial_spec(
         wire_format, {"paths": paths, "definitions": definitions}
     )
 
@@ -192,7 +192,7 @@ def _encode_custom_resource_openapi(
     }
     definitions = {name: kind_schema_to_v2(definition) for name, definition in schemas.items()}
     paths = dict(openapi_v2_paths_for_kind(kind, names))
-    return _encode_compressed_partial_spec(
+    return _encode_and_compress_partial_spec(
         wire_format, {"paths": paths, "definitions": definitions}
     )
 
@@ -228,7 +228,7 @@ def _encode_extension_servers_openapi(
                 }
                 for section, members in msgspec.structs.asdict(document).items()
             }
-            fragments.append(_encode_compressed_partial_spec(wire_format, added))
+            fragments.append(_encode_and_compress_partial_spec(wire_format, added))
         except (ValueError, TypeError, AttributeError, RecursionError, struct.error) as error:
             _log.warning("the OpenAPI document of an APIService is invalid", error=str(error))
             continue

@@ -76,7 +76,7 @@ _WATCH_LIST: Final = _OpenApiOperationTemplate("get", "watchlist", "watch", _LIS
 
 
 class _ResourceRoute(NamedTuple):
-    """A URL path of a resource with one operation on it. `subject` ends the `operationId`."""
+    """A resource's URL path with one operation. `subject` is the suffix of its `operationId`."""
 
     path: str
     action: _OpenApiOperationTemplate

@@ -18,7 +18,7 @@ _VARINT, _FIXED64, _BYTES = 0, 1, 2
 _CONTINUES: Final = 0x80
 
 
-def encode_section_entries(section: str, members: Mapping[str, Any]) -> bytes:
+def encode_swagger_map_entries(section: str, members: Mapping[str, Any]) -> bytes:
     """Encode entries of `paths`, `definitions` or `parameters` as protobuf. Accepts raw JSON."""
     _, encode = _SECTIONS[section]
     return b"".join(

@@ -75,7 +75,7 @@ class NetworkPolicyPeerIpSubscription:
         return update
 
 
-class PolicyPeerIndex:
+class NetworkPolicyPeerIpIndex:
     """Indexes pods and namespaces to track which pod IPs each NetworkPolicy peer selects."""
 
     def __init__(self) -> None:

@@ -15,9 +15,9 @@ from decube.kit.errors import Compacted, Invalid
 from decube.kit.tasks import cooperative_batches
 from decube.model.selector import EVERYTHING, Selector, read_selector
 from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
+    NetworkPolicyPeerIpIndex,
     NetworkPolicyPeerIpSubscription,
     NetworkPolicyPeerPod,
-    PolicyPeerIndex,
 )
 from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS, ResourceKind
 from decube.parts.orchestrator.model.pods import SIDECAR_RESTART_POLICY, TERMINAL_PHASES
@@ -44,32 +44,32 @@ class _ContainerPort(msgspec.Struct, rename="camel"):
     protocol: str = "TCP"
 
 
-class _ContainerNetworkFields(msgspec.Struct, rename="camel"):
+class _PartialContainer(msgspec.Struct, rename="camel"):
     ports: tuple[_ContainerPort, ...] = ()
     restart_policy: str = ""
 
 
-class _PodSpecNetworkFields(msgspec.Struct, rename="camel"):
+class _PartialPodSpec(msgspec.Struct, rename="camel"):
     host_network: bool = False
-    containers: tuple[_ContainerNetworkFields, ...] = ()
-    init_containers: tuple[_ContainerNetworkFields, ...] = ()
+    containers: tuple[_PartialContainer, ...] = ()
+    init_containers: tuple[_PartialContainer, ...] = ()
 
 
 class _PodIP(msgspec.Struct):
     ip: str = ""
 
 
-class _PodStatusNetworkFields(msgspec.Struct):
+class _PartialPodStatus(msgspec.Struct):
     phase: str = ""
     pod_ips: tuple[_PodIP, ...] = msgspec.field(default=(), name="podIPs")
 
 
-class _PodNetworkFields(msgspec.Struct):
-    spec: _PodSpecNetworkFields = msgspec.field(default_factory=_PodSpecNetworkFields)
-    status: _PodStatusNetworkFields = msgspec.field(default_factory=_PodStatusNetworkFields)
+class _PartialPod(msgspec.Struct):
+    spec: _PartialPodSpec = msgspec.field(default_factory=_PartialPodSpec)
+    status: _PartialPodStatus = msgspec.field(default_factory=_PartialPodStatus)
 
 
-_POD_DECODER: Final = msgspec.json.Decoder(_PodNetworkFields)
+_POD_DECODER: Final = msgspec.json.Decoder(_PartialPod)
 
 
 class NetworkPolicyPeerIpPublisher:
@@ -77,7 +77,7 @@ class NetworkPolicyPeerIpPublisher:
 
     def __init__(self, caches: WatchCacheManager) -> None:
         self._caches = caches
-        self._index = PolicyPeerIndex()
+        self._index = NetworkPolicyPeerIpIndex()
         self._policies: dict[str, dict[str, tuple[Selector, frozenset[PeerPodSelector]]]] = {}
         self._subscribers: set[NetworkPolicyPeerIpSubscription] = set()
         self._has_subscriber = asyncio.Event()
@@ -87,20 +87,20 @@ class NetworkPolicyPeerIpPublisher:
         """Keep the pod IPs of all NetworkPolicy peers up to date until cancelled."""
         await self._has_subscriber.wait()
         while True:
-            self._reset_and_disconnect_agents()
+            self._clear_index_and_close_streams()
             try:
                 await self._list_and_watch()
             except* Compacted:
                 pass  # events were missed: start over
 
-    def _reset_and_disconnect_agents(self) -> None:
+    def _clear_index_and_close_streams(self) -> None:
         """Forget all pods and policies, and close the agents' streams so that they resync."""
         self._has_synced.clear()
         for subscriber in self._subscribers:
             subscriber.is_closed = True
             subscriber.has_update.set()
         self._subscribers.clear()
-        self._index, self._policies = PolicyPeerIndex(), {}
+        self._index, self._policies = NetworkPolicyPeerIpIndex(), {}
 
     async def stream_peer_ip_updates(self, node: str) -> AsyncGenerator[bytes]:
         """Stream changes of NetworkPolicy peer IPs to a node as JSON lines, with heartbeats."""
@@ -134,9 +134,7 @@ class NetworkPolicyPeerIpPublisher:
             cache = self._caches.for_kind(kind).cache
             await cache.wait_until_loaded()
             revisions[kind] = cache.revision
-            await self._update_peer_index_from_cache(
-                kind, [entry.row.key for entry in cache.entries()]
-            )
+            await self._index_cached_objects(kind, [entry.row.key for entry in cache.entries()])
         async with asyncio.TaskGroup() as tasks:
             for kind, revision in revisions.items():
                 name = f"policies-{kind.resource}"
@@ -146,13 +144,11 @@ class NetworkPolicyPeerIpPublisher:
     async def _watch_and_index_kind(self, kind: ResourceKind, revision: Revision) -> None:
         async for events in self._caches.for_kind(kind).cache.watch(revision):
             entries = (event.after or event.before for event in events)
-            await self._update_peer_index_from_cache(
+            await self._index_cached_objects(
                 kind, [entry.row.key for entry in entries if entry is not None]
             )
 
-    async def _update_peer_index_from_cache(
-        self, kind: ResourceKind, store_keys: Iterable[bytes]
-    ) -> None:
+    async def _index_cached_objects(self, kind: ResourceKind, store_keys: Iterable[bytes]) -> None:
         """Update the NetworkPolicy peer index with the cached versions of the given objects."""
         cache = self._caches.for_kind(kind).cache
         async for batch in cooperative_batches(dict.fromkeys(store_keys), _BATCH_SIZE):

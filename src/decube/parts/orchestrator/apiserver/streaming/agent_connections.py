@@ -82,15 +82,13 @@ class AgentConnection:
 
     async def read(self) -> bytes:
         """Return the next bytes from the agent, b"" at the end of the stream."""
-        return await (
-            self._read_frame_payload() if self._is_framed else self._read_unframed_bytes()
-        )
+        return await (self._read_frame_payload() if self._is_framed else self._read_raw_bytes())
 
     async def _read_frame_payload(self) -> bytes:
         if not self._frame_bytes_left:
             start = b""
             while len(start) < _FRAME_LENGTH_BYTES:
-                if not (data := await self._read_unframed_bytes()):
+                if not (data := await self._read_raw_bytes()):
                     return b""
                 start += data
             length, self._buffer = start[:_FRAME_LENGTH_BYTES], start[_FRAME_LENGTH_BYTES:]
@@ -98,12 +96,12 @@ class AgentConnection:
             if not self._frame_bytes_left:
                 self.is_incomplete = False
                 return b""
-        data = await self._read_unframed_bytes()
+        data = await self._read_raw_bytes()
         data, self._buffer = data[: self._frame_bytes_left], data[self._frame_bytes_left :]
         self._frame_bytes_left -= len(data)
         return data
 
-    async def _read_unframed_bytes(self) -> bytes:
+    async def _read_raw_bytes(self) -> bytes:
         if self._buffer:
             buffered, self._buffer = self._buffer, b""
             return buffered
@@ -147,7 +145,7 @@ class AgentConnectionBroker:
             if not self._agents[node]:
                 del self._agents[node]
 
-    async def open(self, node: str, task: dict[str, Any]) -> AgentConnection:
+    async def request_connection(self, node: str, task: dict[str, Any]) -> AgentConnection:
         """Ask a node's agent to connect back, and return that connection. Raises `StatusError`."""
         queues = self._agents.get(node)
         if not queues or (queue := queues[-1]).full():
@@ -239,6 +237,6 @@ async def _relay_agent_bytes_to_client(link: AgentConnection, send: Send) -> Non
         closed.cancel()
 
 
-def pod_namespace_name_and_uid(pod: Pod) -> dict[str, str]:
+def pod_reference_for_agent(pod: Pod) -> dict[str, str]:
     """Return a pod's namespace, name and UID, as sent in a request to its node agent."""
     return {"namespace": namespace_of(pod), "name": name_of(pod), "uid": uid_of(pod)}

@@ -17,11 +17,11 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     path_not_found_error,
 )
 from decube.parts.orchestrator.apiserver.http.websockets import (
+    log_over_websocket_sender,
     select_log_subprotocol,
-    wrap_send_for_websocket_log,
 )
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
-    pod_namespace_name_and_uid,
+    pod_reference_for_agent,
     relay_agent_response_to_client,
 )
 from decube.parts.orchestrator.apiserver.streaming.proxy import (
@@ -108,16 +108,16 @@ class PodStreamHandler:
         task: dict[str, Any] = {
             "kind": target.subresource,
             "method": request.method,
-            "pod": pod_namespace_name_and_uid(pod),
+            "pod": pod_reference_for_agent(pod),
             "container": container,
             "query": request.scope["query_string"].decode("latin-1"),
             "headers": headers,
         }
-        link = await self._links.open(node, task)
+        link = await self._links.request_connection(node, task)
         if target.subresource == "log":
             return HijackedResponse(
                 lambda scope, send: relay_agent_response_to_client(
-                    link, scope, wrap_send_for_websocket_log(request, send)
+                    link, scope, log_over_websocket_sender(request, send)
                 )
             )
         return HijackedResponse(partial(relay_agent_response_to_client, link))
@@ -135,7 +135,7 @@ class PodStreamHandler:
             )
             raise StatusError("ServiceUnavailable", message)
 
-    async def handle_agent_request(
+    async def handle_request_from_node_agent(
         self, user: User, request: ApiRequest
     ) -> ChunkedResponse | HijackedResponse:
         """Serve a request from the agent of a node. Raises `StatusError`.

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 from decube.kit.net.addresses import Address
 from decube.parts.orchestrator.apiserver.http.responses import HijackedResponse, Response
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
-    pod_namespace_name_and_uid,
+    pod_reference_for_agent,
     relay_agent_response_to_client,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
@@ -91,7 +91,7 @@ class ProxyHandler:
         )
         if not path and request.method in ("GET", "HEAD") and not request.upgrade:
             # Relative links in the page need the slash.
-            location = f"{request.original_path}/{query and '?'}{query}".encode("latin-1")
+            location = f"{request.path_with_mount_prefix}/{query and '?'}{query}".encode("latin-1")
             return Response(_MOVED_PERMANENTLY, b"", b"text/plain", [(b"location", location)])
         body = await request.read_body()
         task: dict[str, Any] = {
@@ -106,11 +106,13 @@ class ProxyHandler:
             "is_secure": address.scheme == "https",
             "accepts_frames": True,
         }
-        link = await self._links.open(backend.node, task)
+        link = await self._links.request_connection(backend.node, task)
         request.cleanup_callbacks.callback(link.close)
         if body:
             await link.write(body)
-        return _relay_with_rewritten_links(link, backend, request.original_path.removesuffix(path))
+        return _relay_with_rewritten_links(
+            link, backend, request.path_with_mount_prefix.removesuffix(path)
+        )
 
     async def _resolve_proxy_target(
         self, target: ResourceRequest, address: _ProxySchemeNamePort
@@ -125,7 +127,7 @@ class ProxyHandler:
         if not (node := pod["spec"].get("nodeName", "")):
             raise StatusError("ServiceUnavailable", f"pod {name_of(pod)} does not run")
         ip = pod.get("status", {}).get("podIP", "")
-        return _ProxyTarget(node, "proxy", pod_namespace_name_and_uid(pod), port, ip)
+        return _ProxyTarget(node, "proxy", pod_reference_for_agent(pod), port, ip)
 
     async def _resolve_node_proxy_target(self, address: _ProxySchemeNamePort) -> _ProxyTarget:
         name = address.name
@@ -160,7 +162,7 @@ class ProxyHandler:
             for port in subset.get("ports") or ()
             if port.get("name", "") == port_name
             for endpoint in subset.get("addresses") or ()
-            if _endpoint_targets_pod_in_namespace(endpoint.get("targetRef", {}), namespace)
+            if _is_pod_reference_in_namespace(endpoint.get("targetRef", {}), namespace)
         ]
         if not candidates:
             message = f'no endpoints available for service "{address.name}"'
@@ -191,7 +193,7 @@ def _headers_for_proxy_target(request: ApiRequest, body_bytes: int) -> dict[str,
         field = name.decode("latin-1")
         if field not in _DROPPED_HEADERS and not field.startswith("impersonate-"):
             headers.setdefault(field, []).append(value.decode("latin-1"))
-    headers["x-forwarded-uri"] = [request.original_path]
+    headers["x-forwarded-uri"] = [request.path_with_mount_prefix]
     if client := address_of(cast("Scope", request.scope)):
         headers["x-forwarded-for"] = [", ".join([*headers.get("x-forwarded-for", ()), client])]
     if body_bytes or request.method not in ("GET", "HEAD"):
@@ -230,7 +232,7 @@ def _parse_scheme_name_port(name: str) -> _ProxySchemeNamePort:
     raise bad_request(f'invalid request "{name}": write it like https:name:port')
 
 
-def _endpoint_targets_pod_in_namespace(reference: ObjectReference, namespace: str) -> bool:
+def _is_pod_reference_in_namespace(reference: ObjectReference, namespace: str) -> bool:
     """Return whether an endpoint's `targetRef` is a pod in the given namespace."""
     is_pod = reference.get("kind") == "Pod" and "name" in reference
     return is_pod and reference.get("namespace", namespace) == namespace

@@ -17,7 +17,7 @@ from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
     AgentConnection,
     AgentConnectionBroker,
-    pod_namespace_name_and_uid,
+    pod_reference_for_agent,
 )
 from decube.parts.orchestrator.model.errors import StatusError
 
@@ -41,7 +41,7 @@ class AgentTunnelDialer:
         self._links = links
 
     @asynccontextmanager
-    async def open(self, pod: Pod, port: int) -> AsyncIterator[socket.socket | None]:
+    async def dial_pod_port(self, pod: Pod, port: int) -> AsyncIterator[socket.socket | None]:
         """Yield a socket connected to a pod's port, None if its node agent is not connected.
 
         Raises `Unavailable` if the agent cannot reach the port. The caller sets the timeout.
@@ -69,14 +69,14 @@ class AgentTunnelDialer:
         task = {
             "kind": "tunnel",
             "method": "CONNECT",
-            "pod": pod_namespace_name_and_uid(pod),
+            "pod": pod_reference_for_agent(pod),
             "container": "",
             "query": "",
             "headers": {},
             "port": port,
         }
         try:
-            return await self._links.open(pod["spec"].get("nodeName", ""), task)
+            return await self._links.request_connection(pod["spec"].get("nodeName", ""), task)
         except StatusError:
             return None
 

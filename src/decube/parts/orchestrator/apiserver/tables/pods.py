@@ -168,7 +168,7 @@ POD_COLUMNS: Final = (
 )
 
 
-class _PrintedPodMetadataFields(TypedDict, total=False):
+class _PartialPodMetadata(TypedDict, total=False):
     """The fields of `ObjectMeta` that are decoded to print a pod: all except `managedFields`."""
 
     name: Any
@@ -185,18 +185,18 @@ class _PrintedPodMetadataFields(TypedDict, total=False):
     finalizers: Any
 
 
-class _PrintedPodSpecFields(TypedDict, total=False):
+class _PartialPodSpec(TypedDict, total=False):
     containers: Any
     initContainers: Any
     nodeName: Any
     readinessGates: Any
 
 
-class _PrintedPodFields(TypedDict, total=False):
-    metadata: _PrintedPodMetadataFields
-    spec: _PrintedPodSpecFields
+class _PartialPod(TypedDict, total=False):
+    metadata: _PartialPodMetadata
+    spec: _PartialPodSpec
     status: Any
 
 
-PRINTED_POD_DECODER: Final = msgspec.json.Decoder(_PrintedPodFields)
+PRINTED_POD_DECODER: Final = msgspec.json.Decoder(_PartialPod)
 """Decodes only the fields that the table needs, in a third of the time."""

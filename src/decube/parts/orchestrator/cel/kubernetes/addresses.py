@@ -32,7 +32,7 @@ from decube.parts.orchestrator.cel.libraries.conversions import PARSING_STEPS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
+    from decube.parts.orchestrator.cel.language.costs import CallArgument
 
 IP: Final = Type("opaque", "net.IP")
 CIDR: Final = Type("opaque", "net.CIDR")
@@ -161,7 +161,7 @@ def _declare_cidr_contains_overloads(
         parsing_cost = string_traversal_cost(len(other)) if isinstance(other, str) else 0
         return prefix_comparison_cost(math.ceil(cidr.prefix_length / 8)) + parsing_cost
 
-    def estimate(is_text: int, operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+    def estimate(is_text: int, operands: Sequence[CallArgument]) -> CallCostEstimate:
         parsing_cost = is_text * string_traversal_cost(operands[1].size.max)
         return CallCostEstimate(prefix_comparison_cost(_ADDRESS_BYTES_MAX) + parsing_cost)
 

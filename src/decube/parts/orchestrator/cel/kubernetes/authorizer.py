@@ -57,7 +57,7 @@ class Authorizer(_AuthorizationCheckBuilder):
     cel_type = AUTHORIZER
 
 
-class ResourceCheck(_AuthorizationCheckBuilder):
+class ResourceCheckBuilder(_AuthorizationCheckBuilder):
     """An authorization check on a resource, such as CEL's `authorizer.requestResource`."""
 
     cel_type = RESOURCE_CHECK
@@ -123,9 +123,9 @@ OVERLOADS: Final = (
     ),
     _declare_check_builder_method("path", AUTHORIZER, _NonResourceUrlCheckBuilder),
     _declare_check_builder_method("group", AUTHORIZER, _ApiGroupCheckBuilder),
-    _declare_check_builder_method("resource", _GROUP_CHECK, ResourceCheck),
+    _declare_check_builder_method("resource", _GROUP_CHECK, ResourceCheckBuilder),
     *(
-        _declare_check_builder_method(name, RESOURCE_CHECK, ResourceCheck)
+        _declare_check_builder_method(name, RESOURCE_CHECK, ResourceCheckBuilder)
         for name in ("subresource", "namespace", "name")
     ),
     # RBAC does not look at selectors.

@@ -36,7 +36,7 @@ from decube.parts.orchestrator.cel.libraries import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
+    from decube.parts.orchestrator.cel.language.costs import CallArgument
 
 CALL_COST_MAX: Final = 1_000_000
 """The limit for one evaluation of one expression: `PerCallLimit`."""
@@ -65,7 +65,7 @@ def sanitize_message_expression_result(value: object) -> str:
     return "" if "\n" in message or len(message.encode()) > _MESSAGE_BYTES_MAX else message
 
 
-def _estimate_equality_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_equality_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     left, right = operands
     if left.node.type == right.node.type == urls.URL:
         return CallCostEstimate(

@@ -40,7 +40,7 @@ from decube.parts.orchestrator.cel.libraries.strings import string_search_cost
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
+    from decube.parts.orchestrator.cel.language.costs import CallArgument
     from decube.parts.orchestrator.cel.language.values import Value
 
 _ZEROS: Final = {INT: 0, UINT: Uint(0), DOUBLE: 0.0, DURATION: Duration(0)}
@@ -100,7 +100,7 @@ def _value_traversal_cost(value: Value, *_: Value) -> int:
     return cost + sum(_value_traversal_cost(value[key]) for key in value if isinstance(value, dict))
 
 
-def _estimate_list_traversal_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_list_traversal_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     items = operands[0]
     if not items.node.type.parameters:
         return estimate_string_traversal_cost(operands)

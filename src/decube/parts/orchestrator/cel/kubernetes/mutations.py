@@ -56,11 +56,11 @@ _ESCAPE_KEY: Final = FunctionOverload(
 def with_mutation_types(environment: Environment) -> Environment:
     """Return a CEL environment extended with `Object`, `JSONPatch` and `jsonpatch.escapeKey`."""
     return replace(
-        environment.with_functions([_ESCAPE_KEY]), find_struct=_find_object_or_json_patch_type
+        environment.with_functions([_ESCAPE_KEY]), find_struct=_resolve_mutation_type_name
     )
 
 
-def _find_object_or_json_patch_type(name: str) -> Type | None:
+def _resolve_mutation_type_name(name: str) -> Type | None:
     if name.partition(".")[0] == OBJECT.name:
         return struct_type(name, OBJECT.find_field)
     return JSON_PATCH if name == JSON_PATCH.name else None

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.cel.kubernetes.urls import request_uri_parse_error
+from decube.parts.orchestrator.cel.kubernetes.urls import url_validation_error
 from decube.parts.orchestrator.cel.language.costs import (
     CallCostEstimate,
     regex_match_cost,
@@ -67,7 +67,7 @@ _FORMATS: Final = {
     ),
     "qualifiedName": NamedFormat(formats.qualified_name_error, 60),
     "labelValue": NamedFormat(formats.label_value, 40),
-    "uri": NamedFormat(request_uri_parse_error, 1103),
+    "uri": NamedFormat(url_validation_error, 1103),
     "uuid": NamedFormat(
         partial(_validate_openapi_string_format, "uuid", "does not match the UUID format"), 70
     ),

@@ -119,7 +119,7 @@ def _parse_strfmt_duration(text: str) -> Duration:
         return parse_duration(text)
     except EvaluationError:
         terms = [
-            (int(count), _nanoseconds_per_unit(unit.lower()))
+            (int(count), _duration_unit_in_nanoseconds(unit.lower()))
             for count, unit in _WORDY_TERM.findall(text)
         ]
         if not any(unit for _, unit in terms):
@@ -127,7 +127,7 @@ def _parse_strfmt_duration(text: str) -> Duration:
         return Duration(sum(count * unit for count, unit in terms))
 
 
-def _nanoseconds_per_unit(unit: str) -> int:
+def _duration_unit_in_nanoseconds(unit: str) -> int:
     short = next((short for word, short in _UNIT_PREFIXES.items() if unit.startswith(word)), unit)
     return _SHORT_UNITS.get(short, 0)
 
@@ -146,7 +146,7 @@ _FORMAT_PARSERS: Final[Mapping[str, Callable[[str], Value]]] = {
 
 
 class _ObjectValue(MapWithCustomOperators):
-    """A JSON object with a schema as a CEL value. Fields are converted lazily, and cached."""
+    """A CEL value that wraps a JSON object and its schema, converting fields on first access."""
 
     __slots__ = ("_schema", "_shows_unknown", "json")
 
@@ -156,7 +156,11 @@ class _ObjectValue(MapWithCustomOperators):
         self._shows_unknown = shows_unknown
 
     def __missing__(self, identifier: Value) -> Value:
-        value = self.field(unescape_field_name(identifier)) if type(identifier) is str else MISSING
+        value = (
+            self.field_value(unescape_field_name(identifier))
+            if type(identifier) is str
+            else MISSING
+        )
         if value is MISSING:
             raise KeyError(identifier)
         self[identifier] = value
@@ -181,7 +185,7 @@ class _ObjectValue(MapWithCustomOperators):
         )
         return self._shows_unknown and bool(keeps_unknown)
 
-    def field(self, name: str) -> Value:
+    def field_value(self, name: str) -> Value:
         """Return the CEL value of a property by its unescaped name, or `MISSING` if absent."""
         value = self.json.get(name)
         if value is None:
@@ -196,7 +200,7 @@ class _ObjectValue(MapWithCustomOperators):
             return super().equals(other)
         charge_cpu_budget(_STEPS_PER_VALUE * len(self))
         return all(
-            equals(self.field(name), other.field(name))
+            equals(self.field_value(name), other.field_value(name))
             if name in self._schema.properties
             else equals(value, other.json.get(name, MISSING))
             for name, value in self.json.items()
@@ -241,7 +245,7 @@ class _ListTypeMapValue(ListWithCustomOperators):
     def _index_items_by_map_keys(self, items: list[Value]) -> dict[tuple[Value, ...], Value]:
         charge_cpu_budget(_STEPS_PER_VALUE * len(items) * len(self._keys))
         names = [escape_field_name(key) for key in self._keys]
-        return {tuple(_item_key_field_value(item, name) for name in names): item for item in items}
+        return {tuple(_get_scalar_field(item, name) for name in names): item for item in items}
 
     def equals(self, other: list[Value]) -> bool:
         """Return whether both lists have equal items, matched by `x-kubernetes-list-map-keys`."""
@@ -255,6 +259,6 @@ class _ListTypeMapValue(ListWithCustomOperators):
         )
 
 
-def _item_key_field_value(item: Value, name: str) -> Value:
+def _get_scalar_field(item: Value, name: str) -> Value:
     value = find_map_value(item, name) if isinstance(item, dict) else MISSING
     return MISSING if isinstance(value, (list, dict)) else value

@@ -45,7 +45,7 @@ class UrlValue(OpaqueValue):
     query: str = field(default="", compare=False)
 
 
-def request_uri_parse_error(text: str) -> str:
+def url_validation_error(text: str) -> str:
     """Return why a string is not a valid URL, or "". Like Go's `url.ParseRequestURI`."""
     try:
         _split_url(text)
@@ -55,7 +55,7 @@ def request_uri_parse_error(text: str) -> str:
 
 
 def _parse_url(text: str) -> UrlValue:
-    if problem := request_uri_parse_error(text):
+    if problem := url_validation_error(text):
         raise EvaluationError(f"URL parse error during conversion from string: {problem}")
     without_fragment, mark, fragment = text.partition("#")
     try:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from decube.parts.orchestrator.cel.language import syntax, types
 from decube.parts.orchestrator.cel.language.syntax import (
     Call,
+    CelBindExpression,
     CollectionLiteral,
     CollectionLiteralEntry,
     CompileIssue,
@@ -18,7 +19,6 @@ from decube.parts.orchestrator.cel.language.syntax import (
     FieldSelection,
     Identifier,
     SyntaxNode,
-    VariableBinding,
     dotted_name,
 )
 from decube.parts.orchestrator.cel.language.types import BOOL, DYN, ERROR, Type
@@ -76,7 +76,7 @@ class _TypeChecker:
                 )
             case Comprehension():
                 node.type = self._type_check_comprehension(node)
-            case VariableBinding():
+            case CelBindExpression():
                 outer = self._locals
                 self._locals = {**outer, node.name: self._type_check_node(node.value)}
                 node.type = self._unifier.substitute_type_variables(

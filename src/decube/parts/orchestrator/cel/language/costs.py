@@ -49,7 +49,7 @@ class SizeRange(NamedTuple):
 UNKNOWN_SIZE: Final = SizeRange(0, UNBOUNDED)
 
 
-class ArgumentSizeEstimate(NamedTuple):
+class CallArgument(NamedTuple):
     """A function argument's syntax node and size range, for cost estimation."""
 
     node: SyntaxNode
@@ -97,11 +97,11 @@ def runtime_string_traversal_cost(text: Value, *_: Value) -> int:
     return string_traversal_cost(len(text))
 
 
-def estimate_string_traversal_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def estimate_string_traversal_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     """Estimate the cost of a function that scans its first argument once."""
     return CallCostEstimate(string_traversal_cost(operands[0].size.max))
 
 
-def estimate_string_copy_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def estimate_string_copy_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     """Estimate the cost of a function whose result is at most as long as the string it scans."""
     return CallCostEstimate(string_traversal_cost(operands[0].size.max), operands[0].size)

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, ClassVar, Literal
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate, CallCostEstimate
+    from decube.parts.orchestrator.cel.language.costs import CallArgument, CallCostEstimate
     from decube.parts.orchestrator.cel.language.syntax import Call, CompileIssue
     from decube.parts.orchestrator.cel.language.types import Type
     from decube.parts.orchestrator.cel.language.values import Value
 
 
-def _unreachable_implementation(*_: Value) -> Value:
+def _raise_not_implemented(*_: Value) -> Value:
     raise AssertionError("the planner implements this operator")
 
 
@@ -31,13 +31,13 @@ class FunctionOverload:
     function: str
     parameters: Sequence[Type]
     result: Type
-    implementation: Callable[..., Value] = _unreachable_implementation
+    implementation: Callable[..., Value] = _raise_not_implemented
     _: KW_ONLY
     cost: Callable[..., int] | None = None
     """Returns the actual cost for the operands. Without it, a call costs 1."""
     is_always_charged: bool = False
     """Whether `cost` also applies if `dyn` operands leave the choice of the overload open."""
-    estimate: Callable[[Sequence[ArgumentSizeEstimate]], CallCostEstimate] | None = None
+    estimate: Callable[[Sequence[CallArgument]], CallCostEstimate] | None = None
     check_literals: Callable[[Call], CompileIssue | None] | None = None
     """Finds an error in literal operands, such as in `duration('1 day')`."""
     compile_pattern: Callable[[str], object] | None = None

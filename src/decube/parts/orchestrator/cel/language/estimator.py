@@ -18,18 +18,18 @@ from decube.parts.orchestrator.cel.language.costs import (
     LITERAL_COSTS,
     UNBOUNDED,
     UNKNOWN_SIZE,
-    ArgumentSizeEstimate,
+    CallArgument,
     CallCostEstimate,
     SizeRange,
 )
 from decube.parts.orchestrator.cel.language.syntax import (
     Call,
+    CelBindExpression,
     CollectionLiteral,
     Comprehension,
     Constant,
     FieldSelection,
     SyntaxNode,
-    VariableBinding,
 )
 from decube.parts.orchestrator.cel.language.types import SCALARS
 from decube.parts.orchestrator.cel.language.values import runtime_value_size
@@ -114,15 +114,15 @@ class _CostEstimator:
                 cost = self._cost_of_collection_literal(node)
             case Comprehension():
                 cost = self._cost_of_comprehension(node)
-            case VariableBinding():
+            case CelBindExpression():
                 outer, cost = self._locals, LITERAL_COSTS["list"] + self.cost(node.value)
                 self._locals = {
                     **outer,
-                    node.name: self._estimate_bound_variable_size(node.value),
+                    node.name: self._estimate_local_variable_size(node.value),
                 }
                 cost += self.cost(node.body)
                 self._locals = outer
-                self._copy_size_estimates(node, node.body)
+                self._propagate_size_estimates(node, node.body)
         return cost
 
     def _cost_of_field_selection(self, node: FieldSelection) -> int:
@@ -135,13 +135,13 @@ class _CostEstimator:
     def _cost_of_call(self, call: Call) -> int:
         if call.function == "dyn":
             cost = 1 + self.cost(call.operands[0])
-            self._copy_size_estimates(call, call.operands[0])
+            self._propagate_size_estimates(call, call.operands[0])
             return cost
         costs, known = {}, {}
         # The receiver comes last, which matters because paths overwrite each other.
         for node in (*call.operands[call.is_member :], *call.operands[: call.is_member]):
             costs[node] = self.cost(node)
-            known[node] = ArgumentSizeEstimate(
+            known[node] = CallArgument(
                 node, self._estimate_value_size(node), partial(self._estimate_list_item_size, node)
             )
         operands = [known[node] for node in call.operands]
@@ -154,7 +154,7 @@ class _CostEstimator:
             return costs[condition] + max(costs[if_true], costs[if_false])
         return sum(costs.values()) + self._max_cost_of_overloads(call, operands)
 
-    def _max_cost_of_overloads(self, call: Call, operands: list[ArgumentSizeEstimate]) -> int:
+    def _max_cost_of_overloads(self, call: Call, operands: list[CallArgument]) -> int:
         """Return the cost of a call's most expensive overload, and record its result's size."""
         cost, size = 0, None
         for overload in self._environment.candidate_overloads_for_call(call):
@@ -198,7 +198,7 @@ class _CostEstimator:
 
     def _cost_of_comprehension(self, loop: Comprehension) -> int:
         outer, cost = self._locals, self.cost(loop.range) + self.cost(loop.initial)
-        accumulator = self._estimate_bound_variable_size(loop.initial)
+        accumulator = self._estimate_local_variable_size(loop.initial)
         variables = zip(loop.variables, self._estimate_loop_variable_sizes(loop), strict=True)
         self._locals = {**outer, syntax.ACCUMULATOR: accumulator, **dict(variables)}
         iteration_cost = min(self.cost(loop.condition) + self.cost(loop.step), UNBOUNDED)
@@ -228,14 +228,14 @@ class _CostEstimator:
             steps = [steps[is_list]]
         return [_VariableSizeEstimate(path.child(step), size) for step, size in steps]
 
-    def _estimate_bound_variable_size(self, value: SyntaxNode) -> _VariableSizeEstimate:
+    def _estimate_local_variable_size(self, value: SyntaxNode) -> _VariableSizeEstimate:
         return _VariableSizeEstimate(
             self._field_path_of_node(value),
             self._estimate_value_size(value),
             self._estimate_key_and_value_sizes(value),
         )
 
-    def _copy_size_estimates(self, target: SyntaxNode, source: SyntaxNode) -> None:
+    def _propagate_size_estimates(self, target: SyntaxNode, source: SyntaxNode) -> None:
         self._sizes[target], self._entries[target] = (
             self._estimate_value_size(source),
             self._estimate_key_and_value_sizes(source),

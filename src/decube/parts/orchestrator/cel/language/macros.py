@@ -17,6 +17,7 @@ from decube.parts.orchestrator.cel.language.syntax import (
     NOT_STRICTLY_FALSE,
     OR,
     Call,
+    CelBindExpression,
     CollectionLiteral,
     CollectionLiteralEntry,
     CompileIssue,
@@ -26,7 +27,6 @@ from decube.parts.orchestrator.cel.language.syntax import (
     Identifier,
     LoopKind,
     SyntaxNode,
-    VariableBinding,
     dotted_name,
 )
 
@@ -153,7 +153,7 @@ def _expand_sort_by_macro(call: Call) -> SyntaxNode:
         "list", 1, Call(at, "map", [Identifier(at, _SORTED_LIST), *arguments])
     )
     sort = Call(at, "@sortByAssociatedKeys", [Identifier(at, _SORTED_LIST), keys], is_member=True)
-    return VariableBinding(at, _SORTED_LIST, items, sort)
+    return CelBindExpression(at, _SORTED_LIST, items, sort)
 
 
 def _expand_optional_map_macro(call: Call) -> SyntaxNode:
@@ -166,7 +166,7 @@ def _expand_optional_map_macro(call: Call) -> SyntaxNode:
         raise MacroError(optional, f"the receiver of {call.function}() is too large")
     charge_cpu_budget(node_count * _STEPS_PER_COPIED_NODE)
     value = Call(at, "value", [copy.deepcopy(optional)], is_member=True)
-    mapped: SyntaxNode = VariableBinding(at, name, value, body)
+    mapped: SyntaxNode = CelBindExpression(at, name, value, body)
     if call.function == "optMap":
         mapped = Call(at, "optional.of", [mapped])
     has_value = Call(at, "hasValue", [optional], is_member=True)
@@ -180,7 +180,7 @@ def _expand_bind_macro(call: Call) -> SyntaxNode:
     (name,) = _loop_variable_names(
         [variable], "cel.bind() variable names must be simple identifiers"
     )
-    return VariableBinding(call.offset, name, value, body)
+    return CelBindExpression(call.offset, name, value, body)
 
 
 _QUANTIFIERS: Final[Mapping[str, LoopKind]] = {

@@ -40,7 +40,7 @@ def charge_cpu_budget(steps: int) -> None:
 
 
 @contextmanager
-def limit_cpu_budget(steps: int, error: type[Exception] = CostLimitExceeded) -> Iterator[None]:
+def enforce_cpu_budget(steps: int, error: type[Exception] = CostLimitExceeded) -> Iterator[None]:
     """Limit CEL to `steps` (0.1 µs of CPU each) in a `with` block; beyond that, raise `error`."""
     previous = METER.steps_left, METER.error
     METER.steps_left, METER.error = steps, error

@@ -18,12 +18,12 @@ from decube.parts.orchestrator.cel.language.plans import (
 )
 from decube.parts.orchestrator.cel.language.syntax import (
     Call,
+    CelBindExpression,
     CollectionLiteral,
     Comprehension,
     Constant,
     FieldSelection,
     SyntaxNode,
-    VariableBinding,
 )
 from decube.parts.orchestrator.cel.language.values import (
     MISSING,
@@ -60,7 +60,7 @@ _OPERATORS: Final[Mapping[str, Callable[[list[CompiledExpression]], CompiledExpr
 }
 
 
-class ClosureCompiler:
+class ExpressionCompiler:
     """Compiles a type-checked syntax tree to closures, and counts its nodes and local variables."""
 
     def __init__(self, environment: Environment) -> None:
@@ -91,8 +91,8 @@ class ClosureCompiler:
                 plan = self._compile_collection_literal(node)
             case Comprehension():
                 plan = self._compile_comprehension(node)
-            case VariableBinding():
-                plan = self._compile_variable_binding(node)
+            case CelBindExpression():
+                plan = self._compile_cel_bind(node)
             case _:
                 raise AssertionError(f"the checker has not resolved {node}")
         return plan
@@ -165,7 +165,7 @@ class ClosureCompiler:
             CompiledComprehension(node.kind, items, slots, predicate, transform, steps)
         )
 
-    def _compile_variable_binding(self, node: VariableBinding) -> CompiledExpression:
+    def _compile_cel_bind(self, node: CelBindExpression) -> CompiledExpression:
         outer, slot, nodes_before = (
             self._locals,
             self._allocate_local_variable_slot(),

@@ -49,7 +49,7 @@ class CompiledExpression(NamedTuple):
 
     @property
     def cost_without_variable_lookup(self) -> int:
-        """The fixed cost minus the variable lookup, which is free in an index or `?:` branch."""
+        """The fixed cost as an index or `?:` branch, where reading a variable costs nothing."""
         return self.cost - (self.root_cost or 0)
 
 

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.cel.language.meter import (
     charge_cpu_budget,
 )
 from decube.parts.orchestrator.cel.language.parser import parse
-from decube.parts.orchestrator.cel.language.planner import ClosureCompiler
+from decube.parts.orchestrator.cel.language.planner import ExpressionCompiler
 from decube.parts.orchestrator.cel.language.plans import EvaluationState
 from decube.parts.orchestrator.cel.language.syntax import CompileError, CompileIssue
 from decube.parts.orchestrator.cel.language.types import TypeTooLarge
@@ -97,7 +97,7 @@ class Program:
     __slots__ = ("_local_count", "_plan", "_steps", "result_type", "variables")
 
     def __init__(self, checked: TypeCheckedExpression) -> None:
-        planner = ClosureCompiler(checked.environment)
+        planner = ExpressionCompiler(checked.environment)
         self._plan = planner.plan(checked.root)
         self._local_count = planner.local_count
         self._steps = _STEPS_PER_EVALUATION + planner.node_count
@@ -107,7 +107,7 @@ class Program:
     def evaluate(self, variables: Mapping[str, Value], cost_limit: int) -> EvaluationResult:
         """Evaluate the expression, and return its value or error together with its cost.
 
-        Raises only if the CPU budget of an enclosing `limit_cpu_budget` block runs out.
+        Raises only if the CPU budget of an enclosing `enforce_cpu_budget` block runs out.
         """
         frame = EvaluationState(variables, self._local_count, cost_limit)
         withheld_steps = max(0, METER.steps_left - cost_limit * _STEPS_PER_COST)

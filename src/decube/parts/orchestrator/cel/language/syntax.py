@@ -113,7 +113,7 @@ class CollectionLiteral(SyntaxNode):
 
 
 @dataclass(slots=True, eq=False)
-class VariableBinding(SyntaxNode):
+class CelBindExpression(SyntaxNode):
     """The syntax node of `cel.bind(name, value, body)`, which defines a lazy local variable."""
 
     name: str

@@ -41,7 +41,7 @@ from decube.parts.orchestrator.cel.libraries.standard import check_int_overflow,
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
+    from decube.parts.orchestrator.cel.language.costs import CallArgument
     from decube.parts.orchestrator.cel.language.values import Value
 
 _INTEGER: Final = re.compile(r"([+-]?)0*([0-9]{1,20})")
@@ -59,7 +59,7 @@ PARSING_STEPS: Final = 50
 """What it takes to parse or format a short value, which costs only 1."""
 
 
-def string_conversion_error(target: Type) -> EvaluationError:
+def conversion_from_string_error(target: Type) -> EvaluationError:
     """Return the error for a string that cannot be converted to the target type."""
     return EvaluationError(f"type conversion error from 'string' to '{target.name}'")
 
@@ -87,7 +87,7 @@ def _parse_int(text: str) -> int:
     charge_cpu_budget(len(text))
     match = _INTEGER.fullmatch(text)
     if match is None or not INT_MIN <= (number := int(match[1] + match[2])) <= INT_MAX:
-        raise string_conversion_error(INT)
+        raise conversion_from_string_error(INT)
     return number
 
 
@@ -95,7 +95,7 @@ def _parse_uint(text: str) -> Uint:
     charge_cpu_budget(len(text))
     match = _INTEGER.fullmatch(text)
     if match is None or match[1] or int(match[2]) > UINT_MAX:
-        raise string_conversion_error(UINT)
+        raise conversion_from_string_error(UINT)
     return Uint(match[2])
 
 
@@ -103,13 +103,13 @@ def _parse_double(text: str) -> float:
     charge_cpu_budget(len(text))
     match = _DOUBLE.fullmatch(text)
     if match is None or not (match.lastindex or math.isfinite(float(text))):
-        raise string_conversion_error(DOUBLE)
+        raise conversion_from_string_error(DOUBLE)
     return float(text)
 
 
 def _parse_bool(text: str) -> bool:
     if text not in _BOOLS:
-        raise string_conversion_error(BOOL)
+        raise conversion_from_string_error(BOOL)
     return _BOOLS[text]
 
 
@@ -125,13 +125,13 @@ def _identity(value: Value) -> Value:
     return value
 
 
-def _estimate_string_to_bytes_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_string_to_bytes_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     size = operands[0].size
     encoded_max = min(size.max * _UTF8_BYTES_MAX, UNBOUNDED)
     return CallCostEstimate(string_traversal_cost(size.max), SizeRange(size.min, encoded_max))
 
 
-def _estimate_bytes_to_string_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_bytes_to_string_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     size = operands[0].size
     return CallCostEstimate(
         string_traversal_cost(size.max), SizeRange(size.min // _UTF8_BYTES_MAX, size.max)

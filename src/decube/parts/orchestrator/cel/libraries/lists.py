@@ -30,7 +30,7 @@ from decube.parts.orchestrator.cel.language.values import EvaluationError, list_
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
+    from decube.parts.orchestrator.cel.language.costs import CallArgument
     from decube.parts.orchestrator.cel.language.values import Value
 
 _LIST: Final = list_type_of(A)
@@ -122,12 +122,12 @@ def _estimate_list_creation_cost(size: SizeRange, factor: float = 1) -> CallCost
 
 
 def _estimate_pairwise_comparison_cost(
-    factor: float, operands: Sequence[ArgumentSizeEstimate]
+    factor: float, operands: Sequence[CallArgument]
 ) -> CallCostEstimate:
     return _estimate_list_creation_cost(operands[-1].size.times(operands[-1].size), factor)
 
 
-def _estimate_slice_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_slice_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     items, start, end = operands
     length = (
         end.integer_literal_or_default(items.size.max) - start.integer_literal_or_default(0)
@@ -135,14 +135,14 @@ def _estimate_slice_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEs
     return _estimate_list_creation_cost(SizeRange(length, length))
 
 
-def _estimate_flatten_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_flatten_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     items, *depth = operands
     return _estimate_list_creation_cost(
         items.size, depth[0].integer_literal_or_default(UNBOUNDED) if depth else 1
     )
 
 
-def _estimate_integer_range_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_integer_range_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     length = operands[0].integer_literal_or_default(UNBOUNDED)
     return _estimate_list_creation_cost(SizeRange(length, length))
 

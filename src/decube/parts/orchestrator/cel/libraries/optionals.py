@@ -36,7 +36,7 @@ _MAP: Final = map_type_of(B, A)
 _ZERO_TIMES: Final = (Duration(0), Timestamp(-62135596800 * 10**9))
 
 
-def _optional_unless_zero_value(value: Value) -> OptionalValue:
+def _optional_of_non_zero_value(value: Value) -> OptionalValue:
     return OptionalValue(value) if value and value not in _ZERO_TIMES else NONE
 
 
@@ -56,7 +56,7 @@ def _unwrap_present_optionals(items: list[Value]) -> list[Value]:
 
 OVERLOADS: Final = (
     FunctionOverload("optional.of", [A], _OPTIONAL, OptionalValue),
-    FunctionOverload("optional.ofNonZeroValue", [A], _OPTIONAL, _optional_unless_zero_value),
+    FunctionOverload("optional.ofNonZeroValue", [A], _OPTIONAL, _optional_of_non_zero_value),
     FunctionOverload("optional.none", [], _OPTIONAL, lambda: NONE),
     FunctionOverload(
         "optional.unwrap", [list_type_of(_OPTIONAL)], _LIST, _unwrap_present_optionals

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.cel.language.values import EvaluationError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
+    from decube.parts.orchestrator.cel.language.costs import CallArgument
 
 _GO_PROBLEMS: Final = {
     "missing ]": "missing closing ]",
@@ -83,11 +83,11 @@ def _regex_call_cost(text: str, pattern: str, _count_max: int = -1) -> int:
     return regex_match_cost(len(text), len(pattern))
 
 
-def _estimate_regex_match_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_regex_match_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     return CallCostEstimate(regex_match_cost(operands[0].size.max, operands[1].size.max))
 
 
-def _estimate_regex_find_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_regex_find_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     return CallCostEstimate(
         _estimate_regex_match_cost(operands).cost, SizeRange(0, operands[0].size.max)
     )

@@ -40,7 +40,7 @@ from decube.parts.orchestrator.cel.language.values import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence, Sized
 
-    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
+    from decube.parts.orchestrator.cel.language.costs import CallArgument
     from decube.parts.orchestrator.cel.language.values import Value
 
 _LIST: Final = list_type_of(A)
@@ -104,12 +104,12 @@ def _concatenate_lists(left: list[Value], right: list[Value]) -> list[Value]:
     return left.concatenate(right) if isinstance(left, ListWithCustomOperators) else left + right
 
 
-def estimate_comparison_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def estimate_comparison_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     """Estimate the cost of a comparison, which is proportional to the smaller operand's size."""
     return CallCostEstimate(string_traversal_cost(min(operand.size.max for operand in operands)))
 
 
-def _estimate_string_concat_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_string_concat_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     size = operands[0].size.plus(operands[1].size)
     return CallCostEstimate(string_traversal_cost(size.max), size)
 

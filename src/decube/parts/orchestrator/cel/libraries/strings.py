@@ -29,7 +29,7 @@ from decube.parts.orchestrator.cel.language.values import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from decube.parts.orchestrator.cel.language.costs import ArgumentSizeEstimate
+    from decube.parts.orchestrator.cel.language.costs import CallArgument
     from decube.parts.orchestrator.cel.language.values import Value
 
 _STRINGS: Final = list_type_of(STRING)
@@ -118,7 +118,7 @@ def string_search_cost(text: str | bytes, *_: Value) -> int:
     return int((len(text) if is_plain else len(str(text).encode())) * TRAVERSAL_FACTOR)
 
 
-def _estimate_replace_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_replace_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     text, old, new = (operand.size for operand in operands[:3])
 
     def length_after_replacement(
@@ -137,7 +137,7 @@ def _estimate_replace_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCost
     return CallCostEstimate(multiply_by_cost_factor(text.max, _COPY_FACTOR), size)
 
 
-def _estimate_split_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_split_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     text, _, *limit = operands
     count_max = (
         limit[0].integer_literal_or_default(text.size.max, UNBOUNDED) if limit else text.size.max
@@ -147,7 +147,7 @@ def _estimate_split_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEs
     )
 
 
-def _estimate_join_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_join_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     items, *separators = operands
     size = items.size.times(items.item_size()) if items.node.type.parameters else SizeRange(0, 0)
     for separator in separators:
@@ -156,7 +156,7 @@ def _estimate_join_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEst
     return CallCostEstimate(string_traversal_cost(size.max), size)
 
 
-def _estimate_quote_cost(operands: Sequence[ArgumentSizeEstimate]) -> CallCostEstimate:
+def _estimate_quote_cost(operands: Sequence[CallArgument]) -> CallCostEstimate:
     size = operands[0].size
     return CallCostEstimate(
         string_traversal_cost(size.max), size.times(SizeRange(1, 2)).plus(SizeRange(2, 2))
@@ -168,7 +168,7 @@ def _declare_method_overloads(
     signatures: Sequence[Sequence[Type]],
     result: Type,
     implementation: Callable[..., Value],
-    costs: tuple[Callable[..., int], Callable[[Sequence[ArgumentSizeEstimate]], CallCostEstimate]],
+    costs: tuple[Callable[..., int], Callable[[Sequence[CallArgument]], CallCostEstimate]],
 ) -> Iterator[FunctionOverload]:
     cost, estimate = costs
     for parameters in signatures:

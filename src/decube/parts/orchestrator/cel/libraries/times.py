@@ -24,7 +24,7 @@ from decube.parts.orchestrator.cel.language.values import (
 )
 from decube.parts.orchestrator.cel.libraries.conversions import (
     PARSING_STEPS,
-    string_conversion_error,
+    conversion_from_string_error,
 )
 from decube.parts.orchestrator.cel.libraries.standard import check_int_overflow, declare_operator
 
@@ -81,7 +81,7 @@ def parse_duration(text: str) -> Duration:
         )
         if INT_MIN <= (nanoseconds := -total if text[0] == "-" else total) <= INT_MAX:
             return Duration(nanoseconds)
-    raise string_conversion_error(DURATION)
+    raise conversion_from_string_error(DURATION)
 
 
 def parse_timestamp(text: str) -> Timestamp:
@@ -97,7 +97,7 @@ def parse_timestamp(text: str) -> Timestamp:
             return _timestamp_from_nanoseconds(
                 seconds * SECOND + int(fraction.ljust(9, "0")), offset_s
             )
-    raise string_conversion_error(TIMESTAMP)
+    raise conversion_from_string_error(TIMESTAMP)
 
 
 def format_duration(duration: Duration) -> str:

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.autoscaler.behavior import (
     ScalingHistory,
 )
 from decube.parts.orchestrator.controllers.autoscaler.decision import (
-    ObservedScaleTarget,
+    ScaleTargetWithMetrics,
     ScalingDecision,
 )
 from decube.parts.orchestrator.controllers.autoscaler.metrics_client import (
@@ -149,7 +149,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         )
         running = scale["status"].get("replicas", 0)
         decision.decide_desired_replicas(
-            ObservedScaleTarget(replicas, running, pods, readings, selector_error), history
+            ScaleTargetWithMetrics(replicas, running, pods, readings, selector_error), history
         )
         if decision.recommendation is not None:
             history.add_recommendation(decision.now_s, decision.recommendation)
@@ -182,7 +182,7 @@ def _scale_target_kind_or_raise(
 ) -> ResourceKind:
     """Resolve `scaleTargetRef` to a kind with a `scale` subresource. Raises `StatusError`."""
     group = reference.get("apiVersion", "").rpartition("/")[0]
-    kind = catalogue.find_by_kind(group, reference["kind"])
+    kind = catalogue.resolve_group_kind(group, reference["kind"])
     if kind is None:
         message = f'no matches for kind "{reference["kind"]}" in group "{group}"'
         raise StatusError("NotFound", message)

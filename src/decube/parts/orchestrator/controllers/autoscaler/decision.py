@@ -11,7 +11,7 @@ from decube.parts.orchestrator.controllers.autoscaler.behavior import (
     normalize_desired_replicas,
 )
 from decube.parts.orchestrator.controllers.autoscaler.metric_evaluation import (
-    ScaleTargetReplicasAndPods,
+    ScaleTargetState,
     describe_metric_source,
     evaluate_metric,
 )
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     )
 
 
-class ObservedScaleTarget(NamedTuple):
+class ScaleTargetWithMetrics(NamedTuple):
     """The `spec.replicas`, `status.replicas`, pods and metric values of an HPA's target workload.
 
     `readings` has the value of each of the HPA's metrics. `selector_error` is set if the workload's
@@ -98,7 +98,9 @@ class ScalingDecision:
             return is_condition_true(self.status.get("conditions"), "ScaledToZero")
         return self._spec.get("minReplicas", 1) <= replicas <= self._spec["maxReplicas"]
 
-    def decide_desired_replicas(self, target: ObservedScaleTarget, history: ScalingHistory) -> None:
+    def decide_desired_replicas(
+        self, target: ScaleTargetWithMetrics, history: ScalingHistory
+    ) -> None:
         """Compute the desired replica count from `minReplicas`, `maxReplicas` and the metrics."""
         message = "the HPA controller was able to get the target's current scale"
         self.set_condition("AbleToScale", "True", "SucceededGetScale", message)
@@ -127,7 +129,9 @@ class ScalingDecision:
         self.new_replicas = self.status["desiredReplicas"] = replicas
         self.rescale_reason = reason
 
-    def _compute_replicas_for_metrics(self, target: ObservedScaleTarget) -> tuple[int, str] | None:
+    def _compute_replicas_for_metrics(
+        self, target: ScaleTargetWithMetrics
+    ) -> tuple[int, str] | None:
         """Return the highest replica count that a metric asks for, and the name of that metric.
 
         Returns None if a metric is unavailable and the others would scale down. Like
@@ -138,7 +142,7 @@ class ScalingDecision:
         failures: list[tuple[MetricSpec, MetricError]] = []
         statuses: list[MetricStatus] = []
         behavior = self._spec.get("behavior") or {}
-        workload = ScaleTargetReplicasAndPods(target.replicas, target.status_replicas, target.pods)
+        workload = ScaleTargetState(target.replicas, target.status_replicas, target.pods)
         for metric, reading in zip(metrics, target.readings, strict=True):
             try:
                 result = evaluate_metric(metric, reading, behavior, workload, self._now)

@@ -37,7 +37,7 @@ _NANO_PER_MILLI: Final = 10**6
 _DEFAULT_TOLERANCE: Final = "0.1"
 
 
-class ScaleTargetReplicasAndPods(NamedTuple):
+class ScaleTargetState(NamedTuple):
     """The replica counts in the spec and the status of an autoscaler's target, and its pods."""
 
     replicas: int
@@ -45,8 +45,8 @@ class ScaleTargetReplicasAndPods(NamedTuple):
     pods: list[Pod]
 
 
-class MetricEvaluation(NamedTuple):
-    """The replica count that a metric asks for, its name in messages, and its current status."""
+class MetricEvaluationResult(NamedTuple):
+    """The replica count that one HPA metric proposes, with its description and `MetricStatus`."""
 
     replicas: int
     description: str
@@ -57,9 +57,9 @@ def evaluate_metric(
     metric: MetricSpec,
     reading: MetricReading,
     behavior: HorizontalPodAutoscalerBehavior,
-    workload: ScaleTargetReplicasAndPods,
+    workload: ScaleTargetState,
     now: datetime,
-) -> MetricEvaluation:
+) -> MetricEvaluationResult:
     """Compare a metric's current value with its target. Raises `MetricError`."""
     field, source = _metric_source_name_and_spec(metric)
     goal = _parse_metric_target(metric, behavior)
@@ -81,7 +81,7 @@ def evaluate_metric(
         raise MetricError(f"failed to get {goal.resource} {measure}: {error}") from error
     identity = {name: value for name, value in source.items() if name != "target"}
     status = cast("MetricStatus", {"type": metric["type"], field: {**identity, "current": current}})
-    return MetricEvaluation(replicas, _describe_metric(metric, goal), status)
+    return MetricEvaluationResult(replicas, _describe_metric(metric, goal), status)
 
 
 def describe_metric_source(metric: MetricSpec) -> str:
@@ -148,7 +148,7 @@ def _parse_metric_target(
 def _replicas_for_per_pod_metric(
     metrics: Mapping[str, PodMetric],
     goal: ParsedMetricTarget,
-    workload: ScaleTargetReplicasAndPods,
+    workload: ScaleTargetState,
     now: datetime,
 ) -> tuple[int, MetricValueStatus]:
     proposal = calculate_replica_proposal(workload.pods, metrics, goal, workload.replicas, now)
@@ -161,7 +161,7 @@ def _replicas_for_per_pod_metric(
 
 
 def _replicas_for_value_target(
-    milli: int, goal: ParsedMetricTarget, workload: ScaleTargetReplicasAndPods
+    milli: int, goal: ParsedMetricTarget, workload: ScaleTargetState
 ) -> tuple[int, MetricValueStatus]:
     """Return the replicas and status for a `Value` target, like `getUsageRatioReplicaCount`."""
     ratio = milli / goal.value
@@ -182,7 +182,7 @@ def _replicas_for_value_target(
 
 
 def _replicas_for_average_value_target(
-    milli: int, goal: ParsedMetricTarget, workload: ScaleTargetReplicasAndPods
+    milli: int, goal: ParsedMetricTarget, workload: ScaleTargetState
 ) -> tuple[int, MetricValueStatus]:
     """Return the replicas for an `AverageValue` target, like `GetExternalPerPodMetricReplicas`."""
     existing = workload.status_replicas

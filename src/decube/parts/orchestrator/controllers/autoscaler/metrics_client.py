@@ -213,7 +213,7 @@ class MetricsClient:
             for kind in server.kinds_supporting_verbs()
             if (kind.group, kind.kind) == (group, name)
         )
-        kind = self._catalogue.find_by_kind(group, name) or next(aggregated, None)
+        kind = self._catalogue.resolve_group_kind(group, name) or next(aggregated, None)
         if kind is None:
             raise MetricError(f'no matches for kind "{name}" in group "{group}"')
         return kind.group_resource

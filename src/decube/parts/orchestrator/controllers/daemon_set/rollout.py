@@ -73,7 +73,7 @@ class DaemonSetRolloutPlanner:
             if node.should_run and name not in self.pods_by_node:
                 self.nodes_needing_pods.append(name)
             elif node.should_continue_running:
-                self._prune_pods_on_eligible_node(name, node)
+                self._plan_excess_pod_deletes(name, node)
             else:
                 self.pods_to_delete += self._non_terminating_pods_on_node(name)
         for name in self.pods_by_node:
@@ -85,7 +85,7 @@ class DaemonSetRolloutPlanner:
                     if not pod["spec"].get("nodeName")
                 ]
 
-    def _prune_pods_on_eligible_node(self, name: str, node: NodeEligibility) -> None:
+    def _plan_excess_pod_deletes(self, name: str, node: NodeEligibility) -> None:
         """Plan deleting a node's terminal and surplus daemon pods, like `podsShouldBeOnNode`."""
         pods = self._non_terminating_pods_on_node(name)
         for pod in filter(is_terminal, pods):

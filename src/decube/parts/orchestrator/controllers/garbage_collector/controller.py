@@ -56,7 +56,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         self._written_revisions: dict[bytes, int] = {}
 
     @override
-    async def watch(self, context: ControllerContext, queue: WorkQueue[bytes]) -> None:
+    async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[bytes]) -> None:
         def enqueue(changes: Iterable[EntryChange[GraphNode]]) -> None:
             for old, new in changes:
                 for key in _keys_to_reconcile_after_change(old, new, self._graph):
@@ -127,7 +127,7 @@ async def _send_garbage_collection_writes(
     steps: list[Step],
     context: ControllerContext,
 ) -> ApiWriteResults:
-    """Send an object's garbage collection writes, unless its cached aggregated owners are stale."""
+    """Send an object's GC writes, unless the cache is stale for an owner in an aggregated API."""
     try:
         depends_on_owners = bool(steps) and not entry.view.is_terminating
         if depends_on_owners and not await monitor.are_cached_owners_up_to_date(entry.view):
@@ -162,7 +162,7 @@ def _keys_to_reconcile_after_change(
             yield from _terminating_owner_keys(old.view, graph)
         if old.view.is_unreadable:
             yield from (
-                dependent.row.key for dependent in graph.dependents_by_owner_key(old.row.key)
+                dependent.row.key for dependent in graph.dependents_of_owner_key(old.row.key)
             )
     changed = old or new
     if changed is not None and (new is None or new.view.is_terminating):

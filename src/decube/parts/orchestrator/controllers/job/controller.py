@@ -221,7 +221,7 @@ def _new_job_condition(
     }
 
 
-def _map_job_pod_to_own_key(pod: CachedObject[Pod], _: CacheSnapshot) -> list[ObjectKey]:
+def _pod_key_if_has_tracking_finalizer(pod: CachedObject[Pod], _: CacheSnapshot) -> list[ObjectKey]:
     """Enqueue a pod with the Job tracking finalizer, unless its controller is not a Job."""
     if not pod.raw_json_contains(_TRACKING_FINALIZER_NAME):
         return []
@@ -246,7 +246,7 @@ class JobPodFinalizerController(Controller[Pod]):
     name = "job-pod-finalizer-controller"
     kind = PODS
     watches = (
-        Watch(PODS, _map_job_pod_to_own_key),
+        Watch(PODS, _pod_key_if_has_tracking_finalizer),
         Watch(JOBS, _map_finished_job_to_pods),
     )
     runs_on_full_store = True

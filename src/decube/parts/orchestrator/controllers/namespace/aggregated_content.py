@@ -33,7 +33,7 @@ async def delete_aggregated_api_objects(
 
     Returns None if no such server can store namespaced objects.
     """
-    storing = [server for server in servers if _may_store_namespaced_objects(server)]
+    storing = [server for server in servers if _may_serve_namespaced_resources(server)]
     if not storing:
         return None
     remaining = RemainingNamespaceContent()
@@ -50,7 +50,7 @@ async def delete_aggregated_api_objects(
     return remaining
 
 
-def _may_store_namespaced_objects(server: ExtensionServer) -> bool:
+def _may_serve_namespaced_resources(server: ExtensionServer) -> bool:
     if server.resources is None:
         return server.group not in METRICS_API_GROUPS
     return any(kind.is_namespaced for kind in server.kinds_supporting_verbs("list", "delete"))

@@ -112,7 +112,7 @@ class NodeHealthTracker:
                 continue  # the kubelet cannot write its heartbeat, which is no reason to evict
             revisions = (
                 cached.resource_version,
-                snapshot.resource_version_or_zero(LEASES, *lease_key),
+                snapshot.object_resource_version(LEASES, *lease_key),
             )
             seen = self._observations.get(name)
             if seen is None or (seen.node_revision, seen.lease_revision) != revisions:

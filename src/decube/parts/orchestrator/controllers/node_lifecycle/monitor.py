@@ -52,7 +52,7 @@ class NodeMonitorController(CustomQueueController[str]):
         self._orphans = OrphanedPodCollector()
 
     @override
-    async def watch(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
+    async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
         queue.add("nodes")
 
     @override

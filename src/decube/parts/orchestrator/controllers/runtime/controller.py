@@ -152,7 +152,7 @@ class CustomQueueController(BaseController, ABC, Generic[KeyT]):
     """The base of controllers that enqueue arbitrary keys themselves, like `WatchesRawSource`."""
 
     @abstractmethod
-    async def watch(self, context: ControllerContext, queue: WorkQueue[KeyT], /) -> None:
+    async def feed_work_queue(self, context: ControllerContext, queue: WorkQueue[KeyT], /) -> None:
         """Add keys to the work queue. May run until it is cancelled."""
 
     @abstractmethod

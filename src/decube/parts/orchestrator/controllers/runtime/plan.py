@@ -160,7 +160,7 @@ def plan_status_update(
     return plan_update(obj, mutate, "status", precondition)
 
 
-def plan_status_update_if_unchanged(
+def plan_status_update_unless_stale(
     obj: AnyObjectT, status: Mapping[str, object], precondition: Precondition | None = None
 ) -> UpdateStep[AnyObjectT]:
     """Return an API write that replaces `status` only if the `resourceVersion` is unchanged."""
@@ -236,7 +236,9 @@ class ApiWriteResults(msgspec.Struct):
             self.rejected.append((step, error))
         elif error.reason == "AlreadyExists":
             self.name_conflict = True
-        elif error.reason not in _STALE_CACHE_REASONS and not _is_namespace_terminating(error):
+        elif error.reason not in _STALE_CACHE_REASONS and not _is_namespace_terminating_error(
+            error
+        ):
             self.rejected.append((step, error))
 
     def events_to_record(self) -> Iterator[EventToRecord]:
@@ -276,7 +278,7 @@ def _format_event_message(
     return msgspec.structs.replace(event, message=message.replace("{error}", error))
 
 
-def _is_namespace_terminating(error: StatusError) -> bool:
+def _is_namespace_terminating_error(error: StatusError) -> bool:
     causes = error.details.get("causes", ())
     return any(cause.get("reason") == "NamespaceTerminating" for cause in causes)
 
@@ -297,7 +299,7 @@ async def send_api_writes(
         create
         for step in steps
         if isinstance(step, CreateStep)
-        for create in await _split_bulk_create_for_admission(registry, step)
+        for create in await _split_bulk_create_if_needed(registry, step)
     ]
     deletes = [step for step in steps if isinstance(step, DeleteStep)]
     updates = [step for step in steps if isinstance(step, UpdateStep)]
@@ -338,7 +340,7 @@ async def _send_concurrently(
         await run_worker()
 
 
-async def _split_bulk_create_for_admission(
+async def _split_bulk_create_if_needed(
     registry: Registry, step: CreateStep[Any]
 ) -> list[CreateStep[Any]]:
     """Split a batch create into one request per object, if admission must see each of them."""

@@ -71,7 +71,7 @@ async def run_controller(
     name = controller.name
     context = ControllerContext(registry, caches, clock, controller.event_source or name)
     reconciler: CustomQueueController[Any] = (
-        ObjectReconciler(controller) if isinstance(controller, ObjectController) else controller
+        ControllerRunner(controller) if isinstance(controller, ObjectController) else controller
     )
     loop: ReconcileLoop[Any] = ReconcileLoop(
         name,
@@ -81,7 +81,7 @@ async def run_controller(
         status=status,
     )
     async with asyncio.TaskGroup() as tasks:
-        tasks.create_task(reconciler.watch(context, loop.queue), name=f"{name}-watches")
+        tasks.create_task(reconciler.feed_work_queue(context, loop.queue), name=f"{name}-watches")
         tasks.create_task(context.recorder.run(), name=f"{name}-events")
         tasks.create_task(loop.run(), name=name)
 
@@ -99,7 +99,7 @@ class _PreviousReconcileResult(msgspec.Struct):
 _INITIAL_STATE: Final = _PreviousReconcileResult()
 
 
-class ObjectReconciler(CustomQueueController[ObjectKey]):
+class ControllerRunner(CustomQueueController[ObjectKey]):
     """Runs a controller's watches, reconciles the queued objects, and sends its API writes."""
 
     def __init__(self, controller: ObjectController[Any]) -> None:
@@ -110,7 +110,9 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         self._needs_resync = asyncio.Event()
 
     @override
-    async def watch(self, context: ControllerContext, queue: WorkQueue[ObjectKey]) -> None:
+    async def feed_work_queue(
+        self, context: ControllerContext, queue: WorkQueue[ObjectKey]
+    ) -> None:
         name = self._controller.name
         for kind in self._kinds:
             await context.watch_cache_of_kind(kind).wait_until_loaded()
@@ -179,7 +181,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         state = self._states.setdefault(key, _PreviousReconcileResult())
         try:
             await self._wait_until_caches_see_writes(state, context)
-            return await self._plan_and_apply_writes(key, state, context)
+            return await self._reconcile_and_send_writes(key, state, context)
         finally:
             if state == _INITIAL_STATE:
                 self._states.pop(key, None)
@@ -198,7 +200,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
             await context.watch_cache_of_kind(kind).wait_until(Revision(revision))
         state.written_revisions, state.has_unknown_writes = {}, False
 
-    async def _plan_and_apply_writes(
+    async def _reconcile_and_send_writes(
         self, key: ObjectKey, state: _PreviousReconcileResult, context: ControllerContext
     ) -> float | None:
         controller, snapshot = self._controller, context.new_cache_snapshot(state.last_rejection)
@@ -213,7 +215,7 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         try:
             plan = await controller.reconcile(obj, snapshot, context)
         except Exception as error:
-            context.record_event(obj, self._reconcile_failed_event(error))
+            context.record_event(obj, self._event_for_reconcile_error(error))
             raise
         is_costly = snapshot.decode_count > _DEBOUNCE_OBJECTS_MIN
         state.debounce_s = snapshot.decode_count * _DEBOUNCE_S_PER_OBJECT if is_costly else 0.0
@@ -239,12 +241,12 @@ class ObjectReconciler(CustomQueueController[ObjectKey]):
         self, plan: ReconcilePlan, result: ApiWriteResults, state: _PreviousReconcileResult
     ) -> Iterator[EventToRecord]:
         if result.error is not None and not isinstance(result.error, DecubeError):
-            yield self._reconcile_failed_event(result.error)
+            yield self._event_for_reconcile_error(result.error)
         yield from result.events_to_record()
         if plan.events != state.plan_events:
             yield from plan.events
 
-    def _reconcile_failed_event(self, error: Exception) -> EventToRecord:
+    def _event_for_reconcile_error(self, error: Exception) -> EventToRecord:
         cause = error.message if isinstance(error, DecubeError) else repr(error)
         message = f"the controller {self._controller.name} cannot reconcile this object: {cause}"
         return warning_event("ReconcileFailed", message)

@@ -250,7 +250,7 @@ class CacheSnapshot:
         row = cached.entry.row
         return decode_stored_object(cached.kind, row.value, row.mod_revision)
 
-    def resource_version_or_zero(self, kind: ResourceKind, namespace: str, name: str) -> int:
+    def object_resource_version(self, kind: ResourceKind, namespace: str, name: str) -> int:
         """Return the `resourceVersion` of an object, or 0 if it does not exist."""
         entry = self._indexer_of(kind).get(kind.key(namespace, name))
         return 0 if entry is None else entry.row.mod_revision

@@ -230,12 +230,12 @@ class _StatefulSetRolloutPlanner:
         claims = self._plan_missing_claim_creates(ordinal)
         pod = new_stateful_pod(self._stateful_set, ordinal, template, revision)
         create = CreateStep(PODS, pod, depends_on=frozenset(name_of(claim.obj) for claim in claims))
-        return [*claims, self._with_pod_events(create, "create")]
+        return [*claims, self._with_pod_event_recording(create, "create")]
 
     def _plan_pod_delete(self, pod: Pod) -> Step:
-        return self._with_pod_events(plan_delete(pod), "delete")
+        return self._with_pod_event_recording(plan_delete(pod), "delete")
 
-    def _with_pod_events(self, step: Step, verb: str) -> Step:
+    def _with_pod_event_recording(self, step: Step, verb: str) -> Step:
         """Attach the success and failure Events to a pod's write, like `recordPodEvent`."""
         action = f"{verb} Pod {{name}} in StatefulSet {name_of(self._stateful_set)}"
         return with_success_and_failure_events(

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
 _NAME_CONFLICT_RETRY_S: Final = 5.0
 
 
-def _map_ephemeral_volume_pod_to_key(
+def _pod_key_if_has_ephemeral_volume(
     pod: CachedObject[Pod], _: CacheSnapshot
 ) -> Iterable[ObjectKey]:
     return (pod.key,) if has_ephemeral_volume(pod) else ()
@@ -49,7 +49,7 @@ class EphemeralVolumeController(Controller[Pod]):
     event_source = "ephemeral_volume"
     kind = PODS
     owns = (PERSISTENT_VOLUME_CLAIMS,)
-    watches = (Watch(PODS, _map_ephemeral_volume_pod_to_key),)
+    watches = (Watch(PODS, _pod_key_if_has_ephemeral_volume),)
 
     @override
     def plan(self, pod: Pod, snapshot: CacheSnapshot) -> ReconcilePlan:

@@ -26,61 +26,61 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
 
 
-class _PartialObjectStruct(msgspec.Struct, frozen=True, rename="camel"):
+class _PartialObjectBase(msgspec.Struct, frozen=True, rename="camel"):
     """The base class of structs that decode only some fields of a Kubernetes object."""
 
 
-class _PersistentVolumeClaimVolumeSource(_PartialObjectStruct, frozen=True):
+class _PersistentVolumeClaimVolumeSource(_PartialObjectBase, frozen=True):
     claim_name: str = ""
 
 
-class _PartialPodVolume(_PartialObjectStruct, frozen=True):
+class _PartialPodVolume(_PartialObjectBase, frozen=True):
     name: str = ""
     persistent_volume_claim: _PersistentVolumeClaimVolumeSource | None = None
-    ephemeral: _PartialObjectStruct | None = None
+    ephemeral: _PartialObjectBase | None = None
 
 
-class _PartialPodSpec(_PartialObjectStruct, frozen=True):
+class _PartialPodSpec(_PartialObjectBase, frozen=True):
     volumes: tuple[_PartialPodVolume, ...] | None = None
 
 
-class _PartialPod(_PartialObjectStruct, frozen=True):
+class _PartialPod(_PartialObjectBase, frozen=True):
     spec: _PartialPodSpec = _PartialPodSpec()
 
 
-class _ClaimRef(_PartialObjectStruct, frozen=True):
+class _ClaimRef(_PartialObjectBase, frozen=True):
     namespace: str = ""
     name: str = ""
 
 
-class _PartialCsiVolumeSource(_PartialObjectStruct, frozen=True):
+class _PartialCsiVolumeSource(_PartialObjectBase, frozen=True):
     driver: str = ""
 
 
-class _VolumeAttachmentSource(_PartialObjectStruct, frozen=True):
+class _VolumeAttachmentSource(_PartialObjectBase, frozen=True):
     persistent_volume_name: str = ""
 
 
-class _PartialStorageSpec(_PartialObjectStruct, frozen=True):
+class _PartialPvPvcOrAttachmentSpec(_PartialObjectBase, frozen=True):
     volume_name: str = ""
     claim_ref: _ClaimRef = _ClaimRef()
     csi: _PartialCsiVolumeSource = _PartialCsiVolumeSource()
     source: _VolumeAttachmentSource = _VolumeAttachmentSource()
 
 
-class _StatusWithPhase(_PartialObjectStruct, frozen=True):
+class _PartialPvcStatus(_PartialObjectBase, frozen=True):
     phase: str = ""
 
 
-class _PartialStorageObject(_PartialObjectStruct, frozen=True):
+class _PartialPvPvcOrAttachment(_PartialObjectBase, frozen=True):
     """The fields by which a claim, volume or VolumeAttachment refers to other objects."""
 
-    spec: _PartialStorageSpec = _PartialStorageSpec()
-    status: _StatusWithPhase = _StatusWithPhase()
+    spec: _PartialPvPvcOrAttachmentSpec = _PartialPvPvcOrAttachmentSpec()
+    status: _PartialPvcStatus = _PartialPvcStatus()
 
 
 _POD: Final = new_partial_object_decoder(_PartialPod)
-_STORAGE_OBJECT: Final = new_partial_object_decoder(_PartialStorageObject, memoize=True)
+_STORAGE_OBJECT: Final = new_partial_object_decoder(_PartialPvPvcOrAttachment, memoize=True)
 
 
 def _volumes_of_pod(pod: CachedObject[Pod]) -> tuple[_PartialPodVolume, ...]:

@@ -93,7 +93,7 @@ def _normalizer_for_type(type_name: str) -> Normalizer:
 def _field_normalizers(
     struct: str,
 ) -> tuple[dict[str, tuple[Normalizer, bool]], list[tuple[str, Normalizer | None]]]:
-    """Return the fields of a struct, and those without `omitempty`, for `Normalizer.for_struct`."""
+    """Return the normalizer of each field of a struct, and list the fields without `omitempty`."""
     fields, always_present = {}, []
     for name, field in json_fields_of_struct(struct).items():
         normalizer = _normalizer_for_type(field.type)

@@ -10,7 +10,7 @@ from functools import cache, lru_cache
 from typing import Final
 
 from decube._native import KubernetesCodec
-from decube.parts.orchestrator.model.schema.types import read_types_json
+from decube.parts.orchestrator.model.schema.types import read_go_struct_definitions_json
 
 MEDIA_TYPE: Final = "application/vnd.kubernetes.protobuf"
 _RECENT_OBJECTS_MAX: Final = 128
@@ -49,4 +49,4 @@ def _convert_to_protobuf_cached(content: bytes) -> bytes:
 
 @cache
 def _protobuf_codec() -> KubernetesCodec:
-    return KubernetesCodec(read_types_json())
+    return KubernetesCodec(read_go_struct_definitions_json())

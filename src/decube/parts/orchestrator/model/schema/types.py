@@ -50,14 +50,14 @@ class _GoStructDefinitions(msgspec.Struct, frozen=True):
     types: dict[str, msgspec.Raw]
 
 
-def read_types_json() -> bytes:
+def read_go_struct_definitions_json() -> bytes:
     """Return `types.json`, the generated description of the Kubernetes API's Go structs."""
     return Path(__file__).with_name(_FILE).read_bytes()
 
 
 @cache
 def _load_go_struct_definitions() -> _GoStructDefinitions:
-    table = msgspec.json.decode(read_types_json(), type=_GoStructDefinitions)
+    table = msgspec.json.decode(read_go_struct_definitions_json(), type=_GoStructDefinitions)
     # Copies, so that the whole file does not stay in memory.
     types = {name: raw.copy() for name, raw in table.types.items()}
     return _GoStructDefinitions(table.kinds, table.atomic, types)
@@ -74,7 +74,7 @@ def is_atomic_struct(struct: str) -> bool:
 
 
 @cache
-def direct_fields_of_struct(struct: str) -> dict[str, GoStructField]:
+def declared_fields_of_struct(struct: str) -> dict[str, GoStructField]:
     """Return a struct's direct fields, with inlined structs unexpanded. Raises `KeyError`."""
     return msgspec.json.decode(
         _load_go_struct_definitions().types[struct], type=dict[str, GoStructField]
@@ -85,6 +85,6 @@ def direct_fields_of_struct(struct: str) -> dict[str, GoStructField]:
 def json_fields_of_struct(struct: str) -> dict[str, GoStructField]:
     """Return a struct's JSON fields in order, with inlined structs expanded. Raises `KeyError`."""
     fields: dict[str, GoStructField] = {}
-    for name, field in direct_fields_of_struct(struct).items():
+    for name, field in declared_fields_of_struct(struct).items():
         fields |= json_fields_of_struct(field.type) if name.startswith("<") else {name: field}
     return fields

@@ -32,7 +32,7 @@ class JsonUnmarshalError(Exception):
         self.path: list[str] = []
 
     def add_parent(self, field: str, struct: str) -> None:
-        """Record the field of a struct that contains the value. The innermost one comes first."""
+        """Prepend an enclosing field to the error's path; keep the innermost struct's name."""
         self.path.insert(0, field)
         self.struct = self.struct or struct
 
@@ -51,7 +51,7 @@ def raise_wrong_type(value: object, expected: str) -> NoReturn:
     raise JsonUnmarshalError(names.get(type(value), "number"), expected)
 
 
-def _type_checking_normalizer(*types: type, expected: str) -> Callable[[Any], Any]:
+def _new_json_type_checker(*types: type, expected: str) -> Callable[[Any], Any]:
     """Return a function that checks a JSON value's Python type, and returns it unchanged."""
 
     def normalize(value: Any) -> Any:  # noqa: ANN401 - any JSON
@@ -115,17 +115,17 @@ def _normalize_base64(value: Any) -> str:  # noqa: ANN401 - any JSON
 
 
 SCALAR_NORMALIZERS: Final[dict[str, Callable[[Any], Any]]] = {
-    "string": _type_checking_normalizer(str, expected="string"),
-    "bool": _type_checking_normalizer(bool, expected="bool"),
+    "string": _new_json_type_checker(str, expected="string"),
+    "bool": _new_json_type_checker(bool, expected="bool"),
     "int32": _integer_normalizer("int32"),
     "int64": _integer_normalizer("int64"),
-    "float64": _type_checking_normalizer(int, float, expected="float64"),
+    "float64": _new_json_type_checker(int, float, expected="float64"),
     "bytes": _normalize_base64,
     "quantity": _normalize_quantity,
-    "int-or-string": _type_checking_normalizer(str, int, expected="IntOrString"),
+    "int-or-string": _new_json_type_checker(str, int, expected="IntOrString"),
     "time": _timestamp_normalizer("seconds"),
     "micro-time": _timestamp_normalizer("microseconds"),
-    "duration": _type_checking_normalizer(str, expected="string"),
+    "duration": _new_json_type_checker(str, expected="string"),
     "raw": lambda value: value,
 }
 """The normalizer of each scalar type. Each raises `JsonUnmarshalError`."""

@@ -38,7 +38,7 @@ class AggregatedApiObjectCache(Entries[V], Generic[V]):
         """Return the aggregated API kind of an object's key, or None if it was never listed."""
         return self.kinds.get(f"{'/'.join(key.decode().split('/')[:3])}/")
 
-    def find_by_kind(self, group: str, kind: str) -> ResourceKind | None:
+    def resolve_group_kind(self, group: str, kind: str) -> ResourceKind | None:
         """Return the aggregated API kind for a `GroupKind`, or None if it was never listed."""
         matches = (
             served for served in self.kinds.values() if (served.group, served.kind) == (group, kind)

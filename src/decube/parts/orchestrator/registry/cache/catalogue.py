@@ -67,12 +67,14 @@ class KindCatalogue:
         """Return the kinds of established CRDs, the preferred version of each group first."""
         return [kind for group in self.groups().values() for kind in group.custom_kinds]
 
-    def find_by_resource(self, group: str, version: str, resource: str) -> ResourceKind | None:
+    def resolve_group_version_resource(
+        self, group: str, version: str, resource: str
+    ) -> ResourceKind | None:
         """Return the kind of a `GroupVersionResource`."""
         found = self.groups().get(group)
         return None if found is None else found.by_resource.get((version, resource))
 
-    def find_by_kind(self, group: str, kind: str) -> ResourceKind | None:
+    def resolve_group_kind(self, group: str, kind: str) -> ResourceKind | None:
         """Return the preferred version of a `GroupKind`."""
         found = self.groups().get(group)
         return None if found is None else found.by_kind.get(kind)

@@ -24,7 +24,7 @@ import msgspec
 
 from decube.parts.orchestrator.registry.cache.freshness import CacheFreshnessChecker
 from decube.parts.orchestrator.registry.cache.node_listing import (
-    PodsOnNodeListIterator,
+    NodeScopedPodListIterator,
     is_node_scoped_pod_list,
 )
 from decube.parts.orchestrator.registry.cache.snapshot import WatchCacheSnapshot
@@ -104,7 +104,7 @@ class CacheDelegator:
         if is_node_scoped_pod_list(query):
             is_fresh = self.serves_from_cache(watch_cache, revision_min)
             freshness = self._freshness_checker_for(watch_cache)
-            return PodsOnNodeListIterator(self._store, query, freshness, is_fresh=is_fresh)
+            return NodeScopedPodListIterator(self._store, query, freshness, is_fresh=is_fresh)
         store = self._store_for_request(watch_cache, revision_min)
         return ListIterator(store, watch_cache.kind, query, watch_cache.cache)
 
@@ -145,11 +145,11 @@ class CacheDelegator:
     def _freshness_checker_for(self, watch_cache: WatchCache) -> CacheFreshnessChecker:
         if watch_cache not in self._freshness:
             self._freshness[watch_cache] = CacheFreshnessChecker(
-                watch_cache.cache, self._revisions, on_rollback=self._bypass_all_caches
+                watch_cache.cache, self._revisions, on_rollback=self._bypass_caches_until_relist
             )
         return self._freshness[watch_cache]
 
-    def _bypass_all_caches(self) -> None:
+    def _bypass_caches_until_relist(self) -> None:
         # A cache cannot notice a rollback itself once the store has passed its revision again.
         for watch_cache in self._watch_caches.started_caches():
             self._freshness_checker_for(watch_cache).bypass_cache_until_relist()

@@ -80,7 +80,7 @@ class ObjectLister:
         )
         return next(matches, None)
 
-    async def get_stored_object(
+    async def get_raw_from_cache_or_store(
         self, kind: ResourceKind, namespace: str, name: str
     ) -> KeyValue | None:
         """Return an object's key-value pair from the watch cache, or else from the store.
@@ -94,7 +94,7 @@ class ObjectLister:
         result = await self._store.range(RangeRequest(range=KeyRange(key)))
         return require_readable_object(kind, result.kvs[0]) if result.kvs else None
 
-    def get_cached_object(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
+    def get_raw_from_cache(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
         """Return an object's possibly stale key-value pair, if a running watch cache has it."""
         watch_cache = self._watch_caches.get_cache_if_started(kind)
         entry = None if watch_cache is None else watch_cache.cache.get(kind.key(*key))
@@ -107,7 +107,7 @@ class ObjectLister:
         cache = self._watch_caches.for_kind(kind).cache
         if not self._cache_has_own_writes(kind, cache):
             await self._wait_for_own_writes(kind, cache)
-        return await self.get_stored_object(kind, namespace, name)
+        return await self.get_raw_from_cache_or_store(kind, namespace, name)
 
     async def list_in_namespace_with_limit(
         self, kind: ResourceKind[ObjectT], namespace: str, count_max: int
@@ -123,11 +123,11 @@ class ObjectLister:
         self, kind: ResourceKind[ObjectT], namespace: str, name: str, *, wait_s: float = 0.0
     ) -> ObjectT | None:
         """Return an object by name, waiting up to `wait_s` for it to exist; None if missing."""
-        row = await self.get_stored_object(kind, namespace, name)
+        row = await self.get_raw_from_cache_or_store(kind, namespace, name)
         while row is None and wait_s > 0:
             await self._clock.sleep(_POLL_INTERVAL_S)
             wait_s -= _POLL_INTERVAL_S
-            row = await self.get_stored_object(kind, namespace, name)
+            row = await self.get_raw_from_cache_or_store(kind, namespace, name)
         if row is None:
             return None
         (row,) = await convert_stored_objects(kind, [row], self.converter)

@@ -29,8 +29,8 @@ def is_node_scoped_pod_list(query: ListParameters) -> bool:
     )
 
 
-class PodsOnNodeListIterator(ListIterator):
-    """Lists one node's pods from the watch cache, first waiting for it unless `is_fresh`."""
+class NodeScopedPodListIterator(ListIterator):
+    """Serves a LIST of one node's pods from the watch cache, once the cache has caught up."""
 
     def __init__(
         self,
@@ -47,11 +47,11 @@ class PodsOnNodeListIterator(ListIterator):
         self._node = query.selection.exact_match_value_of_field("spec.nodeName")
         self._rows: list[KeyValue] | None = None
 
-    async def _read_next_range(self) -> RangeResult:
+    async def _read_unfiltered_chunk(self) -> RangeResult:
         if self._rows is None and self.revision == LATEST:
             self._rows = await self._node_pods_from_cache()
         if self._rows is None:
-            return await super()._read_next_range()
+            return await super()._read_unfiltered_chunk()
         page, size = [], 0
         while self._rows and size < CHUNK_BYTES:
             page.append(self._rows.pop())

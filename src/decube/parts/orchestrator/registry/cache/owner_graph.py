@@ -200,13 +200,13 @@ class OwnerGraph:
                     yield entry
         yield from self.aggregated.select("owner", uid)
 
-    def dependents_by_owner_kind(self, kind: str) -> Iterator[Entry[GraphNode]]:
+    def dependents_owned_by_kind(self, kind: str) -> Iterator[Entry[GraphNode]]:
         """Yield the objects with an `ownerReference` of this `kind`, in any group. A full scan."""
         for entry in chain(*(cache.entries() for cache in self.caches), self.aggregated):
             if any(owner.kind == kind for owner in entry.view.owners):
                 yield entry
 
-    def dependents_by_owner_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
+    def dependents_of_owner_key(self, key: bytes) -> Iterator[Entry[GraphNode]]:
         """Yield the dependents of the owner at a storage key, ignoring UIDs. A full scan."""
         name = key.rpartition(b"/")[2].decode(errors="replace")
         for cache in self.caches:
@@ -243,7 +243,7 @@ class OwnerGraph:
         group = owner.api_version.rpartition("/")[0]
         is_aggregated = owner.api_version in self.aggregated.api_versions
         kinds = self.aggregated if is_aggregated else self._catalogue
-        kind = kinds.find_by_kind(group, owner.kind)
+        kind = kinds.resolve_group_kind(group, owner.kind)
         if kind is None or (kind.is_namespaced and not namespace):
             return None
         return kind.key(namespace, owner.name)

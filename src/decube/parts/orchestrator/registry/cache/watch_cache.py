@@ -164,7 +164,7 @@ class CacheWatcher:
         self.buffered_bytes = 0
 
 
-class _LastKnownGoodCache(Cache[IndexedFields]):
+class _CorruptionTolerantCache(Cache[IndexedFields]):
     """A cache that keeps a corrupted object's last valid version instead of dropping the object."""
 
     keeps_last_readable = True
@@ -188,7 +188,7 @@ class WatchCache:
     def __init__(self, store: Store, kind: ResourceKind) -> None:
         self.kind = kind
         self.name = f"{kind.resource}-watch-cache"
-        self.cache: Cache[IndexedFields] = _LastKnownGoodCache(
+        self.cache: Cache[IndexedFields] = _CorruptionTolerantCache(
             store,
             KeyRange.prefix(kind.key_prefix.encode()),
             view=_validate_and_decode_indexed_fields,

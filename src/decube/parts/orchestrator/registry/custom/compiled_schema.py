@@ -23,7 +23,7 @@ from decube.parts.orchestrator.registry.patches.managed.shapes import (
     merge_schema_of_type,
 )
 from decube.parts.orchestrator.registry.patches.managed.typed_values import KindMergeSchema
-from decube.parts.orchestrator.validation.string_formats import regex_program_size
+from decube.parts.orchestrator.validation.string_formats import compiled_regex_size
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
@@ -63,16 +63,16 @@ class CompiledSchema:
             return HUGE
 
     @cached_property
-    def merge_schema(self) -> KindMergeSchema:
+    def server_side_apply_schema(self) -> KindMergeSchema:
         """The schema by which server-side apply merges this kind and tracks `managedFields`."""
         implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": merge_schema_of_type(META)}
-        shape = self.structural_schema.merge_schema
+        shape = self.structural_schema.server_side_apply_schema
         return KindMergeSchema(
             MergeSchema(lambda: {**shape.field_schemas, **implicit}, shape.items), {"metadata": {}}
         )
 
     @property
-    def is_precomputed(self) -> bool:
+    def are_derived_schemas_cached(self) -> bool:
         """Whether the schema's cached properties, which are slow to derive, have been computed."""
         return "validation_cpu_cost" in vars(self)
 
@@ -81,7 +81,7 @@ class CompiledSchema:
         _ = (
             self.structural_schema.has_cel_rules,
             self.structural_schema.has_defaults,
-            self.merge_schema,
+            self.server_side_apply_schema,
             self.validation_cpu_cost,
         )
 
@@ -110,7 +110,7 @@ def _estimate_keyword_validation_cost(schema: Object, *, is_subschema: bool = Fa
     cost = entry_count / _ENUM_ENTRIES_PER_VALUE
     if pattern := schema.get("pattern"):
         with suppress(ValueError):
-            cost += regex_program_size(pattern) / _REGEX_INSTRUCTIONS_PER_VALUE
+            cost += compiled_regex_size(pattern) / _REGEX_INSTRUCTIONS_PER_VALUE
     nested = [child for name in ("allOf", "anyOf", "oneOf") for child in schema.get(name) or ()]
     nested.append(schema.get("not"))
     if is_subschema:

@@ -205,7 +205,7 @@ def _served_kinds_of_crd(row: KeyValue) -> Iterator[ResourceKind]:
                 subresources=dict(_subresources_of_version(version, names.kind, api_version)),
                 singular=names.singular,
                 list_kind=names.list_kind,
-                custom=_build_custom_resource_version(definition, version, api_version),
+                custom=_parse_crd_version(definition, version, api_version),
             )
 
 
@@ -229,7 +229,7 @@ def _successor_of_deprecated_version(spec: _CrdSpec, version: _CrdVersion) -> st
     return best if best and version_sort_key(best) < version_sort_key(version.name) else ""
 
 
-def _build_custom_resource_version(
+def _parse_crd_version(
     definition: _PartialCrd, version: _CrdVersion, api_version: str
 ) -> CustomResourceVersion:
     warning = ""

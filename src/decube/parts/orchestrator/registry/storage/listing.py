@@ -108,7 +108,7 @@ class ListIterator:
         rows: list[KeyValue] = []
         size = 0
         while size < CHUNK_BYTES and not self.is_complete:
-            result = await self._read_next_range()
+            result = await self._read_unfiltered_chunk()
             selected = self._filter_and_advance_cursor(result)
             rows += selected
             size += sum(len(row.value) for row in selected)
@@ -163,7 +163,7 @@ class ListIterator:
             self.unreadable[row.key] = reason
         return not reason
 
-    async def _read_next_range(self) -> RangeResult:
+    async def _read_unfiltered_chunk(self) -> RangeResult:
         """Read the next objects from the store. The first read pins the list's revision."""
         keys_max = self._keys_max
         if self._query.limit and self._query.selection.matches_everything:

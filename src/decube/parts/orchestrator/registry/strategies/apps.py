@@ -30,9 +30,9 @@ from decube.parts.orchestrator.validation.pod_specs import set_pod_spec_defaults
 from decube.parts.orchestrator.validation.values import (
     int_or_percent_value,
     validate_at_most_100_percent,
-    validate_format,
     validate_int_or_percent,
     validate_non_negative_fields,
+    validate_string_format,
 )
 from decube.parts.orchestrator.validation.warnings.fields import claim_spec_warnings
 
@@ -261,7 +261,7 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
         validate_non_negative_fields(spec, ("replicas", "minReadySeconds"), "spec", errors)
         validate_non_negative_fields(spec.get("ordinals", {}), ("start",), "spec.ordinals", errors)
         if service := spec.get("serviceName"):
-            validate_format(service, formats.dns_label_error, "spec.serviceName", errors)
+            validate_string_format(service, formats.dns_label_error, "spec.serviceName", errors)
         validate_selector_and_template(
             {**spec, "template": _pod_template_with_claim_volumes(spec)}, "statefulset", errors
         )

@@ -11,9 +11,9 @@ from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.resources import validate_container_resource_name
 from decube.parts.orchestrator.validation.values import (
-    validate_format,
     validate_non_negative_fields,
     validate_required_string_format,
+    validate_string_format,
 )
 
 if TYPE_CHECKING:
@@ -177,7 +177,9 @@ def _validate_resource_metric(source: Object, path: str, errors: FieldErrorList)
     if source["name"]:
         validate_container_resource_name(source["name"], f"{path}.name", errors)
     if source["container"]:
-        validate_format(source["container"], formats.dns_label_error, f"{path}.container", errors)
+        validate_string_format(
+            source["container"], formats.dns_label_error, f"{path}.container", errors
+        )
     else:
         errors.required(f"{path}.container", "must specify a container")
 
@@ -185,7 +187,7 @@ def _validate_resource_metric(source: Object, path: str, errors: FieldErrorList)
 def _validate_custom_or_external_metric(source: Object, path: str, errors: FieldErrorList) -> None:
     """Validate a metric source of the type `Pods`, `Object` or `External`."""
     if name := source["metric"]["name"]:
-        validate_format(name, formats.path_segment_error, f"{path}.metric.name", errors)
+        validate_string_format(name, formats.path_segment_error, f"{path}.metric.name", errors)
     else:
         errors.required(f"{path}.metric.name", "must specify a metric name")
     for field in ("kind", "name") if "describedObject" in source else ():

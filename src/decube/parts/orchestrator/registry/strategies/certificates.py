@@ -27,7 +27,7 @@ from decube.parts.orchestrator.validation.signers import (
     trust_bundle_name_error,
     validate_signer_name,
 )
-from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates, validate_enum
+from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag, validate_enum
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -133,7 +133,7 @@ def _validate_csr_conditions(
     """
     conditions, path = csr["status"].get("conditions") or [], "status.conditions"
     types = [condition["type"] for condition in conditions]
-    for index, name, is_repeated in enumerate_marking_duplicates(types):
+    for index, name, is_repeated in enumerate_with_duplicate_flag(types):
         if not name:
             errors.required(f"{path}[{index}].type")
         if is_repeated:
@@ -199,7 +199,7 @@ def _trust_bundle_pem_error(pem: str) -> str:
         certificates = x509.load_pem_x509_certificates(pem.encode())
     except ValueError:
         return "an entry does not parse as X.509"
-    for index, certificate, is_repeated in enumerate_marking_duplicates(certificates):
+    for index, certificate, is_repeated in enumerate_with_duplicate_flag(certificates):
         if not _is_ca_certificate(certificate):
             return f"entry {index} does not have the CA bit set"
         if is_repeated:

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.registry.strategies.admissionregistration.webhook
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates
+from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -302,7 +302,7 @@ def validate_selectable_fields(
     """Validate the `selectableFields` of a CRD version against its schema."""
     fields = [entry.get("jsonPath", "") for entry in version.get("selectableFields") or ()]
     schema = version.get("schema", {}).get("openAPIV3Schema") or {}
-    for index, field, is_repeated in enumerate_marking_duplicates(fields):
+    for index, field, is_repeated in enumerate_with_duplicate_flag(fields):
         field_path = f"{path}[{index}].jsonPath"
         if not field:
             errors.required(field_path)

@@ -13,10 +13,10 @@ from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.core.endpoints import validate_endpoint_ip
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
-    enumerate_marking_duplicates,
+    enumerate_with_duplicate_flag,
     validate_enum,
-    validate_format,
     validate_ip,
+    validate_string_format,
 )
 
 if TYPE_CHECKING:
@@ -93,13 +93,13 @@ def _validate_address_type_and_ports(endpoint_slice: EndpointSlice, errors: Fiel
     for index, port in enumerate(ports):
         path = f"ports[{index}]"
         if port["name"]:
-            validate_format(port["name"], formats.dns_label_error, f"{path}.name", errors)
+            validate_string_format(port["name"], formats.dns_label_error, f"{path}.name", errors)
         if port["name"] in names:
             errors.duplicate(f"{path}.name", port["name"])
         names.add(port["name"])
         validate_enum(port["protocol"], PROTOCOLS, f"{path}.protocol", errors)
         if "appProtocol" in port:
-            validate_format(
+            validate_string_format(
                 port["appProtocol"], formats.qualified_name_error, f"{path}.appProtocol", errors
             )
 
@@ -115,15 +115,17 @@ def _validate_endpoint(
     for index, address in enumerate(addresses):
         _validate_address(address, address_type, f"{path}.addresses", index, errors)
     if "nodeName" in endpoint:
-        validate_format(endpoint["nodeName"], formats.subdomain, f"{path}.nodeName", errors)
+        validate_string_format(endpoint["nodeName"], formats.subdomain, f"{path}.nodeName", errors)
     if "hostname" in endpoint:
-        validate_format(endpoint["hostname"], formats.dns_label_error, f"{path}.hostname", errors)
+        validate_string_format(
+            endpoint["hostname"], formats.dns_label_error, f"{path}.hostname", errors
+        )
     hints = cast("Object", endpoint.get("hints", {}))
     for field, check in (("forZones", formats.label_value), ("forNodes", formats.subdomain)):
         names = [hint["name"] for hint in hints.get(field, ())]
-        for index, name, is_repeated in enumerate_marking_duplicates(names):
+        for index, name, is_repeated in enumerate_with_duplicate_flag(names):
             name_path = f"{path}.hints.{field}[{index}].name"
-            validate_format(name, check, name_path, errors)
+            validate_string_format(name, check, name_path, errors)
             if is_repeated:
                 errors.duplicate(name_path, name)
 
@@ -135,7 +137,7 @@ def _validate_address(
     version, field_path = _IP_VERSIONS.get(address_type), f"{path}[{index}]"
     if version is None:
         if address_type == "FQDN":
-            validate_format(address, formats.subdomain, field_path, errors)
+            validate_string_format(address, formats.subdomain, field_path, errors)
         return
     error_count = len(errors)
     validate_ip(address, field_path, errors)

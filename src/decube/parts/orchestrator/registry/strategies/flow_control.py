@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.flow_control import (
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import validate_enum, validate_format
+from decube.parts.orchestrator.validation.values import validate_enum, validate_string_format
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -72,7 +72,7 @@ class FlowSchemaStrategy(Strategy[FlowSchema]):
             errors.unsupported("spec.distinguisherMethod.type", method, methods)
         path = "spec.priorityLevelConfiguration.name"
         if level := spec.get("priorityLevelConfiguration", {}).get("name"):
-            validate_format(level, formats.subdomain, path, errors)
+            validate_string_format(level, formats.subdomain, path, errors)
         else:
             errors.required(path, "must reference a priority level")
         for index, rule in enumerate(spec.get("rules") or ()):

@@ -23,10 +23,10 @@ from decube.parts.orchestrator.validation.metadata import validate_label_selecto
 from decube.parts.orchestrator.validation.values import (
     ip_address_error,
     validate_cidr,
-    validate_format,
     validate_port,
     validate_port_name,
     validate_required_string_format,
+    validate_string_format,
 )
 from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
 
@@ -76,13 +76,13 @@ class IngressStrategy(Strategy[Ingress]):
         for index, tls in enumerate(spec.get("tls", ())):
             tls_path = f"spec.tls[{index}]"
             for host_index, host in enumerate(tls.get("hosts", ())):
-                validate_format(
+                validate_string_format(
                     host, _ingress_host_error, f"{tls_path}.hosts[{host_index}]", errors
                 )
             if name := tls.get("secretName"):
-                validate_format(name, formats.subdomain, f"{tls_path}.secretName", errors)
+                validate_string_format(name, formats.subdomain, f"{tls_path}.secretName", errors)
         if "ingressClassName" in spec:
-            validate_format(
+            validate_string_format(
                 spec["ingressClassName"], formats.subdomain, "spec.ingressClassName", errors
             )
 
@@ -141,7 +141,7 @@ class IngressClassStrategy(Strategy[IngressClass]):
         elif namespace is None:
             errors.required(f"{path}.namespace", "`parameters.scope` is set to 'Namespace'")
         else:
-            validate_format(namespace, formats.dns_label_error, f"{path}.namespace", errors)
+            validate_string_format(namespace, formats.dns_label_error, f"{path}.namespace", errors)
 
     def validate_against_old_object(
         self, ingress_class: IngressClass, old: IngressClass, errors: FieldErrorList
@@ -156,7 +156,7 @@ def _validate_typed_object_reference(
     reference: Mapping[str, Any], path: str, errors: FieldErrorList
 ) -> None:
     if reference.get("apiGroup") is not None:
-        validate_format(reference["apiGroup"], formats.subdomain, f"{path}.apiGroup", errors)
+        validate_string_format(reference["apiGroup"], formats.subdomain, f"{path}.apiGroup", errors)
     for name in ("kind", "name"):
         validate_required_string_format(
             reference[name], formats.path_segment_error, f"{path}.{name}", errors
@@ -173,7 +173,7 @@ def _validate_ingress_rule(rule: IngressRule, path: str, errors: FieldErrorList)
     if host := rule.get("host"):
         if not ip_address_error(host):
             errors.invalid(f"{path}.host", host, "must be a DNS name, not an IP address")
-        validate_format(host, _ingress_host_error, f"{path}.host", errors)
+        validate_string_format(host, _ingress_host_error, f"{path}.host", errors)
     if "http" not in rule:
         return
     http_paths = rule["http"].get("paths") or ()
@@ -215,7 +215,9 @@ def _validate_ingress_backend(backend: IngressBackend, path: str, errors: FieldE
         errors.invalid(path, "", "cannot set both resource and service backends")
         return
     if service["name"]:
-        validate_format(service["name"], formats.dns_label_error, f"{path}.service.name", errors)
+        validate_string_format(
+            service["name"], formats.dns_label_error, f"{path}.service.name", errors
+        )
     else:
         errors.required(f"{path}.service.name")
     name, port_number = service["port"].get("name"), service["port"].get("number")
@@ -346,10 +348,12 @@ class IPAddressStrategy(StatuslessStrategy[IPAddress]):
             errors.required(_PARENT_REF)
             return
         if parent.get("group"):
-            validate_format(parent["group"], formats.subdomain, f"{_PARENT_REF}.group", errors)
+            validate_string_format(
+                parent["group"], formats.subdomain, f"{_PARENT_REF}.group", errors
+            )
         for name in ("resource", "name", "namespace"):
             if parent.get(name):
-                validate_format(
+                validate_string_format(
                     parent[name], formats.path_segment_error, f"{_PARENT_REF}.{name}", errors
                 )
             elif name != "namespace":

@@ -26,7 +26,7 @@ from decube.parts.orchestrator.validation.signers import (
     validate_signer_name,
     validate_user_annotations,
 )
-from decube.parts.orchestrator.validation.values import validate_format
+from decube.parts.orchestrator.validation.values import validate_string_format
 
 _DEFAULT_LIFETIME_S: Final = 24 * 3600
 _UID_BYTES_MAX: Final = 128
@@ -66,7 +66,7 @@ class PodCertificateRequestStrategy(Strategy[PodCertificateRequest]):
             ("serviceAccount", spec["serviceAccountName"], spec["serviceAccountUID"]),
             ("node", spec["nodeName"], spec["nodeUID"]),
         ):
-            validate_format(name, formats.subdomain, f"spec.{subject}Name", errors)
+            validate_string_format(name, formats.subdomain, f"spec.{subject}Name", errors)
             if not uid:
                 errors.invalid(f"spec.{subject}UID", uid, "must not be empty")
             elif len(uid) > _UID_BYTES_MAX:

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorLi
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
-from decube.parts.orchestrator.validation.values import validate_format
+from decube.parts.orchestrator.validation.values import validate_string_format
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -74,7 +74,7 @@ class RoleBindingStrategy(StatuslessStrategy[RoleBinding]):
             errors.unsupported("roleRef.kind", role["kind"], kinds)
         if not role["name"]:
             errors.required("roleRef.name")
-        validate_format(role["name"], formats.path_segment_error, "roleRef.name", errors)
+        validate_string_format(role["name"], formats.path_segment_error, "roleRef.name", errors)
         for index, subject in enumerate(binding.get("subjects") or ()):
             _validate_subject(subject, f"subjects[{index}]", errors, is_namespaced=is_namespaced)
 
@@ -118,7 +118,7 @@ def _validate_subject(
         errors.required(f"{path}.name")
     if kind == "ServiceAccount":
         if name:
-            validate_format(name, formats.subdomain, f"{path}.name", errors)
+            validate_string_format(name, formats.subdomain, f"{path}.name", errors)
         if group:
             errors.unsupported(f"{path}.apiGroup", group, ("",))
         if not is_namespaced and not subject.get("namespace"):

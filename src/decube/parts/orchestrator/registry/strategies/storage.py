@@ -18,9 +18,9 @@ from decube.parts.orchestrator.registry.strategies.base import StatuslessStrateg
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.values import (
-    enumerate_marking_duplicates,
-    validate_format,
+    enumerate_with_duplicate_flag,
     validate_non_negative_fields,
+    validate_string_format,
 )
 from decube.parts.orchestrator.validation.volume_sources import validate_csi_driver_name
 from decube.parts.orchestrator.validation.warnings.fields import (
@@ -58,7 +58,9 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
         if (mode := storage_class["volumeBindingMode"]) not in _BINDING_MODES:
             errors.unsupported("volumeBindingMode", mode, _BINDING_MODES)
         for path, requirement in _allowed_topology_requirements(storage_class):
-            validate_format(requirement["key"], formats.qualified_name_error, f"{path}.key", errors)
+            validate_string_format(
+                requirement["key"], formats.qualified_name_error, f"{path}.key", errors
+            )
             if not requirement["values"]:
                 errors.required(f"{path}.values")
 
@@ -88,7 +90,7 @@ def _allowed_topology_requirements(
 
 def _validate_provisioner(name: str, path: str, errors: FieldErrorList) -> None:
     if name:
-        validate_format(name.lower(), formats.qualified_name_error, path, errors)
+        validate_string_format(name.lower(), formats.qualified_name_error, path, errors)
     else:
         errors.required(path)
 
@@ -181,7 +183,7 @@ class CSIDriverStrategy(StatuslessStrategy[CSIDriver]):
 def _validate_token_requests(spec: CSIDriverSpec, errors: FieldErrorList) -> None:
     requests = spec.get("tokenRequests", [])
     audiences = (request["audience"] for request in requests)
-    for index, audience, is_repeated in enumerate_marking_duplicates(audiences):
+    for index, audience, is_repeated in enumerate_with_duplicate_flag(audiences):
         path = f"spec.tokenRequests[{index}]"
         lifetime_s = requests[index].get("expirationSeconds", _TOKEN_LIFETIME_S_MIN)
         if is_repeated:
@@ -207,7 +209,7 @@ class CSINodeStrategy(Strategy[CSINode]):
         """Validate each driver, like `validateCSINodeDriver`."""
         drivers = node["spec"]["drivers"] or []
         names = (driver["name"] for driver in drivers)
-        for index, name, is_repeated in enumerate_marking_duplicates(names):
+        for index, name, is_repeated in enumerate_with_duplicate_flag(names):
             driver, path = drivers[index], f"spec.drivers[{index}]"
             validate_csi_driver_name(name, f"{path}.name", errors)
             if is_repeated:
@@ -219,7 +221,7 @@ class CSINodeStrategy(Strategy[CSINode]):
             for key in driver.get("topologyKeys") or ():
                 if not key:
                     errors.required(path)
-                validate_format(key, formats.qualified_name_error, path, errors)
+                validate_string_format(key, formats.qualified_name_error, path, errors)
 
 
 class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
@@ -230,7 +232,9 @@ class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
     def validate(self, capacity: CSIStorageCapacity, errors: FieldErrorList) -> None:
         """Validate `nodeTopology`, `storageClassName` and `capacity`."""
         validate_label_selector(capacity.get("nodeTopology"), "nodeTopology", errors)
-        validate_format(capacity["storageClassName"], formats.subdomain, "storageClassName", errors)
+        validate_string_format(
+            capacity["storageClassName"], formats.subdomain, "storageClassName", errors
+        )
         if parse_quantity(capacity.get("capacity", "0")).nano < 0:
             errors.invalid("capacity", capacity["capacity"], NOT_NEGATIVE)
 
@@ -258,7 +262,7 @@ class VolumeAttachmentStrategy(Strategy[VolumeAttachment]):
         """Validate `attacher` and `nodeName`, and that `source` has exactly one field."""
         spec, path = attachment["spec"], "spec.source.persistentVolumeName"
         validate_csi_driver_name(spec["attacher"], "spec.attacher", errors)
-        validate_format(spec["nodeName"], formats.subdomain, "spec.nodeName", errors)
+        validate_string_format(spec["nodeName"], formats.subdomain, "spec.nodeName", errors)
         if not spec["source"]:
             errors.required("spec.source", _ONE_SOURCE)
         elif len(spec["source"]) > 1:
@@ -266,7 +270,7 @@ class VolumeAttachmentStrategy(Strategy[VolumeAttachment]):
         elif (volume := spec["source"].get("persistentVolumeName")) is not None:
             if not volume:
                 errors.required(path, "must specify non empty persistentVolumeName")
-            validate_format(volume, formats.subdomain, path, errors)
+            validate_string_format(volume, formats.subdomain, path, errors)
 
     def validate_against_old_object(
         self, attachment: VolumeAttachment, old: VolumeAttachment, errors: FieldErrorList

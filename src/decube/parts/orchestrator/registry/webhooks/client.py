@@ -21,7 +21,7 @@ from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     ResolvedEndpoint,
     ServiceResolverBackend,
-    resolve_host,
+    resolve_host_to_safe_ip,
     resolve_service,
 )
 
@@ -118,7 +118,9 @@ async def _resolve_webhook_target(
         else:
             parts = urlsplit(url)
             name, path = parts.hostname or "", _normalize_url_path(parts.path)
-            endpoint = await resolve_host(name, parts.port or _HTTPS_PORT, allows_loopback=True)
+            endpoint = await resolve_host_to_safe_ip(
+                name, parts.port or _HTTPS_PORT, allows_loopback=True
+            )
     except Unavailable as error:
         raise _no_response_error(url, error.message) from error
     return WebhookTarget(endpoint, name, path, url)

@@ -45,7 +45,9 @@ _LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
 class PodTunnelDialer(Protocol):
     """Opens connections to pods through the node agents (DeCube's kubelets)."""
 
-    def open(self, pod: Pod, port: int) -> AbstractAsyncContextManager[socket.socket | None]:
+    def dial_pod_port(
+        self, pod: Pod, port: int
+    ) -> AbstractAsyncContextManager[socket.socket | None]:
         """Connect to a pod, or yield None if its agent is not connected. Raises `Unavailable`."""
         ...
 
@@ -86,7 +88,9 @@ class EndpointDialer:
         if endpoint.pod is None or (tunnels := self._listers.tunnels) is None:
             return await connect(destination)
         async with AsyncExitStack() as stack:
-            tunnel = await stack.enter_async_context(tunnels.open(endpoint.pod, endpoint.port))
+            tunnel = await stack.enter_async_context(
+                tunnels.dial_pod_port(endpoint.pod, endpoint.port)
+            )
             connection = await connect(destination, tunnel)
             task = asyncio.create_task(_hold_tunnel(connection, stack.pop_all()), name="tunnel")
         self._tunnel_tasks[task] = connection
@@ -112,7 +116,9 @@ async def resolve_service(
     if service is None:
         raise Unavailable(f'service "{name}" not found')
     if service["spec"].get("type") == "ExternalName":
-        return await resolve_host(service["spec"]["externalName"], port, allows_loopback=False)
+        return await resolve_host_to_safe_ip(
+            service["spec"]["externalName"], port, allows_loopback=False
+        )
     port_name = name_of_service_port(service, port)
     if port_name is None:
         raise Unavailable(f'no service port {port} found for service "{name}"')
@@ -131,23 +137,23 @@ async def resolve_service(
     if node is not None and is_simulated(node):
         message = f'service "{name}" leads to a simulated pod, to which this server sends nothing'
         raise Unavailable(message)
-    address = first_allowed_destination_ip(endpoint["addresses"][:1], allows_loopback=False)
+    address = first_ssrf_safe_ip(endpoint["addresses"][:1], allows_loopback=False)
     return ResolvedEndpoint(address, target_port, pod)
 
 
-async def resolve_host(name: str, port: int, *, allows_loopback: bool) -> ResolvedEndpoint:
+async def resolve_host_to_safe_ip(
+    name: str, port: int, *, allows_loopback: bool
+) -> ResolvedEndpoint:
     """Resolve a host name to its first IP that is not blocked (SSRF). Raises `Unavailable`."""
     try:
         infos = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
     except OSError as error:
         raise Unavailable(f"lookup {name}: {system_reason(error)}") from error
     addresses = (str(info[4][0]) for info in infos)
-    return ResolvedEndpoint(
-        first_allowed_destination_ip(addresses, allows_loopback=allows_loopback), port
-    )
+    return ResolvedEndpoint(first_ssrf_safe_ip(addresses, allows_loopback=allows_loopback), port)
 
 
-def first_allowed_destination_ip(addresses: Iterable[str], *, allows_loopback: bool) -> str:
+def first_ssrf_safe_ip(addresses: Iterable[str], *, allows_loopback: bool) -> str:
     """Return the first IP that is not blocked, as link-local ones are. Raises `Unavailable`."""
     rejections = []
     for address in addresses:

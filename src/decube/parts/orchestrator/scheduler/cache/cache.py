@@ -88,7 +88,7 @@ class SchedulerCache:
         if old is not None:
             self.remove_pod(key)
         self.pods[key] = self.pods_by_node.setdefault(pod.node, {})[key] = pod
-        self._update_node_usage_for_pod(pod, 1)
+        self._account_for_pod_on_node(pod, 1)
 
     def remove_pod(self, key: ObjectKey) -> AssignedPod | None:
         """Remove a pod from its node and return it, None if it was not on a node."""
@@ -98,7 +98,7 @@ class SchedulerCache:
             del on_node[key]
             if not on_node:
                 del self.pods_by_node[pod.node]
-            self._update_node_usage_for_pod(pod, -1)
+            self._account_for_pod_on_node(pod, -1)
             self.removals += 1
         return pod
 
@@ -107,7 +107,7 @@ class SchedulerCache:
         return any(count and lower < priority for lower, count in self._pods_by_priority.items())
 
     @contextmanager
-    def preemption_dry_run(self) -> Iterator[None]:
+    def preserve_change_counters(self) -> Iterator[None]:
         """Restore the cache's change counters after a preemption dry run has moved pods."""
         versions = self.removals, self.pods_version
         try:
@@ -115,7 +115,7 @@ class SchedulerCache:
         finally:
             self.removals, self.pods_version = versions
 
-    def _update_node_usage_for_pod(self, pod: AssignedPod, delta: int) -> None:
+    def _account_for_pod_on_node(self, pod: AssignedPod, delta: int) -> None:
         info, nodes = pod.info, self.nodes
         row = nodes.get_or_add_node_index(pod.node)
         nodes.update_requested(info, row, delta)

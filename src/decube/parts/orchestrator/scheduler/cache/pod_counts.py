@@ -46,7 +46,7 @@ class MatchingPodCounter:
             del self.namespace_labels[name]
         else:
             self.namespace_labels[name] = labels
-        self._clear_pod_counts_by_selector()
+        self._clear_selector_caches()
 
     def update_pod_counts(self, pod: PodInfo, row: int, delta: int) -> None:
         """Count a pod that was added to a node (`delta` 1) or removed from it (-1)."""
@@ -55,7 +55,7 @@ class MatchingPodCounter:
         rows[row] = rows.get(row, 0) + delta
         if not rows[row]:
             del rows[row]
-        for counts in self._counts_of_matching_selectors(pod):
+        for counts in self._count_arrays_matching_pod(pod):
             counts[row] += delta
         for term in pod.affinity_terms:
             if term not in self._by_term:
@@ -100,7 +100,7 @@ class MatchingPodCounter:
         """Return whether a pod matches all the selectors."""
         return all(selector.matches(pod, self.namespace_labels) for selector in selectors)
 
-    def _counts_of_matching_selectors(self, pod: PodInfo) -> list[NodeValues]:
+    def _count_arrays_matching_pod(self, pod: PodInfo) -> list[NodeValues]:
         """Return the per-node pod counts of each cached label selector that matches a pod."""
         arrays = self._selector_counts_of.get(pod)
         if arrays is None:
@@ -121,7 +121,7 @@ class MatchingPodCounter:
                 del self._by_term[term]
                 self._terms_selecting.clear()
 
-    def _clear_pod_counts_by_selector(self) -> None:
+    def _clear_selector_caches(self) -> None:
         """Drop the cached pod counts of all label selectors. They are rebuilt on next use."""
         self._by_selectors.clear()
         self._selector_counts_of.clear()
@@ -134,4 +134,4 @@ class MatchingPodCounter:
         padding = (0, self._nodes.node_array_length - self._size)
         self._size = self._nodes.node_array_length
         self._by_term = {term: np.pad(counts, padding) for term, counts in self._by_term.items()}
-        self._clear_pod_counts_by_selector()
+        self._clear_selector_caches()

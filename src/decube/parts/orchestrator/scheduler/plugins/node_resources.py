@@ -32,7 +32,7 @@ _SINGLE_NODES_MAX: Final = 6
 
 
 class _PodRequestsForScoring(NamedTuple):
-    """The requests of a pod that count for its scores."""
+    """A pod's CPU and memory requests, as used to score nodes."""
 
     cpu: int
     memory: int
@@ -62,17 +62,17 @@ class NodeResourcesPlugin:
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject, for each requested resource, the nodes that have too little of it left."""
-        return self._get_fit_and_scores(pod).rejections
+        return self._filter_and_score_with_cache(pod).rejections
 
     def score(self, pod: PodInfo) -> NodeValues:
         """Return the sum of the least-allocated and the balanced-allocation score of each node."""
-        return self._get_fit_and_scores(pod).scores
+        return self._filter_and_score_with_cache(pod).scores
 
-    def _get_fit_and_scores(self, pod: PodInfo) -> _CachedFitAndScores:
+    def _filter_and_score_with_cache(self, pod: PodInfo) -> _CachedFitAndScores:
         nodes, log = self._nodes, self._dirty_rows
         state = self._states.get(pod)
         if state is None or state.nodes_version != nodes.version or state.log_position < log.start:
-            state = self._states[pod] = self._compute_fit_and_scores(pod)
+            state = self._states[pod] = self._filter_and_score_all_nodes(pod)
         elif state.log_position < log.end_position:
             changed = log.node_indexes_changed_since(state.log_position)
             if len(changed) > _SINGLE_NODES_MAX:
@@ -83,7 +83,7 @@ class NodeResourcesPlugin:
         state.log_position = log.end_position
         return state
 
-    def _compute_fit_and_scores(self, pod: PodInfo) -> _CachedFitAndScores:
+    def _filter_and_score_all_nodes(self, pod: PodInfo) -> _CachedFitAndScores:
         nodes, fit_checks, rejections = self._nodes, [], []
         for name, request in pod.requests.items():
             if request:
@@ -110,7 +110,7 @@ class NodeResourcesPlugin:
         non_zero = list(nodes.non_zero_requested[rows].T)
         for column, request, insufficient in state.fit_checks:
             insufficient[rows] = request > allocatable[column] - requested[column]
-        state.scores[rows] = _resource_fit_score(
+        state.scores[rows] = _least_allocated_plus_balanced_score(
             state.scored_requests, allocatable, requested, non_zero
         )
 
@@ -130,7 +130,7 @@ def insufficient_resource_reason(resource: str) -> str:
     return "Too many pods" if resource == POD_COUNT else f"Insufficient {resource}"
 
 
-def _resource_fit_score(
+def _least_allocated_plus_balanced_score(
     pod: _PodRequestsForScoring,
     allocatable: Sequence[_Amount],
     requested: Sequence[_Amount],
@@ -141,7 +141,7 @@ def _resource_fit_score(
 
 
 # Nodes of one size pass through the same states while replicas fill them.
-_memoized_score: Final = lru_cache(256)(_resource_fit_score)
+_memoized_score: Final = lru_cache(256)(_least_allocated_plus_balanced_score)
 
 
 def _least_allocated_score(
@@ -154,7 +154,7 @@ def _least_allocated_score(
     for column in (CPU_COLUMN, MEMORY_COLUMN):
         capacity = allocatable[column]
         free = capacity - non_zero_requested[column] - pod.non_zero[column]
-        total += _clamp(free, capacity) * MAX_NODE_SCORE // _nonzero_divisor(capacity)
+        total += _clamp_to_capacity(free, capacity) * MAX_NODE_SCORE // _nonzero_divisor(capacity)
         resource_count += 1 * (capacity > 0)
     return total // _nonzero_divisor(resource_count)
 
@@ -181,10 +181,10 @@ def _cpu_memory_balance_score(
 
 
 def _used_fraction(requested: _Amount, capacity: _Amount) -> _Amount:
-    return _clamp(requested, capacity) / _nonzero_divisor(capacity)
+    return _clamp_to_capacity(requested, capacity) / _nonzero_divisor(capacity)
 
 
-def _clamp(amount: _Amount, capacity: _Amount) -> _Amount:
+def _clamp_to_capacity(amount: _Amount, capacity: _Amount) -> _Amount:
     """Limit a resource amount to 0..capacity. A sum of huge requests can overflow to below 0."""
     return amount * ((amount > 0) & (amount <= capacity)) + capacity * (amount > capacity)
 

@@ -81,7 +81,7 @@ class VolumeBindingPlugin:
         """Keep other pods from choosing the same volumes, like `AssumePodVolumes`."""
         storage = self._storage
         for claim, name in bindings:
-            if name and self._bound_or_assumed_claim(storage.volumes[name]) is None:
+            if name and self._claim_reserving_volume(storage.volumes[name]) is None:
                 storage.assumed_claims[name] = pod.namespace, claim
                 storage.version += 1
 
@@ -208,7 +208,7 @@ class VolumeBindingPlugin:
         selector = None if claim.spec.selector is None else claim.spec.selector.selector()
         reserved, free = [], []
         for volume in self._storage.volumes.values():
-            holder = self._bound_or_assumed_claim(volume)
+            holder = self._claim_reserving_volume(volume)
             if holder not in (None, key) or not _volume_satisfies_claim(volume, claim):
                 continue
             if holder == key:
@@ -219,7 +219,7 @@ class VolumeBindingPlugin:
             reserved or free, key=lambda volume: _parse_storage_quantity(volume.spec.capacity)
         )
 
-    def _bound_or_assumed_claim(self, volume: PersistentVolume) -> ObjectKey | None:
+    def _claim_reserving_volume(self, volume: PersistentVolume) -> ObjectKey | None:
         """Return the key of the PVC in a PV's `claimRef`, or else of the PVC assumed for it."""
         if (reference := volume.spec.claim_ref) is not None:
             return reference.namespace, reference.name

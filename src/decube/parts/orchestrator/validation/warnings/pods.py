@@ -11,7 +11,7 @@ from decube.parts.orchestrator.model.pods import (
 )
 from decube.parts.orchestrator.model.service_accounts import is_token_volume
 from decube.parts.orchestrator.validation.scheduling import POD_AFFINITIES, PREFERRED, REQUIRED
-from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates
+from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
 from decube.parts.orchestrator.validation.warnings.fields import (
     DEPRECATED_NODE_LABELS,
     claim_spec_warnings,
@@ -140,7 +140,7 @@ def _annotation_warnings(annotations: Mapping[str, str], spec: PodSpec, path: st
 
 def _host_alias_and_dns_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     addresses = (alias["ip"] for alias in spec.get("hostAliases", ()))
-    for index, address, is_repeated in enumerate_marking_duplicates(addresses):
+    for index, address, is_repeated in enumerate_with_duplicate_flag(addresses):
         if is_repeated:
             yield f'{path}.hostAliases[{index}].ip: duplicate ip "{address}"'
         yield from ip_warnings(address, f"{path}.hostAliases[{index}].ip")
@@ -150,7 +150,7 @@ def _host_alias_and_dns_warnings(spec: PodSpec, path: str) -> Iterator[str]:
 
 def _image_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     names = (secret.get("name", "") for secret in spec.get("imagePullSecrets", ()))
-    for index, name, is_repeated in enumerate_marking_duplicates(names):
+    for index, name, is_repeated in enumerate_with_duplicate_flag(names):
         if is_repeated:
             yield f'{path}.imagePullSecrets[{index}].name: duplicate name "{name}"'
         if not name:

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.agent.network.paths.mtu import (
     find_underlay_mtu,
     tunnel_overhead_bytes,
 )
-from decube.parts.orchestrator.agent.network.paths.peers import PeerNode, parse_peer
+from decube.parts.orchestrator.agent.network.paths.peers import PeerNode, parse_peer_node
 from decube.parts.orchestrator.agent.network.paths.plan import (
     InterNodeRoutingPlan,
     LocalNode,
@@ -118,7 +118,7 @@ def test_the_mtu_is_that_of_the_link_that_carries_the_node_address(ip: str, mtu:
 def test_an_address_that_is_no_ip_never_reaches_a_firewall_rule(address: str) -> None:
     status = {"addresses": [{"type": "InternalIP", "address": address}]}
     with pytest.raises(ValueError, match=r"zone|address"):
-        parse_peer({"metadata": {"name": "one"}, "spec": {}, "status": status})
+        parse_peer_node({"metadata": {"name": "one"}, "spec": {}, "status": status})
 
 
 def test_a_stale_node_does_not_take_the_responses_of_the_new_owner_of_its_ip() -> None:
@@ -130,7 +130,7 @@ def test_a_stale_node_does_not_take_the_responses_of_the_new_owner_of_its_ip() -
 def test_an_entry_without_an_address_is_invalid() -> None:
     status = {"addresses": [{}, {"type": "InternalIP"}]}
     with pytest.raises(ValueError, match="address"):
-        parse_peer({"metadata": {"name": "one"}, "spec": {}, "status": status})
+        parse_peer_node({"metadata": {"name": "one"}, "spec": {}, "status": status})
 
 
 @pytest.mark.parametrize(

@@ -49,7 +49,7 @@ def test_a_resize_in_progress_survives_and_can_be_replaced(tmp_path: Path) -> No
     assert allocation.resize.pod_limits_during_resize(Resources(memory_bytes=20)).memory_bytes == 40
     allocation.start_resize(pod("20"), running("a0", "b1"))
     assert (allocation.resize.outdated.keys(), allocation.resize.restarting) == ({"b1"}, {"b1"})
-    allocation.prune_exited_containers(running("a0", "b2"))
+    allocation.drop_exited_containers_from_resize(running("a0", "b2"))
     assert allocation.actuated_resources() == resources_by_container(pod("20"))
 
 

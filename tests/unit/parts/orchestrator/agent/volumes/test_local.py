@@ -9,15 +9,15 @@ import pytest
 from decube.parts.orchestrator.agent.volumes.local import compute_desired_directory_state
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
+    OnDiskVolumeRecord,
     VolumeDirectoryState,
-    VolumeOwnershipRecord,
     new_local_volume_metadata,
 )
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import PersistentVolume, PersistentVolumeSpec
 
-RECORD = VolumeOwnershipRecord(generation=3, claim_uid="claim", pod_uid="pod")
+RECORD = OnDiskVolumeRecord(generation=3, claim_uid="claim", pod_uid="pod")
 
 
 def volume(
@@ -83,7 +83,7 @@ def test_a_restored_volume_catches_up_unless_it_was_retained_since() -> None:
     record = compute_desired_directory_state(restored, RECORD, exists=True).record
     assert record is not None
     assert record.generation == 3
-    retained = VolumeOwnershipRecord(generation=3, claim_uid="claim", policy="Retain")
+    retained = OnDiskVolumeRecord(generation=3, claim_uid="claim", policy="Retain")
     assert (
         compute_desired_directory_state(restored, retained, exists=True, pod_uid="next").record
         is None

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.controllers.autoscaler.controller import (
 )
 from decube.parts.orchestrator.controllers.autoscaler.metrics_client import MetricsClient
 from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
-from decube.parts.orchestrator.controllers.runtime.runner import ObjectReconciler
+from decube.parts.orchestrator.controllers.runtime.runner import ControllerRunner
 from decube.parts.orchestrator.model.kinds import (
     DEPLOYMENTS,
     HORIZONTAL_POD_AUTOSCALERS,
@@ -50,7 +50,7 @@ class Scene:
         self.clock = clock
         self.usage = ResourceUsageCache(clock)
         metrics = MetricsClient(self.usage, new_aggregator(caches), caches.catalogue)
-        self.reconciler = ObjectReconciler(HorizontalPodAutoscalerController(metrics))
+        self.reconciler = ControllerRunner(HorizontalPodAutoscalerController(metrics))
         self.context = ControllerContext(registry, caches, clock, "horizontal-pod-autoscaler")
 
     async def create(self, kind: ResourceKind, name: str, **fields: object) -> None:

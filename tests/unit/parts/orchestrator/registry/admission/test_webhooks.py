@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheMana
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
-    first_allowed_destination_ip,
+    first_ssrf_safe_ip,
 )
 
 if TYPE_CHECKING:
@@ -166,9 +166,9 @@ async def test_internal_deletions_retain_no_warnings(webhooks: WebhookServer) ->
 
 
 def test_endpoints_of_services_are_not_on_this_machine() -> None:
-    assert first_allowed_destination_ip(["127.0.0.1"], allows_loopback=True) == "127.0.0.1"
+    assert first_ssrf_safe_ip(["127.0.0.1"], allows_loopback=True) == "127.0.0.1"
     with pytest.raises(Unavailable, match="is a loopback address"):
-        first_allowed_destination_ip(["127.0.0.1"], allows_loopback=False)
+        first_ssrf_safe_ip(["127.0.0.1"], allows_loopback=False)
 
 
 async def test_the_path_of_a_url_is_cleaned(webhooks: WebhookServer) -> None:

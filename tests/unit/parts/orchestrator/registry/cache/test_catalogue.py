@@ -74,17 +74,21 @@ async def test_kinds_come_change_and_go(scene: Scene) -> None:
     assert scene.served() == ["b.io/v2 jars", "b.io/v1 cups", "b.io/v1 jars"]
     assert "a.io" not in catalogue.groups()
     assert catalogue.find_by_storage_prefix("/decube/kubernetes/a.io/cans/") is None
-    preferred = catalogue.find_by_resource("b.io", "v2", "jars")
+    preferred = catalogue.resolve_group_version_resource("b.io", "v2", "jars")
     assert catalogue.find_by_storage_prefix("/decube/kubernetes/b.io/jars/") is preferred
-    assert catalogue.find_by_kind("b.io", "Jars") is preferred
+    assert catalogue.resolve_group_kind("b.io", "Jars") is preferred
 
 
 async def test_a_built_in_group_outlives_its_custom_kinds(scene: Scene) -> None:
     for write in (established, deleted):
         await scene.write(write("gates.networking.k8s.io"))
         catalogue = scene.caches.catalogue
-        assert bool(catalogue.find_by_kind("networking.k8s.io", "Gates")) == (write is established)
-        assert catalogue.find_by_kind("networking.k8s.io", "NetworkPolicy") is NETWORK_POLICIES
+        assert bool(catalogue.resolve_group_kind("networking.k8s.io", "Gates")) == (
+            write is established
+        )
+        assert (
+            catalogue.resolve_group_kind("networking.k8s.io", "NetworkPolicy") is NETWORK_POLICIES
+        )
 
 
 async def test_a_crd_costs_nothing_for_those_of_other_groups(scene: Scene) -> None:

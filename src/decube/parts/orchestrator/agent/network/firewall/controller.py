@@ -56,7 +56,7 @@ class FirewallController:
         self._reader = HostFirewallReader()
         self._read_failures = 0
 
-    def update(self, traffic: AllowedPodTraffic) -> None:
+    def set_allowed_traffic(self, traffic: AllowedPodTraffic) -> None:
         """Set the pod and tunnel traffic that the firewalls must allow, and request a sync."""
         self._traffic = traffic
         self._has_new_traffic.set()

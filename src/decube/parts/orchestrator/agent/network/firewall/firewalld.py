@@ -49,7 +49,7 @@ async def sync_zones(traffic: AllowedPodTraffic | None) -> bool:
     """
     zones = parse_zones(await run_program("firewall-cmd", "--list-all-zones"))
     default = (await run_program("firewall-cmd", "--get-default-zone")).strip()
-    commands = list(plan_commands(zones, default, traffic))
+    commands = list(plan_firewall_cmd_calls(zones, default, traffic))
     for arguments in commands:
         await run_program("firewall-cmd", *arguments)
     return bool(commands)
@@ -69,7 +69,7 @@ def parse_zones(listing: str) -> dict[str, Zone]:
     return zones
 
 
-def plan_commands(
+def plan_firewall_cmd_calls(
     zones: dict[str, Zone], default_zone: str, traffic: AllowedPodTraffic | None
 ) -> Iterator[list[str]]:
     """Yield the arguments of each `firewall-cmd` call that brings a zone to its desired state."""

@@ -83,13 +83,13 @@ async def sync_filter_table(table: FilterTable, traffic: AllowedPodTraffic | Non
 
     Returns whether that changed anything.
     """
-    if commands := plan_commands(table, traffic):
+    if commands := plan_iptables_restore_lines(table, traffic):
         script = "\n".join(("*filter", *commands, "COMMIT\n"))
         await run_program(f"{table.program}-restore", "--noflush", "--wait", text=script)
     return bool(commands)
 
 
-def plan_commands(table: FilterTable, traffic: AllowedPodTraffic | None) -> list[str]:
+def plan_iptables_restore_lines(table: FilterTable, traffic: AllowedPodTraffic | None) -> list[str]:
     """Return the input of `iptables-restore --noflush`, nothing if the table is as desired."""
     commands: list[str] = []
     for chain, hook in _BUILT_IN_CHAINS.items():

@@ -42,7 +42,7 @@ _IPT_GETINFO: Final = struct.Struct("=32s24x5I4xI")
 _IPT_GET_ENTRIES: Final = struct.Struct("32sI0Q")
 
 
-class _IptablesLegacyReadParameters(NamedTuple):
+class _IptablesLegacyKernelAbi(NamedTuple):
     """The /proc file and socket parameters for reading one IP family's `iptables-legacy` tables."""
 
     names: Path
@@ -53,10 +53,10 @@ class _IptablesLegacyReadParameters(NamedTuple):
 
 
 _LEGACY_TABLES: Final = {
-    IPV4: _IptablesLegacyReadParameters(
+    IPV4: _IptablesLegacyKernelAbi(
         Path("/proc/thread-self/net/ip_tables_names"), socket.AF_INET, socket.IPPROTO_IP, 144
     ),
-    IPV6: _IptablesLegacyReadParameters(
+    IPV6: _IptablesLegacyKernelAbi(
         Path("/proc/thread-self/net/ip6_tables_names"), socket.AF_INET6, socket.IPPROTO_IPV6, 200
     ),
 }

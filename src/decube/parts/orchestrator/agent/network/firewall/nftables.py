@@ -67,11 +67,11 @@ def find_chain_blocking_pods(
         matches += (f"{family} {direction}addr {cidr}" for direction in directions)
     place = f"{chain.family} {chain.table} {chain.name}"
     script = "; ".join(f"insert rule {place} {match} accept" for match in matches)
-    command = f"{nft_path_for_fix_hint()} '{script}'"
+    command = f"{nft_path_for_error_message()} '{script}'"
     return DefaultDropChain(f"the nftables chain {place}", chain.hook, command, is_managed=False)
 
 
-def nft_path_for_fix_hint() -> str:
+def nft_path_for_error_message() -> str:
     """Return how an administrator invokes `nft`: by name if in `PATH`, else by its bundled path."""
     release = running_release()
     if release is None or shutil.which("nft", path=user_environment().get("PATH")):

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network.firewall import iptables
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
-from decube.parts.orchestrator.agent.network.firewall.nftables import nft_path_for_fix_hint
+from decube.parts.orchestrator.agent.network.firewall.nftables import nft_path_for_error_message
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
@@ -84,7 +84,7 @@ async def find_blocked_ports(
     for program in programs:
         table = await iptables.read_filter_table(program, family)
         is_policy_drop = table.policies.get("INPUT") == "DROP"
-        chains = _ChainEvaluator(table.rules, _IPTABLES)
+        chains = _FirewallSimulator(table.rules, _IPTABLES)
         if closed := chains.blocked_ports("INPUT", ports, is_policy_drop=is_policy_drop):
             found.append(_suggest_iptables_allow_command(table, closed))
     for chain in filters.chains:
@@ -104,13 +104,13 @@ async def find_blocked_ports(
         rules = {
             name: re.findall(r"^\t+(?!\t|type )(.+)", body, re.MULTILINE) for name, body in bodies
         }
-        chains = _ChainEvaluator(rules, _NFTABLES)
+        chains = _FirewallSimulator(rules, _NFTABLES)
         if closed := chains.blocked_ports(chain.name, ports, is_policy_drop=chain.is_policy_drop):
             found.append(_suggest_nftables_allow_command(chain, closed))
     return found
 
 
-class _ChainEvaluator:
+class _FirewallSimulator:
     """Simulates whether the chains of one firewall table accept a new inbound connection."""
 
     def __init__(self, rules: Mapping[str, Sequence[str]], syntax: _FirewallRuleRegexes) -> None:
@@ -183,5 +183,5 @@ def _suggest_nftables_allow_command(chain: FilterChain, ports: list[Port]) -> Bl
         f"insert rule {place} {protocol} dport {number} accept" for number, protocol in ports
     )
     return BlockedPorts(
-        f"the nftables chain {place}", ports, f"{nft_path_for_fix_hint()} '{script}'"
+        f"the nftables chain {place}", ports, f"{nft_path_for_error_message()} '{script}'"
     )

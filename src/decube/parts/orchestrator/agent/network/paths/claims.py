@@ -16,7 +16,7 @@ _Bound = tuple[int, int]
 """An IP as its version and its number, so that both families sort in one list."""
 
 
-class PodCidrAndWireGuardKeyClaims:
+class PeerNodeConflictChecker:
     """Resolves conflicts between Nodes: the first to claim a pod CIDR or WireGuard key owns it.
 
     This node's own pod CIDRs come before all others, because its bridge has their routes.
@@ -42,7 +42,7 @@ class PodCidrAndWireGuardKeyClaims:
             insort(self._ranges, (*_first_and_last_ip_of_cidr(cidr), cidr, peer.name))
         return ""
 
-    def claim_public_key(self, peer: PeerNode) -> str:
+    def claim_wireguard_key(self, peer: PeerNode) -> str:
         """Reserve a WireGuard key for a peer node. Return the conflict message, "" if none."""
         if not peer.public_key:
             remedy = "its conditions say why" if peer.mode else "start or upgrade its agent"

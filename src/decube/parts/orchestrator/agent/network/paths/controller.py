@@ -84,11 +84,11 @@ class InterNodeRouteController:
                 _ROUTES_FAILED,
                 impact,
                 self._plan_inter_node_routes,
-                self._sync_prober_mtu_and_wireguard,
+                self._configure_after_route_sync,
             )
         )
 
-    def update(self, inputs: InterNodeRoutingInputs) -> None:
+    def set_routing_inputs(self, inputs: InterNodeRoutingInputs) -> None:
         """Store the current state of this node and its peers, and request a sync of the routes."""
         for name, peer in self._inputs.peers.items() if self._inputs else ():
             if not peer.is_ready:
@@ -144,13 +144,13 @@ class InterNodeRouteController:
         )
         return self._plan.network
 
-    async def _sync_prober_mtu_and_wireguard(self, observed: ObservedNetwork) -> None:
+    async def _configure_after_route_sync(self, observed: ObservedNetwork) -> None:
         """Update probe targets, pod MTU and WireGuard once routes are set. Raises `Unavailable`."""
         if (plan := self._plan) is None:
             return
         self._prober.set_targets(plan.probe_targets)
         errors = {f"node {name}": error for name, error in plan.errors.items()}
-        self._problems.report_affected_objects(_NO_PATH, errors)
+        self._problems.report_per_object_errors(_NO_PATH, errors)
         await self._update_pod_interface_mtu(observed)
         if not any(link.name == WIREGUARD_LINK for link in plan.network.links):
             return
@@ -190,4 +190,4 @@ class InterNodeRouteController:
             if name in peers and peers[name].is_ready
         }
         remedy = f"allow UDP port {tunnel_port(self._tunnel_mode or 'auto')} between the nodes"
-        self._problems.report_affected_objects(_UNREACHABLE, silent, remedy)
+        self._problems.report_per_object_errors(_UNREACHABLE, silent, remedy)

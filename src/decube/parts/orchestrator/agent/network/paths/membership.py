@@ -10,7 +10,7 @@ from decube.client.kubernetes.informer import Informer, watch_object
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Denied, Unauthenticated
 from decube.kit.tasks import run_all
-from decube.parts.orchestrator.agent.network.paths.peers import parse_peer
+from decube.parts.orchestrator.agent.network.paths.peers import parse_peer_node
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NODES
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.nodes import is_simulated
@@ -90,24 +90,24 @@ class PeerNodeTracker:
                 if name == self._node:
                     self._own_annotations = None if node is None else dict(annotations_of(node))
                     self._is_publication_due.set()
-                elif peer := self._parse_peer(name, node):
+                elif peer := self._parse_peer_node(name, node):
                     peers[name] = peer
                 else:
                     peers.pop(name, None)
-            self._problems.report_affected_objects(_INVALID_ADDRESS, self._invalid_nodes)
+            self._problems.report_per_object_errors(_INVALID_ADDRESS, self._invalid_nodes)
             self._has_listed_nodes = True
             if peers != before:
                 self.peers = before = dict(sorted(peers.items()))
                 self._on_change()
             self._update_tunnel_mode()
 
-    def _parse_peer(self, name: str, node: Node | None) -> PeerNode | None:
+    def _parse_peer_node(self, name: str, node: Node | None) -> PeerNode | None:
         """Parse a Node as a peer; None if it is simulated, invalid, or lacks IPs or pod CIDRs."""
         self._invalid_nodes.pop(f"node {name}", None)
         if node is None or is_simulated(node):
             return None
         try:
-            peer = parse_peer(node)
+            peer = parse_peer_node(node)
         except ValueError as error:
             self._invalid_nodes[f"node {name}"] = f"no route, because {error}"
             return None

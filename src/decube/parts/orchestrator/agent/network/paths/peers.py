@@ -34,7 +34,7 @@ class PeerNode(NamedTuple):
     creation_timestamp: str = ""
 
 
-def parse_peer(node: Node) -> PeerNode:
+def parse_peer_node(node: Node) -> PeerNode:
     """Extract the addresses and annotations of a Node. Raises `ValueError`."""
     spec, annotations = node.get("spec", {}), annotations_of(node)
     addresses = node.get("status", {}).get("addresses") or ()

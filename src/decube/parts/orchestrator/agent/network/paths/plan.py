@@ -26,7 +26,7 @@ from decube.parts.orchestrator.agent.network.desired import (
     Route,
     VxlanConfig,
 )
-from decube.parts.orchestrator.agent.network.paths.claims import PodCidrAndWireGuardKeyClaims
+from decube.parts.orchestrator.agent.network.paths.claims import PeerNodeConflictChecker
 from decube.parts.orchestrator.agent.network.uplink import HostIpConflictChecker
 
 if TYPE_CHECKING:
@@ -105,7 +105,7 @@ def plan_routes_to_peers(
 
     Of two peers with overlapping pod CIDRs or the same WireGuard key, only the older gets a path.
     """
-    errors, claims, reachable = {}, PodCidrAndWireGuardKeyClaims(local.pod_cidrs), []
+    errors, claims, reachable = {}, PeerNodeConflictChecker(local.pod_cidrs), []
     uplink = HostIpConflictChecker([local.address], observed)
     for peer in sorted(peers, key=lambda peer: (peer.creation_timestamp, peer.name)):
         if error := _admit_peer_node(local, peer, claims, uplink):
@@ -118,14 +118,14 @@ def plan_routes_to_peers(
 
 
 def tunnel_port(mode: TunnelMode) -> int:
-    """Return the only UDP port that nodes need between each other in a mode."""
+    """Return the UDP port that must be open between nodes in a tunnel mode."""
     return WIREGUARD_PORT if mode == "wireguard" else VXLAN_PORT
 
 
 def _admit_peer_node(
     local: LocalNode,
     peer: PeerNode,
-    claims: PodCidrAndWireGuardKeyClaims,
+    claims: PeerNodeConflictChecker,
     uplink: HostIpConflictChecker,
 ) -> str:
     """Validate and reserve a peer's pod CIDRs and WireGuard key. Return an error message or ""."""
@@ -141,7 +141,7 @@ def _admit_peer_node(
     for cidr in peer.pod_cidrs:
         if conflict := uplink.find_cidr_conflict(cidr):
             return f"its podCIDR {conflict}"
-    return claims.claim_public_key(peer) if local.mode == "wireguard" else ""
+    return claims.claim_wireguard_key(peer) if local.mode == "wireguard" else ""
 
 
 @lru_cache(4096)

@@ -39,7 +39,7 @@ _DATAGRAM_BYTES_MAX: Final = 256
 _READS_PER_EVENT_MAX: Final = 64
 
 
-class ReachabilityProbe(NamedTuple):
+class ReachabilityProbeMessage(NamedTuple):
     """A reachability probe between nodes: a request, or the response that echoes its nonce."""
 
     nonce: bytes
@@ -51,12 +51,12 @@ class ReachabilityProbe(NamedTuple):
 class ProbeSocket:
     """Raw sockets that send node reachability probes, and pass received ones to a callback."""
 
-    def __init__(self, on_probe: Callable[[str, ReachabilityProbe], None]) -> None:
+    def __init__(self, on_probe: Callable[[str, ReachabilityProbeMessage], None]) -> None:
         self._on_probe = on_probe
         self._senders: dict[socket.AddressFamily, socket.socket] = {}
         self._open = ExitStack()
 
-    def send(self, route: ReachabilityProbeAddresses, probe: ReachabilityProbe) -> None:
+    def send(self, route: ReachabilityProbeAddresses, probe: ReachabilityProbeMessage) -> None:
         """Send a probe, opening its IP family's sockets first. Raises `OSError` if that fails."""
         family = socket_family_of(route.source)
         sender = self._senders.get(family) or self._open_sockets(family)
@@ -88,7 +88,7 @@ class ProbeSocket:
                 return
             payload = datagram[-_PAYLOAD.size :]
             if len(payload) == _PAYLOAD.size and payload.startswith(_MAGIC):
-                self._on_probe(source, ReachabilityProbe(*_PAYLOAD.unpack(payload)[1:]))
+                self._on_probe(source, ReachabilityProbeMessage(*_PAYLOAD.unpack(payload)[1:]))
 
 
 def _attach_probe_bpf_filter(receiver: socket.socket) -> None:
@@ -110,7 +110,9 @@ def _attach_probe_bpf_filter(receiver: socket.socket) -> None:
 
 
 @lru_cache(512)
-def _encode_probe_packet(route: ReachabilityProbeAddresses, probe: ReachabilityProbe) -> bytes:
+def _encode_probe_packet(
+    route: ReachabilityProbeAddresses, probe: ReachabilityProbeMessage
+) -> bytes:
     """Encode a probe with its UDP and IP headers."""
     addresses = ip_address(route.source).packed + ip_address(route.destination).packed
     payload, protocol = _PAYLOAD.pack(_MAGIC, *probe), socket.IPPROTO_UDP

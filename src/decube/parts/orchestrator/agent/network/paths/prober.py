@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.agent.network.paths.probe_socket import (
     ProbeSocket,
-    ReachabilityProbe,
+    ReachabilityProbeMessage,
 )
 
 if TYPE_CHECKING:
@@ -145,7 +145,7 @@ class PeerReachabilityProber:
         self._peers |= chosen
         for peer in chosen.values():
             peer.responses.clear()
-            request = ReachabilityProbe(
+            request = ReachabilityProbeMessage(
                 self._nonce, is_direct_blocked=peer.is_direct_working is False
             )
             # The control goes last, so that a slow peer does not look like a blocked path.
@@ -155,7 +155,7 @@ class PeerReachabilityProber:
         for peer in chosen.values():
             peer.evaluate_probe_round()
 
-    def _handle_received_probe(self, source: str, probe: ReachabilityProbe) -> None:
+    def _handle_received_probe(self, source: str, probe: ReachabilityProbeMessage) -> None:
         if source not in self._by_source:
             return
         peer, route = self._by_source[source]

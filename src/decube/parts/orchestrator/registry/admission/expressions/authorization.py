@@ -12,7 +12,7 @@ from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.cel.kubernetes.authorizer import (
     AuthorizationCheckAttributes,
     Authorizer,
-    ResourceCheck,
+    ResourceCheckBuilder,
 )
 from decube.parts.orchestrator.registry.service_account_users import (
     service_account_groups,
@@ -51,7 +51,7 @@ def cel_authorizer_variables(attributes: AdmissionAttributes, guard: Guard) -> d
     )
     return {
         "authorizer": Authorizer(is_allowed, AuthorizationCheckAttributes()),
-        "authorizer.requestResource": ResourceCheck(is_allowed, request),
+        "authorizer.requestResource": ResourceCheckBuilder(is_allowed, request),
     }
 
 

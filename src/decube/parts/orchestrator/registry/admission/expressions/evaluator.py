@@ -101,7 +101,7 @@ class ExpressionEvaluator:
         except CostLimitExceeded:
             return [ExpressionResult(error=OUT_OF_BUDGET)] * len(sources)
 
-    async def match(
+    async def evaluate_match_conditions(
         self, conditions: Sequence[MatchCondition], inputs: Mapping[str, Value]
     ) -> tuple[bool, str]:
         """Evaluate `matchConditions`. Return whether all are true, and any evaluation errors.

@@ -127,7 +127,7 @@ def _append_use_or_uses(subject: str) -> str:
     return f"{subject} use" if subject.partition(" ")[0].endswith("s") else f"{subject} uses"
 
 
-def _security_context_violations(
+def _violation_if_any_offenders(
     reason: str, setters: list[str], action: str
 ) -> Iterator[PodSecurityViolation]:
     if setters:
@@ -148,7 +148,7 @@ def _check_app_armor(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolatio
     setters += [f"annotation{'s' * (len(annotated) > 1)}"] if annotated else []
     values = [*sorted(set(types)), *annotated]
     reason = f"forbidden AppArmor profile{'s' * (len(values) > 1)}"
-    return _security_context_violations(
+    return _violation_if_any_offenders(
         reason, setters, f"set AppArmor profile type to {_join_quoted_names(values)}"
     )
 
@@ -220,9 +220,7 @@ def _check_probe_hosts(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolat
 
 def _check_privileged(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     setters, _ = pod.find_forbidden_security_settings("privileged", bool)
-    return _security_context_violations(
-        "privileged", setters, "set securityContext.privileged=true"
-    )
+    return _violation_if_any_offenders("privileged", setters, "set securityContext.privileged=true")
 
 
 def _check_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -230,7 +228,7 @@ def _check_proc_mount(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
         "procMount", lambda value: value != "Default"
     )
     action = f"set securityContext.procMount to {_join_quoted_names(sorted(set(values)))}"
-    return _security_context_violations("procMount", setters, action)
+    return _violation_if_any_offenders("procMount", setters, action)
 
 
 def _check_selinux(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -255,7 +253,7 @@ def _check_baseline_seccomp(pod: _PodSecurityInspector) -> Iterator[PodSecurityV
     setters, types = pod.find_forbidden_security_settings(
         "seccompProfile.type", lambda profile: profile not in _ALLOWED_PROFILES
     )
-    return _security_context_violations(
+    return _violation_if_any_offenders(
         "seccompProfile", setters, f"set {_SECCOMP} to {_join_quoted_names(sorted(set(types)))}"
     )
 
@@ -271,7 +269,7 @@ def _check_sysctls(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]
 
 def _check_windows_host_process(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     setters, _ = pod.find_forbidden_security_settings("windowsOptions.hostProcess", bool)
-    return _security_context_violations(
+    return _violation_if_any_offenders(
         "hostProcess", setters, "set securityContext.windowsOptions.hostProcess=true"
     )
 
@@ -318,14 +316,14 @@ def _check_restricted_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurit
 def _check_run_as_non_root(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     reason, field = "runAsNonRoot != true", "securityContext.runAsNonRoot"
     setters, _ = pod.find_forbidden_security_settings("runAsNonRoot", lambda value: not value)
-    yield from _security_context_violations(reason, setters, f"set {field}=false")
+    yield from _violation_if_any_offenders(reason, setters, f"set {field}=false")
     if not setters and (containers := pod.describe_containers_without_field("runAsNonRoot")):
         yield PodSecurityViolation(reason, f"pod or {containers} must set {field}=true")
 
 
 def _check_run_as_user(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     setters, _ = pod.find_forbidden_security_settings("runAsUser", lambda uid: uid == 0)
-    return _security_context_violations("runAsUser=0", setters, "set runAsUser=0")
+    return _violation_if_any_offenders("runAsUser=0", setters, "set runAsUser=0")
 
 
 def _check_restricted_seccomp(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:

@@ -49,7 +49,7 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
     account: _PartialServiceAccount | ServiceAccount
     if listers is None:
         account = {}
-    elif row := await listers.get_stored_object(
+    elif row := await listers.get_raw_from_cache_or_store(
         SERVICE_ACCOUNTS, metadata["namespace"], spec["serviceAccountName"]
     ):
         account = _ACCOUNT_DECODER.decode(row.value)

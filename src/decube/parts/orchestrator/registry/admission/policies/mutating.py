@@ -165,7 +165,9 @@ class MutatingPolicyDispatcher:
         spec = invocation.policy.source["spec"]
         inputs = await self._cel_variables(invocation, attributes)
         conditions = spec.get("matchConditions") or ()
-        is_match, error = await invocation.policy.expressions.match(conditions, inputs)
+        is_match, error = await invocation.policy.expressions.evaluate_match_conditions(
+            conditions, inputs
+        )
         if error:
             _add_policy_failure(failures, invocation.policy, invocation.binding, error, "Invalid")
         if not is_match:

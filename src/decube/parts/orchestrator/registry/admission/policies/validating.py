@@ -97,7 +97,9 @@ class ValidatingPolicyDispatcher:
 async def _evaluate_policy(policy: _Policy, inputs: dict[str, Any]) -> list[_PolicyViolation]:
     """Return the violations of a policy for one parameter object, like `validator.Validate`."""
     spec, expressions = policy.source["spec"], policy.expressions
-    is_match, error = await expressions.match(spec.get("matchConditions") or (), inputs)
+    is_match, error = await expressions.evaluate_match_conditions(
+        spec.get("matchConditions") or (), inputs
+    )
     if not is_match:
         return _evaluation_errors_to_violations(policy, [error])
     rules = spec.get("validations") or ()

@@ -54,12 +54,12 @@ def decode_and_verify_response(
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise WebhookFailed(f"failed to call webhook: cannot read the response: {error}") from error
     response = review.response
-    if problem := _admission_response_error(review, uid, version, is_mutating=is_mutating):
+    if problem := _invalid_response_reason(review, uid, version, is_mutating=is_mutating):
         raise WebhookFailed(f"received invalid webhook response: {problem}")
     return response or AdmissionResponse()
 
 
-def _admission_response_error(
+def _invalid_response_reason(
     review: _AdmissionReview, uid: str, version: str, *, is_mutating: bool
 ) -> str:
     """Return why an admission webhook's response is invalid, or "" if it is valid."""
@@ -76,10 +76,10 @@ def _admission_response_error(
             "expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got "
             f"{group}/{given}, Kind={review.kind}"
         )
-    return _patch_fields_error(response, is_mutating=is_mutating)
+    return _invalid_patch_reason(response, is_mutating=is_mutating)
 
 
-def _patch_fields_error(response: AdmissionResponse, *, is_mutating: bool) -> str:
+def _invalid_patch_reason(response: AdmissionResponse, *, is_mutating: bool) -> str:
     has_type = response.patch_type is not None
     for field, is_set, is_other_set, other_field in (
         ("patch", bool(response.patch), has_type, "patchType"),

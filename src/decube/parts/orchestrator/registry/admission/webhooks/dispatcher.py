@@ -125,7 +125,7 @@ class WebhookDispatcher:
         converted = await convert_attributes_to_version(attributes, kind, self._listers.converter)
         if webhook.expressions is None:
             return kind, converted
-        is_match, error = await webhook.expressions.match(
+        is_match, error = await webhook.expressions.evaluate_match_conditions(
             webhook.source["matchConditions"],
             webhook.expressions.cel_variables_for_request(converted, kind),
         )

@@ -17,8 +17,8 @@ from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.string_formats import (
     FORMAT_CHECKS,
     compile_schema_pattern,
+    compiled_regex_size,
     normalize_format_name,
-    regex_program_size,
 )
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ class SchemaValidator:
         field, max_length = self._field_path_for_error(path), schema.get("maxLength")
         min_length, pattern = schema.get("minLength", 0), schema.get("pattern")
         self._charge_validation_cost(
-            len(value) * (regex_program_size(pattern) if pattern else 1) // _BYTES_PER_STEP
+            len(value) * (compiled_regex_size(pattern) if pattern else 1) // _BYTES_PER_STEP
         )
         if max_length is not None and len(value) > max_length:
             self._errors.too_long(field, max_length)

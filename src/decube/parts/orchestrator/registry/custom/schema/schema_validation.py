@@ -81,7 +81,7 @@ def _validate_schema_node(
     path = shorten_for_message(path)
     _validate_keywords_and_cel_rules(schema, path, errors)
     _validate_schema_type(schema, path, level, errors)
-    _validate_map_keywords(schema, path, level, errors)
+    _validate_map_schema(schema, path, level, errors)
     _validate_list_type(schema, path, errors)
     _validate_pattern_and_combinators(schema, schema, path, path, errors)
     if level == "root" or schema.get("x-kubernetes-embedded-resource"):
@@ -144,7 +144,7 @@ def _validate_schema_type(schema: Object, path: str, level: str, errors: FieldEr
         errors.required(f"{path}.items", "must be specified")
 
 
-def _validate_map_keywords(schema: Object, path: str, level: str, errors: FieldErrorList) -> None:
+def _validate_map_schema(schema: Object, path: str, level: str, errors: FieldErrorList) -> None:
     field, additional = f"{path}.additionalProperties", schema.get("additionalProperties")
     if additional is not None and level == "root":
         errors.forbidden(field, "must not be used at the root")

@@ -105,39 +105,44 @@ class StructuralSchema:
         return self.property_schemas.get(name) or self.additional_properties
 
     @cached_property
-    def merge_schema(self) -> MergeSchema:
+    def server_side_apply_schema(self) -> MergeSchema:
         """How server-side apply merges this value, by its list type or map type."""
         source = self.source
         if source.get("x-kubernetes-map-type") == "atomic":
             return ATOMIC
         if source.get("type") == "array":
-            return self._merge_schema_of_list()
+            return self._server_side_apply_list_schema()
         if self.property_schemas or self.is_embedded_resource:
             implicit = {
                 "apiVersion": ATOMIC,
                 "kind": ATOMIC,
                 "metadata": merge_schema_of_type(META),
             }
-            fields = {name: child.merge_schema for name, child in self.property_schemas.items()}
+            fields = {
+                name: child.server_side_apply_schema
+                for name, child in self.property_schemas.items()
+            }
             if self.is_embedded_resource:
                 fields |= implicit
             return MergeSchema(lambda: fields, items=SCHEMALESS if self.preserves_unknown else None)
         if self.is_map:
             return MergeSchema(
-                items=self.additional_properties.merge_schema
+                items=self.additional_properties.server_side_apply_schema
                 if self.additional_properties
                 else SCHEMALESS
             )
         return SCHEMALESS if self.preserves_unknown else ATOMIC
 
-    def _merge_schema_of_list(self) -> MergeSchema:
+    def _server_side_apply_list_schema(self) -> MergeSchema:
         list_type = self.source.get("x-kubernetes-list-type", "atomic")
         if list_type == "atomic" or self.items is None:
             return ATOMIC
         names = sorted(self.source.get("x-kubernetes-list-map-keys", ()))
         fields = self.items.property_schemas
         keys = {name: fields[name].default for name in names if name in fields}
-        return MergeSchema(items=self.items.merge_schema, keys=keys if list_type == "map" else {})
+        return MergeSchema(
+            items=self.items.server_side_apply_schema, keys=keys if list_type == "map" else {}
+        )
 
 
 def prune_and_default_object(

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.registry.strategies.admissionregistration.matchin
 from decube.parts.orchestrator.validation.formats import qualified_name_error, subdomain
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.values import (
-    enumerate_marking_duplicates,
+    enumerate_with_duplicate_flag,
     validate_enum,
     validate_required_string_format,
 )
@@ -85,7 +85,7 @@ class ValidatingAdmissionPolicyBindingStrategy(
         spec = binding["spec"]
         _validate_common_binding_fields(spec, errors)
         path, actions = "spec.validationActions", spec.get("validationActions") or []
-        for index, action, is_repeated in enumerate_marking_duplicates(actions):
+        for index, action, is_repeated in enumerate_with_duplicate_flag(actions):
             if action not in _VALIDATION_ACTIONS:
                 errors.unsupported(f"{path}[{index}]", action, _VALIDATION_ACTIONS)
             if is_repeated:

@@ -17,7 +17,7 @@ from decube.parts.orchestrator.registry.strategies.admissionregistration.matchin
     validate_rule_with_operations,
 )
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import enumerate_marking_duplicates, validate_port
+from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag, validate_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -157,7 +157,7 @@ def validate_review_versions(versions: list[str], path: str, errors: FieldErrorL
     if not versions:
         errors.required(path, f"must specify one of {supported}")
         return
-    for index, version, is_repeated in enumerate_marking_duplicates(versions):
+    for index, version, is_repeated in enumerate_with_duplicate_flag(versions):
         if is_repeated:
             errors.invalid(f"{path}[{index}]", version, "duplicate version")
     if not set(versions) & set(_REVIEW_VERSIONS):

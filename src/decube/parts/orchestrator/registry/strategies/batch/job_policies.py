@@ -11,8 +11,8 @@ from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.pod_specs import CONTAINER_LISTS
 from decube.parts.orchestrator.validation.values import (
-    enumerate_marking_duplicates,
-    validate_format,
+    enumerate_with_duplicate_flag,
+    validate_string_format,
 )
 
 if TYPE_CHECKING:
@@ -94,7 +94,7 @@ def _validate_on_exit_codes(
         errors.invalid(f"{path}.values", values, "at least one value is required")
     elif len(values) > _EXIT_CODES_MAX:
         errors.too_many(f"{path}.values", len(values), _EXIT_CODES_MAX)
-    for index, value, is_repeated in enumerate_marking_duplicates(values):
+    for index, value, is_repeated in enumerate_with_duplicate_flag(values):
         if codes.get("operator") == "In" and not value:
             detail = "must not be 0 for the In operator"
             errors.invalid(f"{path}.values[{index}]", value, detail)
@@ -111,7 +111,7 @@ def _validate_on_pod_conditions(
         errors.too_many(path, len(patterns), _PATTERNS_MAX)
     for index, pattern in enumerate(patterns):
         field_path = f"{path}[{index}]"
-        validate_format(
+        validate_string_format(
             pattern.get("type", ""), formats.qualified_name_error, f"{field_path}.type", errors
         )
         _validate_required_enum(

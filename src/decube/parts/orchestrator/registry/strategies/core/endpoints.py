@@ -11,9 +11,9 @@ from decube.parts.orchestrator.registry.strategies.base import StatuslessStrateg
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import (
     validate_enum,
-    validate_format,
     validate_ip,
     validate_port,
+    validate_string_format,
 )
 from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
 
@@ -69,9 +69,11 @@ def _validate_endpoint_address(address: EndpointAddress, path: str, errors: Fiel
     validate_ip(address["ip"], f"{path}.ip", errors)
     validate_endpoint_ip(address["ip"], f"{path}.ip", errors)
     if address.get("hostname"):
-        validate_format(address["hostname"], formats.dns_label_error, f"{path}.hostname", errors)
+        validate_string_format(
+            address["hostname"], formats.dns_label_error, f"{path}.hostname", errors
+        )
     if "nodeName" in address:
-        validate_format(address["nodeName"], formats.subdomain, f"{path}.nodeName", errors)
+        validate_string_format(address["nodeName"], formats.subdomain, f"{path}.nodeName", errors)
 
 
 def validate_endpoint_ip(address: str, path: str, errors: FieldErrorList) -> None:
@@ -98,11 +100,13 @@ def _validate_endpoint_port(
     port: Mapping[str, Any], path: str, errors: FieldErrorList, *, needs_name: bool
 ) -> None:
     if port.get("name"):
-        validate_format(port["name"], formats.dns_label_error, f"{path}.name", errors)
+        validate_string_format(port["name"], formats.dns_label_error, f"{path}.name", errors)
     elif needs_name:
         errors.required(f"{path}.name")
     validate_port(port["port"], f"{path}.port", errors)
     validate_enum(port["protocol"], PROTOCOLS, f"{path}.protocol", errors)
     if "appProtocol" in port:
         field_path = f"{path}.appProtocol"
-        validate_format(port["appProtocol"], formats.qualified_name_error, field_path, errors)
+        validate_string_format(
+            port["appProtocol"], formats.qualified_name_error, field_path, errors
+        )

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.registry.storage.versions import (
 )
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import validate_format
+from decube.parts.orchestrator.validation.values import validate_string_format
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -44,7 +44,9 @@ class CoreEventStrategy(StatuslessStrategy):
         if not involved_namespace and namespace not in _NAMESPACES_FOR_CLUSTER_SCOPE:
             errors.invalid("involvedObject.namespace", involved_namespace, _NAMESPACE_MISMATCH)
         if component := event.get("reportingComponent"):
-            validate_format(component, formats.qualified_name_error, "reportingComponent", errors)
+            validate_string_format(
+                component, formats.qualified_name_error, "reportingComponent", errors
+            )
         else:
             errors.required("reportingComponent")
         for name, length_max in _LENGTHS_MAX.items():

@@ -14,11 +14,11 @@ from decube.parts.orchestrator.validation.resources import (
 )
 from decube.parts.orchestrator.validation.scheduling import TAINT_EFFECTS
 from decube.parts.orchestrator.validation.values import (
-    enumerate_marking_duplicates,
+    enumerate_with_duplicate_flag,
     validate_cidr,
     validate_enum,
-    validate_format,
     validate_one_per_ip_family,
+    validate_string_format,
 )
 from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
 
@@ -83,7 +83,7 @@ class NodeStrategy(CoreGroupStrategy[Node]):
         _validate_node_resources(node["status"], errors)
         addresses = node["status"].get("addresses", [])
         pairs = ((address["type"], address["address"]) for address in addresses)
-        for index, _, is_repeated in enumerate_marking_duplicates(pairs):
+        for index, _, is_repeated in enumerate_with_duplicate_flag(pairs):
             if is_repeated:
                 errors.duplicate(f"status.addresses[{index}]", addresses[index])
 
@@ -116,8 +116,12 @@ def _validate_taints(taints: list[Taint], path: str, errors: FieldErrorList) -> 
     seen: set[tuple[str, str]] = set()
     for index, taint in enumerate(taints):
         field_path = f"{path}[{index}]"
-        validate_format(taint["key"], formats.qualified_name_error, f"{field_path}.key", errors)
-        validate_format(taint.get("value", ""), formats.label_value, f"{field_path}.value", errors)
+        validate_string_format(
+            taint["key"], formats.qualified_name_error, f"{field_path}.key", errors
+        )
+        validate_string_format(
+            taint.get("value", ""), formats.label_value, f"{field_path}.value", errors
+        )
         validate_enum(taint["effect"], TAINT_EFFECTS, f"{field_path}.effect", errors)
         pair = taint["key"], taint["effect"]
         if pair in seen:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from decube.kit.net.ip_families import IP_FAMILIES, ip_family_of
 from decube.parts.orchestrator.validation.values import (
-    enumerate_marking_duplicates,
+    enumerate_with_duplicate_flag,
     validate_ip,
     validate_one_per_ip_family,
 )
@@ -80,7 +80,7 @@ def validate_ip_families_update(
 
 
 def _validate_ip_families_and_policy(spec: ServiceSpec, errors: FieldErrorList) -> None:
-    for index, family, is_repeated in enumerate_marking_duplicates(spec.get("ipFamilies", [])):
+    for index, family, is_repeated in enumerate_with_duplicate_flag(spec.get("ipFamilies", [])):
         if family not in IP_FAMILIES:
             errors.unsupported(f"spec.ipFamilies[{index}]", family, IP_FAMILIES)
         if is_repeated:

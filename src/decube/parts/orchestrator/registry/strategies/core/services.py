@@ -24,10 +24,10 @@ from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.values import (
     validate_cidr,
     validate_enum,
-    validate_format,
     validate_ip,
     validate_port,
     validate_port_number_or_name,
+    validate_string_format,
 )
 from decube.parts.orchestrator.validation.warnings.services import service_warnings
 
@@ -220,7 +220,7 @@ def _validate_external_name(spec: ServiceSpec, errors: FieldErrorList) -> None:
         if spec.get(name):
             errors.forbidden(f"spec.{name}", "may not be set for ExternalName services")
     if name := spec.get("externalName", "").removesuffix("."):
-        validate_format(name, formats.subdomain, "spec.externalName", errors)
+        validate_string_format(name, formats.subdomain, "spec.externalName", errors)
     else:
         errors.required("spec.externalName")
 
@@ -252,7 +252,7 @@ def _validate_service_port(
     port: ServicePort, path: str, names: set[str], errors: FieldErrorList
 ) -> None:
     if name := port.get("name"):
-        validate_format(name, formats.dns_label_error, f"{path}.name", errors)
+        validate_string_format(name, formats.dns_label_error, f"{path}.name", errors)
         if name in names:
             errors.duplicate(f"{path}.name", name)
         names.add(name)
@@ -260,7 +260,7 @@ def _validate_service_port(
     validate_enum(port["protocol"], PROTOCOLS, f"{path}.protocol", errors)
     validate_port_number_or_name(port["targetPort"], f"{path}.targetPort", errors)
     if "appProtocol" in port:
-        validate_format(
+        validate_string_format(
             port["appProtocol"], formats.qualified_name_error, f"{path}.appProtocol", errors
         )
 
@@ -285,7 +285,7 @@ def _validate_load_balancer_fields(spec: ServiceSpec, errors: FieldErrorList) ->
         validate_cidr(cidr.strip(), f"spec.LoadBalancerSourceRanges[{index}]", errors)
     if spec["type"] == "LoadBalancer" and "loadBalancerClass" in spec:
         name = spec["loadBalancerClass"]
-        validate_format(name, formats.qualified_name_error, "spec.loadBalancerClass", errors)
+        validate_string_format(name, formats.qualified_name_error, "spec.loadBalancerClass", errors)
 
 
 def _validate_traffic_policies(spec: ServiceSpec, errors: FieldErrorList) -> None:

@@ -29,9 +29,9 @@ from decube.parts.orchestrator.validation.claims import (
 from decube.parts.orchestrator.validation.resources import set_resource_list_defaults
 from decube.parts.orchestrator.validation.scheduling import validate_node_selector
 from decube.parts.orchestrator.validation.values import (
-    validate_format,
     validate_path_has_no_backsteps,
     validate_required_string_format,
+    validate_string_format,
 )
 from decube.parts.orchestrator.validation.volume_sources import (
     SourceValidator,
@@ -130,7 +130,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
         if is_local and "nodeAffinity" not in spec:
             errors.required("spec.nodeAffinity", "Local volume requires node affinity")
         if name := spec.get("storageClassName"):
-            validate_format(name, formats.subdomain, "spec.storageClassName", errors)
+            validate_string_format(name, formats.subdomain, "spec.storageClassName", errors)
         _validate_volume_attributes_class(spec, errors)
         if spec["volumeMode"] not in VOLUME_MODES:
             errors.unsupported("spec.volumeMode", spec["volumeMode"], VOLUME_MODES)
@@ -173,7 +173,7 @@ def _validate_volume_attributes_class(spec: PersistentVolumeSpec, errors: FieldE
     if name is None:
         return
     if name:
-        validate_format(name, formats.subdomain, path, errors)
+        validate_string_format(name, formats.subdomain, path, errors)
     else:
         errors.required(path, "an empty string is disallowed")
     if "csi" not in spec:
