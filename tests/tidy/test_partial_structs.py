@@ -30,7 +30,7 @@ STRUCTS_IN_UNIONS = dict.fromkeys(
     ("schema-or-array", "schema-or-bool"), "apiextensions/v1.JSONSchemaProps"
 )
 DECODED_TYPES = {
-    "IndexedFields": ("Pod", "CustomResourceDefinition"),
+    "IndexedObjectFields": ("Pod", "CustomResourceDefinition"),
     "_PartialCrd": ("CustomResourceDefinition",),
     "_PartialObject": ("Pod",),
     "_PartialObjectMetadata": ("Pod", "PodList"),

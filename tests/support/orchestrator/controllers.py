@@ -32,7 +32,7 @@ from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptio
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.selection import (
-    IndexedFields,
+    IndexedObjectFields,
     decode_indexed_fields,
 )
 from decube.parts.orchestrator.usage.reports import ResourceUsageCache
@@ -175,7 +175,7 @@ class Cluster:
                 if event.after is not None:
                     await self._serve(event.after)
 
-    async def _serve(self, entry: Entry[IndexedFields]) -> None:
+    async def _serve(self, entry: Entry[IndexedObjectFields]) -> None:
         snapshot = CacheSnapshot(lambda kind: self.caches.for_kind(kind).cache, SystemClock().now())
         pod = cast("Object", snapshot.decode_full_object(CachedObject(PODS, entry)))
         name = pod["metadata"]["name"]
@@ -234,14 +234,14 @@ async def cluster(
                 task.cancel()
 
 
-class _Objects(Entries[IndexedFields]):
+class _Objects(Entries[IndexedObjectFields]):
     """Objects as a cache has them."""
 
     def __init__(self) -> None:
         super().__init__()
         self.unreadable: dict[bytes, str] = {}
 
-    def entries(self) -> Iterator[Entry[IndexedFields]]:
+    def entries(self) -> Iterator[Entry[IndexedObjectFields]]:
         return iter(self)
 
 

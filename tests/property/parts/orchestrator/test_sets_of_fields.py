@@ -12,8 +12,8 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     SELF,
     FieldSet,
     difference,
+    includes_own_path,
     intersection,
-    is_trie_node_member,
     recursive_difference,
     union,
 )
@@ -44,9 +44,7 @@ def closed(node: FieldSet) -> FieldSet:
 def listed(fields: FieldSet, start: Path = ()) -> frozenset[Path]:
     """Return the paths of a set."""
     found = {
-        (*start, step)
-        for step, node in fields.items()
-        if step != SELF and is_trie_node_member(node)
+        (*start, step) for step, node in fields.items() if step != SELF and includes_own_path(node)
     }
     for step, node in fields.items():
         found |= listed(node, (*start, step))

@@ -71,7 +71,10 @@ from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import API_SERVICES
 from decube.parts.orchestrator.model.networks import NETWORKS_PATH
 from decube.parts.orchestrator.model.version import GIT_VERSION
-from decube.parts.orchestrator.registry.storage.node_leases import LeaseRenewalCache, NodeLeaseStore
+from decube.parts.orchestrator.registry.storage.node_leases import (
+    LeaseRenewalFastPath,
+    NodeLeaseStore,
+)
 from decube.parts.orchestrator.usage.kinds import USAGE_GROUPS
 
 if TYPE_CHECKING:
@@ -164,7 +167,7 @@ class Router:
         )
         self._registry = registry
         self._huge_writes = asyncio.Semaphore(_HUGE_WRITES_MAX)
-        self._writes = WriteHandler(registry, LeaseRenewalCache(store))
+        self._writes = WriteHandler(registry, LeaseRenewalFastPath(store))
         self.history = ObjectChangeHistoryHandler(
             store,
             registry,

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.storage.selection import (
-        IndexedFields,
+        IndexedObjectFields,
         PartialOwnerReference,
     )
 
@@ -126,11 +126,11 @@ class HealthEvaluator:
     ) -> UserScopedLister:
         """Return a lister limited to the user's permissions, with the indexes for these kinds."""
 
-        def entries_of(kind: ResourceKind) -> Iterator[Entry[IndexedFields]]:
+        def entries_of(kind: ResourceKind) -> Iterator[Entry[IndexedObjectFields]]:
             cached = cache_of(kind)
             return cached.select("namespace", namespace) if namespace else cached.entries()
 
-        def cache_of(kind: ResourceKind) -> Cache[IndexedFields]:
+        def cache_of(kind: ResourceKind) -> Cache[IndexedObjectFields]:
             return self._watch_caches.for_kind(kind).cache
 
         view = UserScopedLister(cache_of, cache(may_read), self._clock.now())
@@ -152,7 +152,7 @@ class HealthEvaluator:
 
 
 def _is_covered_by_owner_diagnosis(
-    entry: Entry[IndexedFields], is_listed: Callable[[str, PartialOwnerReference], bool]
+    entry: Entry[IndexedObjectFields], is_listed: Callable[[str, PartialOwnerReference], bool]
 ) -> bool:
     """Return whether to skip an object because its owner's diagnosis covers it.
 
@@ -164,12 +164,12 @@ def _is_covered_by_owner_diagnosis(
     return not _json_mentions_deletion_timestamp(entry)
 
 
-def _json_mentions_deletion_timestamp(entry: Entry[IndexedFields]) -> bool:
+def _json_mentions_deletion_timestamp(entry: Entry[IndexedObjectFields]) -> bool:
     return b'"deletionTimestamp"' in entry.row.value
 
 
 def _diagnose_cache_entry(
-    view: UserScopedLister, kind: ResourceKind, entry: Entry[IndexedFields]
+    view: UserScopedLister, kind: ResourceKind, entry: Entry[IndexedObjectFields]
 ) -> Problem | None:
     can_fail = kind in RULES or kind.custom is not None or _json_mentions_deletion_timestamp(entry)
     if not can_fail or not view.may_read(kind, entry.view.metadata.namespace, ""):

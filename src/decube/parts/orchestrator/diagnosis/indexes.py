@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
 
 _BATCH_SIZE: Final = 250
 
@@ -42,7 +42,7 @@ class DiagnosisIndexes:
         self._warnings: dict[tuple[str, str], list[WarningEvent]] = defaultdict(list)
 
     async def index_by_pod_labels(
-        self, kind: ResourceKind, entries: Iterable[Entry[IndexedFields]]
+        self, kind: ResourceKind, entries: Iterable[Entry[IndexedObjectFields]]
     ) -> None:
         """Index pods by their labels, or workloads by those of their pod template."""
         async for batch in cooperative_batches(entries, _BATCH_SIZE):
@@ -58,7 +58,7 @@ class DiagnosisIndexes:
                 for label in labels.items():
                     by_label[label].add(entry.row.key)
 
-    async def index_warning_events(self, entries: Iterable[Entry[IndexedFields]]) -> None:
+    async def index_warning_events(self, entries: Iterable[Entry[IndexedObjectFields]]) -> None:
         """Index the Events of the type Warning by the uid of their `involvedObject`."""
         async for batch in cooperative_batches(entries, _BATCH_SIZE):
             for entry in batch:

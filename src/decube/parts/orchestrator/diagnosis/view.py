@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import AnyObject
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
 
     MayRead = Callable[[ResourceKind, str, str], bool]
     """Whether the user may get an object by namespace and name, or without a name list them."""
@@ -68,7 +68,7 @@ class UserScopedLister:
 
     def __init__(
         self,
-        cache_of: Callable[[ResourceKind], Cache[IndexedFields]],
+        cache_of: Callable[[ResourceKind], Cache[IndexedObjectFields]],
         may_read: MayRead,
         now: datetime,
     ) -> None:
@@ -145,7 +145,7 @@ class UserScopedLister:
 
     def _owned_cache_entries(
         self, kind: ResourceKind, owner: AnyObject
-    ) -> Iterator[Entry[IndexedFields]]:
+    ) -> Iterator[Entry[IndexedObjectFields]]:
         """Return the cache entries of an owner's objects, sorted so that diagnoses are stable."""
         namespace = namespace_of(owner)
         self._require_read_permission(kind, namespace)
@@ -155,7 +155,7 @@ class UserScopedLister:
 
     def _cache_entries_by_selector(
         self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]
-    ) -> Iterator[Entry[IndexedFields]]:
+    ) -> Iterator[Entry[IndexedObjectFields]]:
         self._require_read_permission(kind, namespace)
         keys = sorted(self.indexes.keys_matching_selector(kind, namespace, selector))
         return filter(None, map(self._cache_of(kind).get, keys))
@@ -167,12 +167,14 @@ class UserScopedLister:
             raise ReadForbidden(f"you may not {verb} {kind.group_resource}{scope}")
 
 
-def decode_cache_entry(kind: ResourceKind[AnyObjectT], entry: Entry[IndexedFields]) -> AnyObjectT:
+def decode_cache_entry(
+    kind: ResourceKind[AnyObjectT], entry: Entry[IndexedObjectFields]
+) -> AnyObjectT:
     """Decode a cached object."""
     return decode_stored_object(kind, entry.row.value, entry.row.mod_revision)
 
 
-def _active_pods(entries: Iterable[Entry[IndexedFields]], *, is_ready: bool) -> Iterator[Pod]:
+def _active_pods(entries: Iterable[Entry[IndexedObjectFields]], *, is_ready: bool) -> Iterator[Pod]:
     for entry in entries:
         status = _POD_STATE.decode(entry.row.value).status
         if status.phase not in TERMINAL_PHASES and is_ready == (

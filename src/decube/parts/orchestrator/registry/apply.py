@@ -16,7 +16,10 @@ from decube.parts.orchestrator.model.errors import (
     conflict,
 )
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.registry.field_manager import field_manager_of, merge_schema_of_kind
+from decube.parts.orchestrator.registry.field_manager import (
+    field_manager_of_request,
+    merge_schema_of_kind,
+)
 from decube.parts.orchestrator.registry.patches.managed.apply import (
     ApplyConflict,
     InvalidApplyConfiguration,
@@ -103,7 +106,7 @@ def _merge_into_live_object(
     kind: ResourceKind, live: Object, config: Object, options: WriteOptions, now: str
 ) -> Object:
     """Return the live object with an applied configuration merged in. Raises `StatusError`."""
-    writer = field_manager_of(kind, options, now)
+    writer = field_manager_of_request(kind, options, now)
     try:
         result = apply_with_client_side_migration(
             live, config, merge_schema_of_kind(kind), writer, is_forced=options.is_forced

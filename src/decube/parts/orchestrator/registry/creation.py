@@ -36,7 +36,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
 from decube.parts.orchestrator.registry.storage.transactions import (
     ExtraTxnOperations,
     NamespaceLifecycle,
-    conflicting_key_value,
+    stored_object_after_conflict,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.parts.orchestrator.registry.storage.versioned_store import (
@@ -133,7 +133,7 @@ class ObjectCreator:
                 metadata["resourceVersion"] = str(result.revision)
                 written = await convert_written_object_for_response(store, allocated)
                 return with_crd_status_defaults(kind, written)
-            if not (existing := conflicting_key_value(result.results)):
+            if not (existing := stored_object_after_conflict(result.results)):
                 self._handle_create_txn_conflict(kind, allocated)
                 is_taken = False
             elif is_generated:

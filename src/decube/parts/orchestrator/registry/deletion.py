@@ -26,7 +26,7 @@ from decube.parts.orchestrator.registry.full_store import is_store_full_error
 from decube.parts.orchestrator.registry.options import DeleteOptions
 from decube.parts.orchestrator.registry.reservations import (
     operations_to_release_ips_and_ports,
-    plan_ip_and_port_release_by_key,
+    plan_ip_and_port_release_by_owner,
 )
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
@@ -79,7 +79,7 @@ class DeleteRequest(msgspec.Struct, frozen=True):
 
 
 class DeleteOutcome(NamedTuple):
-    """A deleted or terminating object, with its stored JSON if that has the same content."""
+    """The result of a DELETE: the object, and whether it is gone or only terminating."""
 
     obj: Object
     is_gone: bool
@@ -108,7 +108,7 @@ class ObjectDeleter:
         if cached is not None and not request.options.dry_run:
             with suppress(StatusError, Exhausted):
                 speculative = msgspec.structs.replace(request, prepare_removal=None)
-                outcome = await self._try_delete_readable_object(store, speculative, cached)
+                outcome = await self._try_delete_object_once(store, speculative, cached)
                 if not isinstance(outcome, DeleteOutcome):
                     row = outcome
                 elif outcome.is_gone or outcome.stored_json:
@@ -118,7 +118,7 @@ class ObjectDeleter:
             if reason := unreadable_reason(row):
                 outcome = await self._remove_unreadable_object(store, request, row, reason)
             else:
-                outcome = await self._try_delete_readable_object(store, request, row)
+                outcome = await self._try_delete_object_once(store, request, row)
             if isinstance(outcome, DeleteOutcome):
                 return outcome
             if outcome is None:
@@ -126,7 +126,7 @@ class ObjectDeleter:
             row = outcome
         raise conflict(kind, request.key[1])
 
-    async def _try_delete_readable_object(
+    async def _try_delete_object_once(
         self, store: Store, request: DeleteRequest, row: KeyValue
     ) -> DeleteOutcome | KeyValue | None:
         """Try once to delete an object. On a conflict, return its current row (None if gone)."""
@@ -147,8 +147,8 @@ class ObjectDeleter:
             await request.prepare_removal(item)
             extra = operations_to_release_ips_and_ports(kind, item)
             result = await compare_and_swap(store, row, Delete(KeyRange(row.key)), extra)
-            return _to_delete_outcome(result, item, is_gone=True)
-        return _to_delete_outcome(result, item, write.value, is_gone=False)
+            return _delete_outcome_or_conflict(result, item, is_gone=True)
+        return _delete_outcome_or_conflict(result, item, write.value, is_gone=False)
 
     async def _remove_from_store(
         self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
@@ -162,19 +162,19 @@ class ObjectDeleter:
         if result is None and marked is not None:
             # An update has removed it as soon as its grace period was over.
             return DeleteOutcome(item, is_gone=True)
-        return _to_delete_outcome(result, item, stored_json, is_gone=True)
+        return _delete_outcome_or_conflict(result, item, stored_json, is_gone=True)
 
     async def _remove_unreadable_object(
         self, store: Store, request: DeleteRequest, row: KeyValue, reason: str
     ) -> DeleteOutcome | KeyValue | None:
         item = _stub_for_undecodable_object(request.kind, row, reason, request.options)
         await request.admit(item, is_readable=False)
-        extra = await plan_ip_and_port_release_by_key(self._store, request.kind, request.key)
+        extra = await plan_ip_and_port_release_by_owner(self._store, request.kind, request.key)
         if request.options.dry_run:
             return DeleteOutcome(item, is_gone=True)
         write = Delete(KeyRange(row.key))
         result = await compare_and_swap(store, row, write, extra, frees_space=True)
-        return _to_delete_outcome(result, item, is_gone=True)
+        return _delete_outcome_or_conflict(result, item, is_gone=True)
 
     async def _persist_zero_grace_period(
         self, store: Store, kind: ResourceKind, row: KeyValue, item: Object
@@ -224,7 +224,7 @@ class ObjectDeleter:
         return Put(row.key, encode_update_for_storage(kind, item, row), row.lease)
 
 
-def _to_delete_outcome(
+def _delete_outcome_or_conflict(
     result: int | KeyValue | None, item: Object, stored_json: bytes = b"", *, is_gone: bool
 ) -> DeleteOutcome | KeyValue | None:
     """Convert a successful `compare_and_swap` to a `DeleteOutcome`; pass a conflict through."""

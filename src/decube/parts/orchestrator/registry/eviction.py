@@ -60,7 +60,7 @@ async def evict(
     now = rfc3339(clock.now())
     status_write = WriteOptions(subresource="status", is_dry_run=bool(options.dry_run))
     if pod.get("status", {}).get("phase") not in _NOT_RUNNING and not is_terminating(pod):
-        budgets = await _read_disruption_budgets(store, pod)
+        budgets = await _read_pdbs_for_pod(store, pod)
         if len(budgets) > 1:
             message = (
                 "This pod has more than one PodDisruptionBudget, which the eviction subresource "
@@ -94,7 +94,7 @@ def _can_evict_unhealthy_pod(pod: Pod, budget: PodDisruptionBudget) -> bool:
     return is_met or budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
 
 
-async def _read_disruption_budgets(store: Store, pod: Pod) -> list[PodDisruptionBudget]:
+async def _read_pdbs_for_pod(store: Store, pod: Pod) -> list[PodDisruptionBudget]:
     """Read the PodDisruptionBudgets that select a pod from the store, not from a cache."""
     metadata = pod["metadata"]
     query = ListParameters(

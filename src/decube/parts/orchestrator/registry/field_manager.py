@@ -12,13 +12,13 @@ from decube.parts.orchestrator.model.schema.decoder import (
 from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.registry.patches.managed.entries import (
-    FieldManager,
+    FieldManagerIdentity,
     set_managed_fields_on_create,
     set_managed_fields_on_update,
 )
 from decube.parts.orchestrator.registry.patches.managed.field_sets import MEMBER, FieldSet
 from decube.parts.orchestrator.registry.patches.managed.shapes import merge_schema_of_type
-from decube.parts.orchestrator.registry.patches.managed.typed_values import KindMergeSchema
+from decube.parts.orchestrator.registry.patches.managed.typed_values import RootMergeSchema
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
@@ -48,7 +48,7 @@ def record_managed_fields_of_create(
     if not options.is_applied:
         now = item["metadata"]["creationTimestamp"]
         set_managed_fields_on_create(
-            item, merge_schema_of_kind(kind), field_manager_of(kind, options, now)
+            item, merge_schema_of_kind(kind), field_manager_of_request(kind, options, now)
         )
 
 
@@ -58,7 +58,7 @@ def record_managed_fields_of_update(
     """Update `managedFields` of a changed object, unless a server-side apply has done so."""
     if not options.is_applied:
         set_managed_fields_on_update(
-            item, old, merge_schema_of_kind(kind), field_manager_of(kind, options, now)
+            item, old, merge_schema_of_kind(kind), field_manager_of_request(kind, options, now)
         )
 
 
@@ -77,7 +77,7 @@ def is_noop_update(new: Object, old: Object) -> bool:
     return {**new, "metadata": metadata} == old
 
 
-def merge_schema_of_kind(kind: ResourceKind) -> KindMergeSchema:
+def merge_schema_of_kind(kind: ResourceKind) -> RootMergeSchema:
     """Return the schema by which the `managedFields` of a kind are computed."""
     return (
         _built_in_merge_schema(kind)
@@ -87,17 +87,19 @@ def merge_schema_of_kind(kind: ResourceKind) -> KindMergeSchema:
 
 
 @cache
-def _built_in_merge_schema(kind: ResourceKind) -> KindMergeSchema:
+def _built_in_merge_schema(kind: ResourceKind) -> RootMergeSchema:
     struct = go_struct_name_of_kind(kind.api_version, kind.kind)
-    return KindMergeSchema(
+    return RootMergeSchema(
         merge_schema_of_type(struct),
         normalize_json_as_go_struct({}, struct, UnknownFieldCollector()),
     )
 
 
-def field_manager_of(kind: ResourceKind, options: WriteOptions, now: str) -> FieldManager:
-    """Return the `FieldManager` that records a write request's changes in `managedFields`."""
-    return FieldManager(
+def field_manager_of_request(
+    kind: ResourceKind, options: WriteOptions, now: str
+) -> FieldManagerIdentity:
+    """Return the `FieldManagerIdentity` that records a write request's changes in `managedFields`."""
+    return FieldManagerIdentity(
         manager=options.manager,
         api_version=kind.api_version,
         time=now,

@@ -43,7 +43,7 @@ def is_store_full_error(error: Exhausted) -> bool:
     return error.details.get("reason") == QUOTA
 
 
-def update_advances_deletion(attributes: AdmissionAttributes, growth_bytes: int) -> bool:
+def update_unblocks_deletion(attributes: AdmissionAttributes, growth_bytes: int) -> bool:
     """Return whether an update advances a deletion, such as by removing a finalizer.
 
     Such an update is allowed to exceed the store's size quota.
@@ -57,12 +57,12 @@ def update_advances_deletion(attributes: AdmissionAttributes, growth_bytes: int)
         )
         is_deleted = bool(old.get("deletionTimestamp"))
         return subresource in ("status", "finalize") and (is_deleted or is_release)
-    return _count_deletion_blockers(new) < _count_deletion_blockers(
+    return _count_finalizers_and_owners(new) < _count_finalizers_and_owners(
         old
-    ) or _is_local_volume_deletion_update(attributes)
+    ) or _update_deletes_local_pv_data(attributes)
 
 
-def _is_local_volume_deletion_update(attributes: AdmissionAttributes) -> bool:
+def _update_deletes_local_pv_data(attributes: AdmissionAttributes) -> bool:
     """Return whether an update requests or confirms the deletion of a local volume's files."""
     old = cast("PersistentVolume", attributes.old or {})
     new = cast("PersistentVolume", attributes.new or {})
@@ -75,7 +75,7 @@ def _is_local_volume_deletion_update(attributes: AdmissionAttributes) -> bool:
     ) != volume_directory_state(old)
 
 
-def _count_deletion_blockers(metadata: dict[str, Any]) -> int:
+def _count_finalizers_and_owners(metadata: dict[str, Any]) -> int:
     """Count the finalizers, owners and `blockOwnerDeletion` flags: each can delay a deletion."""
     owners = metadata.get("ownerReferences", ())
     blocked = sum(bool(owner.get("blockOwnerDeletion")) for owner in owners)
@@ -83,7 +83,7 @@ def _count_deletion_blockers(metadata: dict[str, Any]) -> int:
 
 
 def require_no_blocking_finalizer(kind: ResourceKind, item: Object) -> None:
-    """Raise `StatusError` if a finalizer forbids removing an object at once from a full store."""
+    """Raise `StatusError` if a finalizer cannot be skipped, although the store is out of space."""
     metadata = item["metadata"]
     finalizers = [
         name for name in metadata.get("finalizers", ()) if name not in _SKIPPABLE_FINALIZERS

@@ -71,7 +71,7 @@ async def load_or_initialize_cluster_networks(
         recorded = await _infer_networks_from_ips_in_use(store, configured, damage)
         if not is_standby:
             with suppress(Exhausted):
-                await store.txn(Txn(success=(_operation_to_store_networks(recorded),)))
+                await store.txn(Txn(success=(_operation_to_put_cluster_networks(recorded),)))
         message = f"{damage.message}; this server has replaced it by {', '.join(recorded)}"
         _log.error(message)
         report_repair(f"{message}: check these values, then restart the server")
@@ -120,7 +120,7 @@ async def store_cluster_networks_if_absent(
     """Store the cluster's pod and service networks unless already set. Return the stored ones."""
     if recorded := await read_cluster_networks(store):
         return recorded
-    put = _operation_to_store_networks(networks)
+    put = _operation_to_put_cluster_networks(networks)
     await store.txn(Txn(compares=(is_absent(NETWORKS_KEY),), success=(put,)))
     return await read_cluster_networks(store) or networks
 
@@ -178,7 +178,7 @@ async def _read_ip_addresses_in_use(
             yield address
 
 
-def _operation_to_store_networks(networks: ClusterNetworks) -> Put:
+def _operation_to_put_cluster_networks(networks: ClusterNetworks) -> Put:
     return Put(NETWORKS_KEY, json.dumps(networks.to_fields()).encode())
 
 

@@ -86,9 +86,9 @@ async def plan_ip_and_port_reservations(  # noqa: PLR0913 - a write, and where i
     _reject_too_many_node_ports(len(added) + len(removed))
     holder = "{namespace}/{name}".format_map(item["metadata"]).encode()
     addresses = _cluster_ips_of_reservations(added)
-    keys = (*map(_storage_key_of_reservation, added), *map(_ip_address_storage_key, addresses))
+    keys = (*map(_ip_or_port_reservation_key, added), *map(_ip_address_storage_key, addresses))
     writes = (
-        *(Put(_storage_key_of_reservation(name), holder) for name in added),
+        *(Put(_ip_or_port_reservation_key(name), holder) for name in added),
         *(_operation_to_create_ip_address(address, service) for address in addresses),
         *_operations_to_delete_reservations(removed),
     )
@@ -120,7 +120,7 @@ def operations_to_release_ips_and_ports(kind: ResourceKind, item: Object) -> Ext
     return NO_EXTRA_OPERATIONS
 
 
-async def plan_ip_and_port_release_by_key(
+async def plan_ip_and_port_release_by_owner(
     store: Store, kind: ResourceKind, key: ObjectKey
 ) -> ExtraTxnOperations:
     """Return the writes that free the IPs, ports or pod CIDR of an undecodable Service or node."""
@@ -149,7 +149,7 @@ def _operations_to_reserve_pod_cidrs(node: Node, old: Node | None) -> ExtraTxnOp
 
 def _pod_cidr_reservation_keys(node: Node) -> list[bytes]:
     return [
-        _storage_key_of_reservation(f"pod-ranges/{_canonical_ip(cidr.partition('/')[0])}")
+        _ip_or_port_reservation_key(f"pod-ranges/{_canonical_ip(cidr.partition('/')[0])}")
         for cidr in node.get("spec", {}).get("podCIDRs", ())
     ]
 
@@ -161,7 +161,7 @@ def _canonical_ip(address: str) -> str:
 
 def _operations_to_delete_reservations(names: list[str]) -> tuple[Operation, ...]:
     keys = (
-        *map(_storage_key_of_reservation, names),
+        *map(_ip_or_port_reservation_key, names),
         *map(_ip_address_storage_key, _cluster_ips_of_reservations(names)),
     )
     return tuple(Delete(KeyRange(key)) for key in keys)
@@ -173,7 +173,7 @@ def _cluster_ips_of_reservations(names: list[str]) -> list[str]:
     return [name.removeprefix(prefix) for name in names if name.startswith(prefix)]
 
 
-def _storage_key_of_reservation(name: str) -> bytes:
+def _ip_or_port_reservation_key(name: str) -> bytes:
     return f"{_KEY_PREFIX}{name}".encode()
 
 

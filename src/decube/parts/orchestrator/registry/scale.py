@@ -20,9 +20,9 @@ _METADATA_FIELDS: Final = ("name", "namespace", "uid", "resourceVersion", "creat
 def scale_of(item: Object, custom: CustomResourceVersion | None = None) -> Object:
     """Return the `autoscaling/v1` Scale of a built-in workload or of a custom resource."""
     if custom is None or custom.scale is None:
-        replicas, status = _workload_scale_fields(item)
+        replicas, status = _workload_replicas_and_status(item)
     else:
-        replicas, status = _custom_resource_scale_fields(item, custom.scale)
+        replicas, status = _custom_resource_replicas_and_status(item, custom.scale)
     metadata = item["metadata"]
     return {
         "kind": "Scale",
@@ -33,7 +33,7 @@ def scale_of(item: Object, custom: CustomResourceVersion | None = None) -> Objec
     }
 
 
-def _workload_scale_fields(item: Object) -> tuple[int, Object]:
+def _workload_replicas_and_status(item: Object) -> tuple[int, Object]:
     """Return `spec.replicas` and the Scale's `status` for a built-in workload."""
     spec, status = item["spec"], item.get("status", {})
     scale_status: dict[str, Any] = {"replicas": status.get("replicas", 0)}
@@ -55,7 +55,9 @@ def _integer_at_path(item: Object, path: str) -> int | None:
     return value if type(value) is int else None
 
 
-def _custom_resource_scale_fields(item: Object, paths: ScaleSubresourcePaths) -> tuple[int, Object]:
+def _custom_resource_replicas_and_status(
+    item: Object, paths: ScaleSubresourcePaths
+) -> tuple[int, Object]:
     """Return the desired replica count and the Scale's `status` for a custom resource."""
     status: dict[str, Any] = {"replicas": _integer_at_path(item, paths.status_replicas_path) or 0}
     path = paths.label_selector_path

@@ -51,7 +51,7 @@ from decube.parts.orchestrator.registry.field_manager import (
 from decube.parts.orchestrator.registry.full_store import (
     delete_namespace_contents,
     require_no_blocking_finalizer,
-    update_advances_deletion,
+    update_unblocks_deletion,
 )
 from decube.parts.orchestrator.registry.options import (
     DeleteOptions,
@@ -335,7 +335,7 @@ class Registry:
         """Store an update and its ResourceQuota usage by compare-and-swap. Raises `StatusError`."""
         kind = attributes.kind
         growth_bytes = len(write.value) - len(row.value) if isinstance(write, Put) else 0
-        frees_space = isinstance(write, Delete) or update_advances_deletion(
+        frees_space = isinstance(write, Delete) or update_unblocks_deletion(
             attributes, growth_bytes
         )
         async with self._quotas.charge(kind, attributes.new or {}, attributes.old) as charge:

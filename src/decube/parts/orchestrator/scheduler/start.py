@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
     from decube.reconcile.supervisor import ControllerStatus
 
 
@@ -41,7 +41,7 @@ async def run_scheduler(
     await run_scheduler_with_restarts(registry, caches, clock, status)
 
 
-async def _wait_for_first_cached_object(cache: Cache[IndexedFields]) -> None:
+async def _wait_for_first_cached_object(cache: Cache[IndexedObjectFields]) -> None:
     """Wait until a watch cache has at least one object."""
     await cache.wait_until_loaded()
     if not len(cache):

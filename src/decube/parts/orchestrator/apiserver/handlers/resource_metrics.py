@@ -30,7 +30,7 @@ from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.registry.storage.selection import (
-    IndexedFields,
+    IndexedObjectFields,
     parse_selection_predicate,
 )
 from decube.parts.orchestrator.usage.reports import UsageReportList, parse_usage_reports
@@ -117,7 +117,7 @@ class ResourceMetricsHandler:
         return [metrics for metrics in items if metrics is not None]
 
     def _build_node_or_pod_metrics(
-        self, target: ResourceRequest, entry: Entry[IndexedFields]
+        self, target: ResourceRequest, entry: Entry[IndexedObjectFields]
     ) -> Object | None:
         """Return the `NodeMetrics` or `PodMetrics` of an object, None without a recent report."""
         if target.kind.is_namespaced:

@@ -28,8 +28,8 @@ from decube.parts.orchestrator.registry.patches.json_patch import apply_json_pat
 from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
 from decube.parts.orchestrator.registry.patches.strategic_merge import apply_strategic_merge_patch
 from decube.parts.orchestrator.registry.storage.node_leases import (
-    LeaseRenewalCache,
-    fingerprint_lease_renewal,
+    LeaseRenewalFastPath,
+    hash_lease_renew_request,
 )
 from decube.parts.orchestrator.registry.storage.rows import stored_object_to_response_json
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
@@ -67,7 +67,7 @@ _CREATED_BY_UPDATE: Final = frozenset(
 class WriteHandler:
     """Creates, updates and patches stored objects."""
 
-    def __init__(self, registry: Registry, renewals: LeaseRenewalCache) -> None:
+    def __init__(self, registry: Registry, renewals: LeaseRenewalFastPath) -> None:
         self._registry = registry
         self._renewals = renewals
 
@@ -89,7 +89,7 @@ class WriteHandler:
     ) -> Response:
         """Update a node's Lease, on a fast path if only `renewTime` changes."""
         key = LEASES.key(*target.key)
-        renewal = fingerprint_lease_renewal(
+        renewal = hash_lease_renew_request(
             request.content, request.header(b"content-type"), options
         )
         if renewal is not None and (

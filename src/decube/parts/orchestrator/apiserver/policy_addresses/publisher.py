@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.policies.protocol import PeerPodSelector
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
     from decube.store.types import Revision
 
 _HEARTBEAT_S: Final = 15.0
@@ -156,7 +156,7 @@ class NetworkPolicyPeerIpPublisher:
                 self._index_object(kind, kind.parse_key(key), cache.get(key))
 
     def _index_object(
-        self, kind: ResourceKind, key: ObjectKey, entry: Entry[IndexedFields] | None
+        self, kind: ResourceKind, key: ObjectKey, entry: Entry[IndexedObjectFields] | None
     ) -> None:
         if kind is PODS:
             self._index_pod(key, entry)
@@ -165,7 +165,7 @@ class NetworkPolicyPeerIpPublisher:
         else:
             self._index.set_namespace_labels(key[1], None if entry is None else entry.view.labels)
 
-    def _index_pod(self, key: ObjectKey, entry: Entry[IndexedFields] | None) -> None:
+    def _index_pod(self, key: ObjectKey, entry: Entry[IndexedObjectFields] | None) -> None:
         new = None if entry is None else _decode_policy_peer_pod(entry)
         old = self._index.set_pod(key, new)
         if old and new and (old.node, old.labels) == (new.node, new.labels):
@@ -175,7 +175,9 @@ class NetworkPolicyPeerIpPublisher:
             if subscriber.node in nodes:
                 self._subscribe_node_to_policy_peers(subscriber)
 
-    def _index_network_policy(self, key: ObjectKey, entry: Entry[IndexedFields] | None) -> None:
+    def _index_network_policy(
+        self, key: ObjectKey, entry: Entry[IndexedObjectFields] | None
+    ) -> None:
         namespace, name = key
         policies = self._policies.setdefault(namespace, {})
         old = policies.pop(name, None)
@@ -202,7 +204,7 @@ class NetworkPolicyPeerIpPublisher:
         self._index.subscribe(subscriber, frozenset(needed))
 
 
-def _decode_policy_peer_pod(entry: Entry[IndexedFields]) -> NetworkPolicyPeerPod | None:
+def _decode_policy_peer_pod(entry: Entry[IndexedObjectFields]) -> NetworkPolicyPeerPod | None:
     """Decode the pod fields that NetworkPolicies depend on; None for a malformed pod."""
     try:
         pod = _POD_DECODER.decode(entry.row.value)
@@ -226,7 +228,7 @@ def _decode_policy_peer_pod(entry: Entry[IndexedFields]) -> NetworkPolicyPeerPod
 
 
 def _decode_network_policy_selectors(
-    entry: Entry[IndexedFields],
+    entry: Entry[IndexedObjectFields],
 ) -> tuple[Selector, frozenset[PeerPodSelector]]:
     """Return the `podSelector` of a stored NetworkPolicy, and the pod selectors of its peers."""
     policy = msgspec.json.decode(entry.row.value)

@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
     from decube.reconcile.queue import WorkQueue
 
 KeyT = TypeVar("KeyT", bound=Hashable)
@@ -60,7 +60,7 @@ class ControllerContext:
         self.clock = clock
         self.recorder = EventRecorder(RegistryEventSink(registry, clock, event_source), clock)
 
-    def watch_cache_of_kind(self, kind: ResourceKind) -> Cache[IndexedFields]:
+    def watch_cache_of_kind(self, kind: ResourceKind) -> Cache[IndexedObjectFields]:
         """Return the watch cache of a kind."""
         return self.caches.for_kind(kind).cache
 

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
     from decube.reconcile.queue import WorkQueue
     from decube.reconcile.supervisor import ControllerStatus, Start
 
@@ -135,9 +135,9 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
         self,
         context: ControllerContext,
         queue: WorkQueue[ObjectKey],
-        own_cache: Cache[IndexedFields],
+        own_cache: Cache[IndexedObjectFields],
         watches: list[Watch],
-        changes: Iterable[EntryChange[IndexedFields]],
+        changes: Iterable[EntryChange[IndexedObjectFields]],
     ) -> None:
         """Add the objects that a batch of watch events of one kind affects to the work queue."""
         kind = watches[0].kind

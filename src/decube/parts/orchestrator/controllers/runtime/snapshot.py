@@ -25,7 +25,7 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
 )
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
-from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 
 if TYPE_CHECKING:
@@ -49,15 +49,15 @@ class Indexer(Protocol):
         """The storage keys of corrupt objects, each with its decoding error."""
         ...
 
-    def get(self, key: bytes) -> Entry[IndexedFields] | None:
+    def get(self, key: bytes) -> Entry[IndexedObjectFields] | None:
         """Return the cache entry of the object with this storage key, or None."""
         ...
 
-    def entries(self) -> Iterator[Entry[IndexedFields]]:
+    def entries(self) -> Iterator[Entry[IndexedObjectFields]]:
         """Return the cache entries of all objects of this kind."""
         ...
 
-    def select(self, index: str, value: str) -> Iterator[Entry[IndexedFields]]:
+    def select(self, index: str, value: str) -> Iterator[Entry[IndexedObjectFields]]:
         """Return the cache entries under one key of an index, like client-go's `ByIndex`."""
         ...
 
@@ -66,7 +66,7 @@ class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, 
     """An undecoded object in a watch cache, like `PartialObjectMetadata`."""
 
     kind: ResourceKind[_ObjectT_co]
-    entry: Entry[IndexedFields]
+    entry: Entry[IndexedObjectFields]
 
     @property
     def key(self) -> ObjectKey:
@@ -186,7 +186,7 @@ class CacheSnapshot:
     def _decode_matching_objects(
         self,
         kind: ResourceKind[AnyObjectT],
-        entries: Iterable[Entry[IndexedFields]],
+        entries: Iterable[Entry[IndexedObjectFields]],
         selector: Selector,
     ) -> list[AnyObjectT]:
         matching = (entry for entry in entries if selector.matches(entry.view.labels))
@@ -230,7 +230,7 @@ class CacheSnapshot:
 
     def _list_cache_entries(
         self, kind: ResourceKind, namespace: str | None
-    ) -> list[Entry[IndexedFields]]:
+    ) -> list[Entry[IndexedObjectFields]]:
         indexer = self._indexer_of(kind)
         return list(
             indexer.entries() if namespace is None else indexer.select("namespace", namespace)

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
 
 _PROGRESS_WAITS_S: Final = (0.005, 0.025, 0.22)
 """Each wait requests progress again: at the first request, a standby's copy can still be behind."""
@@ -26,7 +26,7 @@ class CacheFreshnessChecker:
 
     def __init__(
         self,
-        cache: Cache[IndexedFields],
+        cache: Cache[IndexedObjectFields],
         revisions: CurrentRevisionReader,
         *,
         on_rollback: Callable[[], None],

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
     from decube.parts.orchestrator.registry.webhooks.service_resolver import PodTunnelDialer
     from decube.store.protocol import Store
 
@@ -49,7 +49,9 @@ class ObjectLister:
         self._last_writes: dict[str, int] = {}
         self.webhook_connections = WebhookConnectionPool(self)
         self.converter = CustomResourceConverter(self.webhook_connections)
-        self._caches: dict[tuple[ResourceKind, ...], list[tuple[Cache[IndexedFields], str]]] = {}
+        self._caches: dict[
+            tuple[ResourceKind, ...], list[tuple[Cache[IndexedObjectFields], str]]
+        ] = {}
         self._lists: dict[tuple[str, str, str], tuple[int, list[Any]]] = {}
 
     def record_write_revision(self, kind: ResourceKind, revision: int) -> None:
@@ -161,11 +163,13 @@ class ObjectLister:
                 return False
         return True
 
-    def _cache_has_own_writes(self, kind: ResourceKind, cache: Cache[IndexedFields]) -> bool:
+    def _cache_has_own_writes(self, kind: ResourceKind, cache: Cache[IndexedObjectFields]) -> bool:
         """Return whether a watch cache has caught up with this server's own writes."""
         return cache.has(Revision(self._last_writes.get(kind.group_resource, 0)))
 
-    async def _wait_for_own_writes(self, kind: ResourceKind, cache: Cache[IndexedFields]) -> None:
+    async def _wait_for_own_writes(
+        self, kind: ResourceKind, cache: Cache[IndexedObjectFields]
+    ) -> None:
         await cache.wait_until_loaded()
         await cache.wait_until(Revision(self._last_writes.get(kind.group_resource, 0)))
 

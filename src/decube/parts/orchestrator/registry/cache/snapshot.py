@@ -19,14 +19,14 @@ if TYPE_CHECKING:
 
     from decube.objects.cache import Cache
     from decube.objects.cache_storage import CacheEvent, Entry
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
     from decube.store.types import KeyRange, KeyValue, RangeRequest
 
 
 class WatchCacheSnapshot:
     """The objects of a watch cache as of one revision, so that the pages of a list agree."""
 
-    def __init__(self, cache: Cache[IndexedFields], revision: Revision) -> None:
+    def __init__(self, cache: Cache[IndexedObjectFields], revision: Revision) -> None:
         self.revision = revision
         self._cache = cache
         self._load = cache.loads
@@ -80,7 +80,7 @@ class WatchCacheSnapshot:
                 insort(self._deleted, key)
         self._recorded_until = self._cache.revision
 
-    def _entry_at_snapshot_revision(self, key: bytes) -> Entry[IndexedFields] | None:
+    def _entry_at_snapshot_revision(self, key: bytes) -> Entry[IndexedObjectFields] | None:
         changed_at = self._first_changed_at.get(key)
         if changed_at is None:
             return self._cache.get(key)
@@ -112,5 +112,5 @@ def _bisect_key_range(sorted_keys: Sequence[bytes], keys: KeyRange) -> range:
     return range(bisect_left(sorted_keys, keys.key), bisect_left(sorted_keys, keys.end))
 
 
-def _storage_key_of_event(change: CacheEvent[IndexedFields]) -> bytes:
+def _storage_key_of_event(change: CacheEvent[IndexedObjectFields]) -> bytes:
     return next(entry.row.key for entry in (change.before, change.after) if entry is not None)

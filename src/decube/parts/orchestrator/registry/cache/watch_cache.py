@@ -20,7 +20,7 @@ from decube.parts.orchestrator.model.schema import protobuf
 from decube.parts.orchestrator.registry.cache.notifier import WatcherNotifier, WatcherWakeupQueue
 from decube.parts.orchestrator.registry.storage.rows import stored_object_to_response_json
 from decube.parts.orchestrator.registry.storage.selection import (
-    IndexedFields,
+    IndexedObjectFields,
     SelectionPredicate,
     decode_indexed_fields,
     index_by_api_group,
@@ -56,8 +56,8 @@ class WatchEvent(msgspec.Struct, gc=False):
 
     kind: ResourceKind
     revision: Revision
-    before: Entry[IndexedFields] | None
-    after: Entry[IndexedFields] | None
+    before: Entry[IndexedObjectFields] | None
+    after: Entry[IndexedObjectFields] | None
     size_bytes: int
     _encoded: dict[tuple[str, bool], bytes] = {}
 
@@ -164,20 +164,22 @@ class CacheWatcher:
         self.buffered_bytes = 0
 
 
-class _CorruptionTolerantCache(Cache[IndexedFields]):
+class _CorruptionTolerantCache(Cache[IndexedObjectFields]):
     """A cache that keeps a corrupted object's last valid version instead of dropping the object."""
 
     keeps_last_readable = True
 
 
-def indexes_of_kind(kind: ResourceKind) -> Mapping[str, Callable[[IndexedFields], Iterable[str]]]:
+def indexes_of_kind(
+    kind: ResourceKind,
+) -> Mapping[str, Callable[[IndexedObjectFields], Iterable[str]]]:
     """Return the index functions of a kind's watch cache by name, like `cache.Indexers`."""
     if kind is CUSTOM_RESOURCE_DEFINITIONS:
         return {**_INDEXES, "group": index_by_api_group}
     return _INDEXES
 
 
-def _validate_and_decode_indexed_fields(row: KeyValue) -> IndexedFields:
+def _validate_and_decode_indexed_fields(row: KeyValue) -> IndexedObjectFields:
     require_valid_stored_object(row)
     return decode_indexed_fields(row)
 
@@ -188,7 +190,7 @@ class WatchCache:
     def __init__(self, store: Store, kind: ResourceKind) -> None:
         self.kind = kind
         self.name = f"{kind.resource}-watch-cache"
-        self.cache: Cache[IndexedFields] = _CorruptionTolerantCache(
+        self.cache: Cache[IndexedObjectFields] = _CorruptionTolerantCache(
             store,
             KeyRange.prefix(kind.key_prefix.encode()),
             view=_validate_and_decode_indexed_fields,
@@ -226,7 +228,7 @@ class WatchCache:
                     for subscription in group:
                         subscription.terminate_with_410_gone()
 
-    def _dispatch_events(self, changes: Sequence[CacheEvent[IndexedFields]]) -> None:
+    def _dispatch_events(self, changes: Sequence[CacheEvent[IndexedObjectFields]]) -> None:
         self.revision = self.cache.revision
         if not self._subscriptions:
             return
@@ -237,7 +239,7 @@ class WatchCache:
                     for subscription in self._subscriptions[scope]:
                         subscription.add(event)
 
-    def _new_watch_event(self, change: CacheEvent[IndexedFields]) -> WatchEvent:
+    def _new_watch_event(self, change: CacheEvent[IndexedObjectFields]) -> WatchEvent:
         return WatchEvent(
             self.kind, change.revision, change.before, change.after, change.size_bytes
         )
@@ -290,7 +292,7 @@ class WatchCache:
             self._subscriptions.pop(scope, None)
 
 
-def _watcher_index_keys_of_event(change: CacheEvent[IndexedFields]) -> list[Scope]:
+def _watcher_index_keys_of_event(change: CacheEvent[IndexedObjectFields]) -> list[Scope]:
     """Return the index keys of the watchers that may match an object before or after a change."""
     scopes = [_ALL]
     for entry in (change.before, change.after):

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.registry.patches.managed.shapes import (
     MergeSchema,
     merge_schema_of_type,
 )
-from decube.parts.orchestrator.registry.patches.managed.typed_values import KindMergeSchema
+from decube.parts.orchestrator.registry.patches.managed.typed_values import RootMergeSchema
 from decube.parts.orchestrator.validation.string_formats import compiled_regex_size
 
 if TYPE_CHECKING:
@@ -63,11 +63,11 @@ class CompiledSchema:
             return HUGE
 
     @cached_property
-    def server_side_apply_schema(self) -> KindMergeSchema:
+    def server_side_apply_schema(self) -> RootMergeSchema:
         """The schema by which server-side apply merges this kind and tracks `managedFields`."""
         implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": merge_schema_of_type(META)}
         shape = self.structural_schema.server_side_apply_schema
-        return KindMergeSchema(
+        return RootMergeSchema(
             MergeSchema(lambda: {**shape.field_schemas, **implicit}, shape.items), {"metadata": {}}
         )
 

@@ -80,19 +80,23 @@ def _apply_operation(
     path = _parse_pointer(operation["path"])
     match operation["op"]:
         case "add":
-            _add_value(document, path, operation["value"])
+            _add_value_at_path(document, path, operation["value"])
         case "remove":
-            _pop_value(document, path)
+            _pop_value_at_path(document, path)
         case "replace":
             parent, name = _resolve_parent_and_key(document, path)
             if not isinstance(parent, dict):  # Kubernetes also replaces a missing field
                 _get_child_value(parent, name)
             parent[name] = operation["value"]
         case "move":
-            _add_value(document, path, _pop_value(document, _parse_pointer(operation["from"])))
+            _add_value_at_path(
+                document, path, _pop_value_at_path(document, _parse_pointer(operation["from"]))
+            )
         case "copy":
             parent, name = _resolve_parent_and_key(document, _parse_pointer(operation["from"]))
-            _add_value(document, path, budget.copy_within_limit(_get_child_value(parent, name)))
+            _add_value_at_path(
+                document, path, budget.copy_within_limit(_get_child_value(parent, name))
+            )
         case "test":
             parent, name = _resolve_parent_and_key(document, path)
             if _get_child_value(parent, name) != operation["value"]:
@@ -112,11 +116,11 @@ def _resolve_parent_and_key(document: JsonValue, path: list[str]) -> tuple[Any, 
     """Return the container that holds the target of a path, and the target's key or index."""
     value = document
     for step in path[:-1]:
-        value = _get_child_value(value, _parse_key_or_index(value, step))
-    return value, _parse_key_or_index(value, path[-1])
+        value = _get_child_value(value, _parse_pointer_segment(value, step))
+    return value, _parse_pointer_segment(value, path[-1])
 
 
-def _parse_key_or_index(value: JsonValue, step: str) -> JsonValue:
+def _parse_pointer_segment(value: JsonValue, step: str) -> JsonValue:
     if isinstance(value, list):
         if step == "-":
             return len(value)
@@ -133,7 +137,7 @@ def _get_child_value(value: JsonValue, key: JsonValue) -> JsonValue:
         raise ValueError(f"missing value: unable to find key {key}") from None
 
 
-def _add_value(document: list[Any], path: list[str], value: JsonValue) -> None:
+def _add_value_at_path(document: list[Any], path: list[str], value: JsonValue) -> None:
     parent, key = _resolve_parent_and_key(document, path)
     if isinstance(parent, list) and parent is not document:
         if key > len(parent):
@@ -143,7 +147,7 @@ def _add_value(document: list[Any], path: list[str], value: JsonValue) -> None:
         parent[key] = value
 
 
-def _pop_value(document: list[Any], path: list[str]) -> JsonValue:
+def _pop_value_at_path(document: list[Any], path: list[str]) -> JsonValue:
     parent, key = _resolve_parent_and_key(document, path)
     removed = _get_child_value(parent, key)
     del parent[key]

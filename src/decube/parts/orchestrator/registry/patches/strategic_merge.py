@@ -46,13 +46,13 @@ def apply_strategic_merge_patch(
     fields = _go_struct_fields_by_json_name(struct)
     merged = dict(value) if isinstance(value, dict) else {}
     if (retained := patch.get(_RETAIN_KEYS)) is not None:
-        kept = _directive_values_as_set(retained, _RETAIN_KEYS)
+        kept = _parse_patch_directive_list(retained, _RETAIN_KEYS)
         merged = {name: item for name, item in merged.items() if name in kept}
     for name, removed in patch.items():
         if name.startswith(_DELETE_FROM_LIST):
             field, gone = (
                 name.removeprefix(_DELETE_FROM_LIST),
-                _directive_values_as_set(removed, name),
+                _parse_patch_directive_list(removed, name),
             )
             items = _list_or_empty(merged.get(field))
             merged[field] = [item for item in items if _hashable_json(item) not in gone]
@@ -65,11 +65,11 @@ def apply_strategic_merge_patch(
             # Without `$setElementOrder`, the order in the patch applies.
             order = patch.get(f"{_SET_ORDER}{name}", change)
             merged[name] = _patch_field(merged.get(name), change, fields.get(name), order)
-    _apply_order_only_directives(merged, patch, fields)
+    _set_order_of_unpatched_lists(merged, patch, fields)
     return merged
 
 
-def _apply_order_only_directives(
+def _set_order_of_unpatched_lists(
     merged: dict[str, Any], patch: dict[str, Any], fields: dict[str, GoStructField]
 ) -> None:
     """Apply `$setElementOrder` to the lists that the patch does not otherwise mention."""
@@ -114,7 +114,7 @@ def _merge_lists_by_merge_key(
     positions: defaultdict[Hashable, list[int]] = defaultdict(list)
     for position, item in merged.items():
         positions[_merge_key_value_of_item(item, key)].append(position)
-    repeats = _RepeatedMergeKeyLimiter()
+    repeats = _DuplicateMergeKeyLimiter()
     for position, item in enumerate(change, len(present)):
         if not isinstance(item, dict) or key not in item:
             raise bad_request(f"map: {item} does not contain declared merge key: {key}")
@@ -123,7 +123,7 @@ def _merge_lists_by_merge_key(
             for deleted in positions.pop(identity, ()):
                 del merged[deleted]
         elif same := positions[identity]:
-            repeats.count_merge(identity, merged[same[0]])
+            repeats.record_merge_and_check_limit(identity, merged[same[0]])
             merged[same[0]] = apply_strategic_merge_patch(merged[same[0]], item, struct)
         else:
             same.append(position)
@@ -131,14 +131,14 @@ def _merge_lists_by_merge_key(
     return list(merged.values())
 
 
-class _RepeatedMergeKeyLimiter:
+class _DuplicateMergeKeyLimiter:
     """Rejects a patch that names one list item so often that the merges copy too many bytes."""
 
     def __init__(self) -> None:
         self._counts: Counter[Hashable] = Counter()
         self._bytes = 0
 
-    def count_merge(self, identity: Hashable, item: object) -> None:
+    def record_merge_and_check_limit(self, identity: Hashable, item: object) -> None:
         """Count one merge into a list item. Raises `StatusError` if the limit is exceeded."""
         self._counts[identity] += 1
         if self._counts[identity] > _FREE_REPEATS:
@@ -191,7 +191,7 @@ def _hashable_json(value: object) -> Hashable:
     return value if isinstance(value, str) else _encode(value)
 
 
-def _directive_values_as_set(values: object, directive: str) -> set[Hashable]:
+def _parse_patch_directive_list(values: object, directive: str) -> set[Hashable]:
     if not isinstance(values, list):
         raise bad_request(f"the value of {directive} is a list")
     return set(map(_hashable_json, values))

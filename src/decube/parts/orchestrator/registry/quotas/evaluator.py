@@ -178,12 +178,12 @@ def _matches_quota_scope(
     scope = requirement["scopeName"]
     if kind is PERSISTENT_VOLUME_CLAIMS and scope == "VolumeAttributesClass":
         names = _volume_attributes_class_names(cast("PersistentVolumeClaim", item)) or {""}
-        return any(_scope_requirement_matches_class_name(requirement, name) for name in names)
+        return any(_matches_scope_selector_requirement(requirement, name) for name in names)
     if kind is not PODS:
         return False
     spec = cast("Pod", item)["spec"]
     if scope == "PriorityClass":
-        return _scope_requirement_matches_class_name(requirement, spec.get("priorityClassName", ""))
+        return _matches_scope_selector_requirement(requirement, spec.get("priorityClassName", ""))
     if scope == "CrossNamespacePodAffinity":
         return any(
             term.get("namespaces") or "namespaceSelector" in term
@@ -209,7 +209,7 @@ def _volume_attributes_class_names(claim: PersistentVolumeClaim) -> set[str]:
     return {name for name in names if name}
 
 
-def _scope_requirement_matches_class_name(
+def _matches_scope_selector_requirement(
     requirement: ScopedResourceSelectorRequirement, name: str
 ) -> bool:
     values = requirement.get("values", ())

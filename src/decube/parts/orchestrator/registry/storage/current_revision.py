@@ -28,12 +28,12 @@ class CurrentRevisionReader:
         """Return a revision that includes every write acknowledged before this call."""
         if self._next_read is None:
             self._next_read = asyncio.create_task(
-                self._read_revision_for_next_batch(), name="current-revision"
+                self._read_revision_for_waiters(), name="current-revision"
             )
             self._next_read.add_done_callback(_mark_exception_retrieved)
         return await asyncio.shield(self._next_read)
 
-    async def _read_revision_for_next_batch(self) -> Revision:
+    async def _read_revision_for_waiters(self) -> Revision:
         async with self._one_at_a_time:
             self._next_read = None
             return await read_current_revision(self._store)

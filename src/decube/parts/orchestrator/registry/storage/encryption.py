@@ -51,9 +51,9 @@ class EncryptingStore(DelegatingStore):
         """Run a store transaction, encrypting written Secrets and decrypting those it reads."""
         if not any(map(_may_touch_secrets, (*request.success, *request.failure))):
             return self._store.txn(request)
-        return self._txn_with_secrets(request)
+        return self._run_txn_with_encryption(request)
 
-    async def _txn_with_secrets(self, request: Txn) -> TxnResult:
+    async def _run_txn_with_encryption(self, request: Txn) -> TxnResult:
         return self._decrypt_txn_result(await self._store.txn(self._encrypt_txn(request)))
 
     @asynccontextmanager

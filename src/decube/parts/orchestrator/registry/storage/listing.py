@@ -21,7 +21,7 @@ from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, RangeRe
 if TYPE_CHECKING:
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.storage.selection import IndexedFields
+    from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFields
     from decube.store.protocol import Store
 
 CHUNK_BYTES: Final = 128 * 1024
@@ -69,7 +69,7 @@ class ListIterator:
         store: Store,
         kind: ResourceKind,
         query: ListParameters,
-        cache: Cache[IndexedFields] | None = None,
+        cache: Cache[IndexedObjectFields] | None = None,
     ) -> None:
         """Parse the query's `continue` token. Raises `StatusError` if it is invalid.
 
@@ -146,11 +146,11 @@ class ListIterator:
         following = {key: reason for key, reason in cached.items() if start <= key < end}
         return self.unreadable | following
 
-    def _cached_indexed_fields(self, row: KeyValue) -> IndexedFields | None:
+    def _cached_indexed_fields(self, row: KeyValue) -> IndexedObjectFields | None:
         entry = None if self._cache is None else self._cache.get(row.key)
         return entry.view if entry and entry.row.mod_revision == row.mod_revision else None
 
-    def _matches_selectors(self, row: KeyValue, view: IndexedFields | None) -> bool:
+    def _matches_selectors(self, row: KeyValue, view: IndexedObjectFields | None) -> bool:
         # A conversion webhook can have changed the labels of a custom resource.
         if view is None or self._kind.custom is not None:
             view = decode_indexed_fields(row)

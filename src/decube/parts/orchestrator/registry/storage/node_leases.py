@@ -9,7 +9,7 @@ The leader decides which nodes are alive, so servers forward their renewals to e
 non-leader stores the next one. So the leader misses at most every second renewal that succeeds,
 which is well within the nodes' grace period.
 
-`LeaseRenewalCache` also saves the decoding: a request whose bytes differ from the previous renewal
+`LeaseRenewalFastPath` also saves the decoding: a request whose bytes differ from the previous renewal
 only in `renewTime` is neither decoded nor validated.
 """
 
@@ -165,7 +165,7 @@ class NodeLeaseStore(DelegatingStore):
                 self._heartbeats[key] = self._heartbeats[key]._replace(unforwarded_since_s=math.inf)
 
     def merge_renewals_from_peer(self, renewals: Iterable[PeerLeaseRenewal]) -> None:
-        """Record the renewals of another server, as heartbeats that arrive now."""
+        """Record node Lease renewals forwarded by another API server, as if received now."""
         now_s = self._clock.monotonic_s()
         for renewal in renewals:
             key = _KEY_PREFIX + renewal.node.encode()
@@ -226,14 +226,14 @@ def _is_only_lease_renewal(new: Object, old: Object, manager: str) -> bool:
     return {**metadata, **server_fields} == {**old_metadata, "managedFields": entries}
 
 
-class LeaseRenewalFingerprint(NamedTuple):
+class HashedLeaseRenewRequest(NamedTuple):
     """A node's Lease update, reduced to its `renewTime` and a hash of the rest of the request."""
 
     renew_time: str
     digest: bytes
 
 
-class LeaseRenewalCache:
+class LeaseRenewalFastPath:
     """Recognizes repeated node Lease renewals by a hash of the request, to skip decoding them."""
 
     def __init__(self, leases: NodeLeaseStore) -> None:
@@ -241,15 +241,15 @@ class LeaseRenewalCache:
         self._previous: dict[bytes, tuple[int, bytes]] = {}
 
     async def try_renew_without_decoding(
-        self, key: bytes, request: LeaseRenewalFingerprint
+        self, key: bytes, request: HashedLeaseRenewRequest
     ) -> KeyValue | None:
-        """Renew a node's Lease from a recognized request. Return it, or None for a full update."""
+        """Renew and return a node's Lease if the request's hash matches the last; else None."""
         revision, digest = self._previous.get(key, (0, b""))
         if digest != request.digest:
             return None
         return await self._leases.renew_in_memory_if_unchanged(key, revision, request.renew_time)
 
-    def remember_request_hash(self, key: bytes, request: LeaseRenewalFingerprint) -> None:
+    def remember_request_hash(self, key: bytes, request: HashedLeaseRenewRequest) -> None:
         """Remember the hash of a request that only renewed a Lease, to recognize repetitions."""
         if revision := self._leases.revision_of_in_memory_renewal(key, request.renew_time):
             if len(self._previous) >= _NODES_MAX:
@@ -257,10 +257,10 @@ class LeaseRenewalCache:
             self._previous[key] = (revision, request.digest)
 
 
-def fingerprint_lease_renewal(
+def hash_lease_renew_request(
     content: bytes, content_type: str, options: WriteOptions
-) -> LeaseRenewalFingerprint | None:
-    """Extract `renewTime` from a body without decoding it; None for unusual formatting."""
+) -> HashedLeaseRenewRequest | None:
+    """Return a Lease update's `renewTime` and a hash of the rest; None if it must be decoded."""
     if content_type == protobuf.MEDIA_TYPE and len(content) <= _LEASE_BYTES_MAX:
         with suppress(ValueError, KeyError):
             content = protobuf.protobuf_to_json(content)
@@ -275,6 +275,6 @@ def fingerprint_lease_renewal(
     except JsonUnmarshalError:
         return None
     parameters = f"{content_type}\0{options.manager}\0{options.validation}".encode()
-    return LeaseRenewalFingerprint(
+    return HashedLeaseRenewRequest(
         renew_time, blake2b(b"\0".join((parameters, content[:start], content[end:]))).digest()
     )

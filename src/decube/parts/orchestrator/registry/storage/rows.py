@@ -36,7 +36,7 @@ _DECODER: Final = msgspec.json.Decoder()
 
 
 @lru_cache(_KINDS_MAX)
-def _json_prefix_of_stored_objects(kind: ResourceKind) -> bytes:
+def _type_meta_json_prefix(kind: ResourceKind) -> bytes:
     """Return the bytes with which every stored object of a kind begins."""
     names = _ENCODER.encode({"kind": kind.kind, "apiVersion": kind.api_version})
     return names[:-1] + b',"metadata":{'
@@ -84,12 +84,12 @@ def require_size_within_limit(value: bytes) -> bytes:
 
 def is_encoded_in_api_version(kind: ResourceKind, value: bytes) -> bool:
     """Return whether an encoded object has the `apiVersion` of a kind."""
-    return value.startswith(_json_prefix_of_stored_objects(kind))
+    return value.startswith(_type_meta_json_prefix(kind))
 
 
 def stored_object_to_response_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
     """Return a stored object as JSON with its `resourceVersion`, usually without decoding it."""
-    prefix = _json_prefix_of_stored_objects(kind)
+    prefix = _type_meta_json_prefix(kind)
     if value.startswith(prefix) and not _has_schema_defaults(kind):
         return b'%b"resourceVersion":"%d",%b' % (prefix, revision, value[len(prefix) :])
     return _ENCODER.encode(decode_stored_object(kind, value, revision))
@@ -97,7 +97,7 @@ def stored_object_to_response_json(kind: ResourceKind, value: bytes, revision: i
 
 def stored_object_to_list_item_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
     """Return a stored object as an item of a typed list, without `kind` and `apiVersion`."""
-    prefix = _json_prefix_of_stored_objects(kind)
+    prefix = _type_meta_json_prefix(kind)
     if value.startswith(prefix):
         return b'{"metadata":{"resourceVersion":"%d",%b' % (revision, value[len(prefix) :])
     item = decode_stored_object(kind, value, revision)

@@ -1,6 +1,6 @@
 """Label and field selectors for lists and watches, and the index functions of the watch cache.
 
-Labels are matched against the `IndexedFields` that the cache keeps. Most fields need the object's
+Labels are matched against the `IndexedObjectFields` that the cache keeps. Most fields need the object's
 JSON to be decoded.
 """
 
@@ -92,22 +92,22 @@ class PartialOwnerReference(msgspec.Struct, frozen=True, gc=False):
     controller: bool = False
 
 
-class _IndexedMetadataFields(msgspec.Struct, frozen=True, gc=False, rename="camel"):
+class _IndexedObjectMeta(msgspec.Struct, frozen=True, gc=False, rename="camel"):
     namespace: str = ""
     labels: dict[str, str] = {}
     owner_references: tuple[PartialOwnerReference, ...] = ()
 
 
-class _IndexedSpecFields(msgspec.Struct, frozen=True, gc=False, rename="camel"):
+class _IndexedObjectSpec(msgspec.Struct, frozen=True, gc=False, rename="camel"):
     node_name: str = ""
     group: str = ""
 
 
-class IndexedFields(msgspec.Struct, frozen=True, gc=False):
+class IndexedObjectFields(msgspec.Struct, frozen=True, gc=False):
     """The few fields of an object that the watch cache decodes for selectors and indexes."""
 
-    metadata: _IndexedMetadataFields = _IndexedMetadataFields()
-    spec: _IndexedSpecFields = _IndexedSpecFields()
+    metadata: _IndexedObjectMeta = _IndexedObjectMeta()
+    spec: _IndexedObjectSpec = _IndexedObjectSpec()
 
     @property
     def labels(self) -> dict[str, str]:
@@ -128,17 +128,17 @@ class IndexedFields(msgspec.Struct, frozen=True, gc=False):
         return owner is not None and owner.uid == uid
 
 
-class _IndexedFieldsWithoutSpec(msgspec.Struct):
+class _PartialObjectMetadata(msgspec.Struct):
     """Decodes only the indexed `metadata` fields, since a custom resource's `spec` is arbitrary."""
 
-    metadata: _IndexedMetadataFields = _IndexedMetadataFields()
+    metadata: _IndexedObjectMeta = _IndexedObjectMeta()
 
 
-_DECODER: Final = msgspec.json.Decoder(IndexedFields)
-_CUSTOM_DECODER: Final = msgspec.json.Decoder(_IndexedFieldsWithoutSpec)
+_DECODER: Final = msgspec.json.Decoder(IndexedObjectFields)
+_CUSTOM_DECODER: Final = msgspec.json.Decoder(_PartialObjectMetadata)
 
 
-def decode_indexed_fields(row: KeyValue) -> IndexedFields:
+def decode_indexed_fields(row: KeyValue) -> IndexedObjectFields:
     """Decode the fields of a stored object that selectors and indexes need. Raises `Corrupt`."""
     try:
         try:
@@ -146,34 +146,34 @@ def decode_indexed_fields(row: KeyValue) -> IndexedFields:
         except msgspec.ValidationError:
             if row.key.startswith(_POD_KEY_PREFIX):
                 raise
-            return IndexedFields(_CUSTOM_DECODER.decode(row.value).metadata)
+            return IndexedObjectFields(_CUSTOM_DECODER.decode(row.value).metadata)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(
             f"the stored object {escape_bytes(row.key)} cannot be read: {error}"
         ) from error
 
 
-def index_by_namespace(view: IndexedFields) -> Sequence[str]:
+def index_by_namespace(view: IndexedObjectFields) -> Sequence[str]:
     """Return an object's namespace as its index key; nothing if it is cluster-scoped."""
     return (view.metadata.namespace,) if view.metadata.namespace else ()
 
 
-def index_by_node(view: IndexedFields) -> Sequence[str]:
+def index_by_node(view: IndexedObjectFields) -> Sequence[str]:
     """Return the `spec.nodeName` of a scheduled pod."""
     return (view.spec.node_name,) if view.spec.node_name else ()
 
 
-def index_by_api_group(view: IndexedFields) -> Sequence[str]:
+def index_by_api_group(view: IndexedObjectFields) -> Sequence[str]:
     """Return the `spec.group` of a CustomResourceDefinition."""
     return (view.spec.group,)
 
 
-def index_by_owner(view: IndexedFields) -> Iterable[str]:
+def index_by_owner(view: IndexedObjectFields) -> Iterable[str]:
     """Return the uid in each of an object's `ownerReferences`, as its index keys."""
     return map(attrgetter("uid"), view.metadata.owner_references)
 
 
-def index_orphans_by_namespace(view: IndexedFields) -> Sequence[str]:
+def index_orphans_by_namespace(view: IndexedObjectFields) -> Sequence[str]:
     """Return the namespace of an object without a controller, to find candidates for adoption."""
     return (view.metadata.namespace,) if view.controller_reference is None else ()
 
@@ -197,7 +197,7 @@ class SelectionPredicate(msgspec.Struct, frozen=True):
         """Return the value that the field selector requires of a field, or "" if there is none."""
         return next((value for name, value, equal in self.fields if equal and name == field), "")
 
-    def matches(self, row: KeyValue, view: IndexedFields) -> bool:
+    def matches(self, row: KeyValue, view: IndexedObjectFields) -> bool:
         """Return whether an object matches the label selector and the field selector."""
         if self.labels.requirements and not self.labels.matches(view.metadata.labels):
             return False

@@ -68,10 +68,10 @@ async def compare_and_swap(
     writes = (write, *extra.writes)
     request = Txn(compares=compares, success=writes, failure=(read,), beyond_quota=frees_space)
     result = await store.txn(request)
-    return result.revision if result.succeeded else conflicting_key_value(result.results)
+    return result.revision if result.succeeded else stored_object_after_conflict(result.results)
 
 
-def conflicting_key_value(results: tuple[object, ...]) -> KeyValue | None:
+def stored_object_after_conflict(results: tuple[object, ...]) -> KeyValue | None:
     """Return the key-value pair that a failed transaction read, None if the key does not exist."""
     (read,) = results
     return read.kvs[0] if isinstance(read, RangeResult) and read.kvs else None

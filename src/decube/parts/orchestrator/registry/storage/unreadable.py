@@ -98,20 +98,20 @@ def _find_unreadable_reason(row: KeyValue) -> str:
     try:
         if not row.value.isascii():
             row.value.decode()  # the decoder does not check the fields that it skips
-        return _describe_malformed_object(row)
+        return _malformed_object_reason(row)
     except msgspec.ValidationError as error:
         return _PATTERN_MISMATCH.sub("malformed value", str(error))[:_REASON_LENGTH_MAX]
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return "it is not JSON"
 
 
-def _describe_malformed_object(row: KeyValue) -> str:
+def _malformed_object_reason(row: KeyValue) -> str:
     is_pod = row.key.startswith(_POD_KEY_PREFIX)
     *prefix_segments, path = row.key.split(b"/", 3 if is_pod else 5)
     if is_pod and not row.value.startswith(containerless_pods.POD_JSON_PREFIX):
         record = _RECORD_DECODER.decode(row.value)
         if not record.spec.containers:
-            return _describe_name_key_mismatch(record.metadata, path)
+            return _name_mismatch_reason(record.metadata, path)
     item = _type_checking_decoder_for_kind(
         _built_in_kinds_by_storage_prefix().get(b"/".join(prefix_segments))
     ).decode(row.value)
@@ -122,10 +122,10 @@ def _describe_malformed_object(row: KeyValue) -> str:
         return "it has no containers"
     if metadata.deletionTimestamp and metadata.deletionGracePeriodSeconds is None:
         return "it has a deletionTimestamp without deletionGracePeriodSeconds"
-    return _describe_name_key_mismatch(metadata, path) or ("" if metadata.uid else "it has no uid")
+    return _name_mismatch_reason(metadata, path) or ("" if metadata.uid else "it has no uid")
 
 
-def _describe_name_key_mismatch(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
+def _name_mismatch_reason(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
     name = f"{metadata.namespace}/{metadata.name}" if metadata.namespace else metadata.name
     return "" if name and name.encode() == path else "its name or namespace differs from its key"
 

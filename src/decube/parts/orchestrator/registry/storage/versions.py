@@ -80,14 +80,16 @@ def autoscaler_v2_to_v1(autoscaler: Object) -> Object:
     """Convert a HorizontalPodAutoscaler from `autoscaling/v2` to `autoscaling/v1`."""
     spec, status = {**autoscaler["spec"]}, {**autoscaler.get("status", {})}
     metrics, behavior = spec.pop("metrics", []), spec.pop("behavior", None)
-    other_metrics = [metric for metric in metrics if not _is_cpu_utilization(metric, "target")]
+    other_metrics = [
+        metric for metric in metrics if not _is_cpu_utilization_metric(metric, "target")
+    ]
     if len(other_metrics) < len(metrics):
-        cpu = next(metric for metric in metrics if _is_cpu_utilization(metric, "target"))
+        cpu = next(metric for metric in metrics if _is_cpu_utilization_metric(metric, "target"))
         target = cpu["resource"]["target"]["averageUtilization"]
         spec["targetCPUUtilizationPercentage"] = target
     current, conditions = status.pop("currentMetrics", []), status.pop("conditions", [])
     for metric in current:
-        if _is_cpu_utilization(metric, "current"):
+        if _is_cpu_utilization_metric(metric, "current"):
             usage = metric["resource"]["current"]
             status["currentCPUUtilizationPercentage"] = usage["averageUtilization"]
     v2_values = (
@@ -119,7 +121,7 @@ def autoscaler_v1_to_v2(autoscaler: Object, old: Object | None = None) -> Object
     metrics = [
         metric
         for metric in stored["spec"].get("metrics", ())
-        if not _is_cpu_utilization(metric, "target")
+        if not _is_cpu_utilization_metric(metric, "target")
     ]
     if percent is not None or not metrics:
         target = {"type": "Utilization", "averageUtilization": percent or _DEFAULT_CPU_PERCENT}
@@ -129,7 +131,9 @@ def autoscaler_v1_to_v2(autoscaler: Object, old: Object | None = None) -> Object
         spec["behavior"] = stored["spec"]["behavior"]
     status = {**stored.get("status", {}), **autoscaler.get("status", {})}
     if (current := status.pop("currentCPUUtilizationPercentage", None)) is not None:
-        status["currentMetrics"] = _with_cpu_utilization(status.get("currentMetrics", []), current)
+        status["currentMetrics"] = _hpa_metrics_with_cpu_utilization(
+            status.get("currentMetrics", []), current
+        )
     metadata = {**autoscaler["metadata"]}
     annotations = metadata.pop("annotations", {})
     if kept := {name: value for name, value in annotations.items() if name not in _V2_ANNOTATIONS}:
@@ -142,19 +146,19 @@ def autoscaler_v1_to_v2(autoscaler: Object, old: Object | None = None) -> Object
     }
 
 
-def _with_cpu_utilization(current_metrics: list[Object], percent: int) -> list[Object]:
+def _hpa_metrics_with_cpu_utilization(current_metrics: list[Object], percent: int) -> list[Object]:
     """Return an HPA's `currentMetrics` with the average CPU utilization set to `percent`."""
     cpu = {"name": "cpu", "current": {"averageUtilization": percent}}
     others = []
     for metric in current_metrics:
-        if not _is_cpu_utilization(metric, "current"):
+        if not _is_cpu_utilization_metric(metric, "current"):
             others.append(metric)
         elif metric["resource"]["current"]["averageUtilization"] == percent:
             return current_metrics
     return [*others, {"type": "Resource", "resource": cpu}]
 
 
-def _is_cpu_utilization(metric: Object, side: str) -> bool:
+def _is_cpu_utilization_metric(metric: Object, side: str) -> bool:
     """Return whether an HPA metric is average CPU utilization. `side` is "target" or "current"."""
     resource = metric.get("resource") or {}
     return resource.get("name") == "cpu" and "averageUtilization" in resource[side]

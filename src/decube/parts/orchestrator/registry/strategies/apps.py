@@ -20,9 +20,9 @@ from decube.parts.orchestrator.registry.strategies.base import (
 )
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
     WorkloadStrategy,
-    update_strategy_as_go_struct,
-    validate_long_running_pod_template,
     validate_selector_and_template,
+    validate_template_always_restarts,
+    with_go_field_names,
 )
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.claims import validate_claim_spec
@@ -68,7 +68,7 @@ class ReplicaSetStrategy(WorkloadStrategy[ReplicaSet]):
         spec = replica_set["spec"]
         validate_non_negative_fields(spec, ("replicas", "minReadySeconds"), "spec", errors)
         validate_selector_and_template(spec, "deployment", errors)
-        validate_long_running_pod_template(spec["template"], "ReplicaSet", errors)
+        validate_template_always_restarts(spec["template"], "ReplicaSet", errors)
 
 
 class DeploymentStrategy(WorkloadStrategy[Deployment]):
@@ -106,7 +106,7 @@ class DeploymentStrategy(WorkloadStrategy[Deployment]):
         spec = deployment["spec"]
         validate_non_negative_fields(spec, ("replicas",), "spec", errors)
         validate_selector_and_template(spec, "deployment", errors)
-        validate_long_running_pod_template(spec["template"], "ReplicaSet", errors)
+        validate_template_always_restarts(spec["template"], "ReplicaSet", errors)
         _validate_deployment_strategy(spec["strategy"], "spec.strategy", errors)
         fields = ("minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds")
         validate_non_negative_fields(spec, fields, "spec", errors)
@@ -121,7 +121,7 @@ def _validate_deployment_strategy(
 ) -> None:
     rolling, field_path = strategy.get("rollingUpdate"), f"{path}.rollingUpdate"
     if strategy["type"] not in _DEPLOYMENT_STRATEGY_TYPES:
-        errors.unsupported(path, update_strategy_as_go_struct(strategy), _DEPLOYMENT_STRATEGY_TYPES)
+        errors.unsupported(path, with_go_field_names(strategy), _DEPLOYMENT_STRATEGY_TYPES)
     elif strategy["type"] != _ROLLING_UPDATE:
         if rolling is not None:
             detail = f"may not be specified when strategy `type` is '{strategy['type']}'"
@@ -169,7 +169,7 @@ class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
         """Validate the spec, like `ValidateDaemonSetSpec`."""
         spec = daemon_set["spec"]
         validate_selector_and_template(spec, "daemonset", errors)
-        validate_long_running_pod_template(spec["template"], "DaemonSet", errors)
+        validate_template_always_restarts(spec["template"], "DaemonSet", errors)
         validate_non_negative_fields(spec, ("minReadySeconds",), "spec", errors)
         _validate_daemon_set_update_strategy(spec["updateStrategy"], "spec.updateStrategy", errors)
         validate_non_negative_fields(spec, ("revisionHistoryLimit",), "spec", errors)
@@ -183,7 +183,7 @@ def _validate_daemon_set_update_strategy(
     strategy: DaemonSetUpdateStrategy, path: str, errors: FieldErrorList
 ) -> None:
     if strategy["type"] not in _DAEMON_SET_STRATEGY_TYPES:
-        errors.unsupported(path, update_strategy_as_go_struct(strategy), _DAEMON_SET_STRATEGY_TYPES)
+        errors.unsupported(path, with_go_field_names(strategy), _DAEMON_SET_STRATEGY_TYPES)
     elif strategy["type"] == _ROLLING_UPDATE:
         rolling, field_path = strategy["rollingUpdate"], f"{path}.rollingUpdate"
         surge, unavailable = rolling["maxSurge"], rolling["maxUnavailable"]
@@ -265,7 +265,7 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
         validate_selector_and_template(
             {**spec, "template": _pod_template_with_claim_volumes(spec)}, "statefulset", errors
         )
-        validate_long_running_pod_template(spec["template"], "StatefulSet", errors)
+        validate_template_always_restarts(spec["template"], "StatefulSet", errors)
 
     def validate_create(self, stateful_set: StatefulSet, errors: FieldErrorList) -> None:
         """Validate a new StatefulSet, including its `volumeClaimTemplates`, which are immutable."""
@@ -307,7 +307,7 @@ def _validate_stateful_set_update_strategy(
     if strategy["type"] not in ("OnDelete", _ROLLING_UPDATE):
         errors.invalid(
             path,
-            update_strategy_as_go_struct(strategy),
+            with_go_field_names(strategy),
             "must be 'RollingUpdate' or 'OnDelete'",
         )
     elif rolling is None:

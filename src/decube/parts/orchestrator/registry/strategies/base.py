@@ -182,7 +182,7 @@ class StatuslessStrategy(Strategy[ObjectT]):
         """Leave an updated object unchanged, because its kind has no status to restore."""
 
 
-class CoreGroupStrategy(Strategy[ObjectT]):
+class CoreV1BaseStrategy(Strategy[ObjectT]):
     """The base strategy of core kinds with a status, such as Node, Pod and Service."""
 
     has_generation = False

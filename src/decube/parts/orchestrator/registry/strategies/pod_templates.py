@@ -126,12 +126,12 @@ def validate_selector_matches_template(
     return True
 
 
-def update_strategy_as_go_struct(strategy: Mapping[str, object]) -> Object:
+def with_go_field_names(strategy: Mapping[str, object]) -> Object:
     """Rename an `updateStrategy`'s keys to Go's field names, to match upstream's error messages."""
     return {"Type": strategy["type"], "RollingUpdate": strategy.get("rollingUpdate")}
 
 
-def validate_long_running_pod_template(
+def validate_template_always_restarts(
     template: PodTemplateSpec, kind: str, errors: FieldErrorList
 ) -> None:
     """Validate that a template has `restartPolicy: Always` and no `activeDeadlineSeconds`."""

@@ -19,7 +19,7 @@ from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION, Ob
 from decube.parts.orchestrator.registry.patches.managed.entries import (
     APPLY,
     UPDATE,
-    FieldManager,
+    FieldManagerIdentity,
     ManagedEntry,
     Managers,
     index_managed_fields_by_manager,
@@ -49,7 +49,7 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import (
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.patches.managed.shapes import MergeSchema
-    from decube.parts.orchestrator.registry.patches.managed.typed_values import KindMergeSchema
+    from decube.parts.orchestrator.registry.patches.managed.typed_values import RootMergeSchema
 
 _ERRORS_MAX: Final = 100
 _BEFORE_FIRST_APPLY: Final = "before-first-apply"
@@ -83,8 +83,8 @@ class ApplyResult(NamedTuple):
 def apply_to_live_object(
     live: Object,
     config: Object,
-    object_type: KindMergeSchema,
-    writer: FieldManager,
+    object_type: RootMergeSchema,
+    writer: FieldManagerIdentity,
     *,
     is_forced: bool,
 ) -> ApplyResult:
@@ -135,7 +135,7 @@ def fields_of_apply_configuration(config: Object, shape: MergeSchema) -> FieldSe
 
 
 def _field_managers_before_apply(
-    live: Object, object_type: KindMergeSchema, writer: FieldManager
+    live: Object, object_type: RootMergeSchema, writer: FieldManagerIdentity
 ) -> Managers:
     """Return an object's `managedFields` by manager, defaulting to `before-first-apply`."""
     managers = index_managed_fields_by_manager(live["metadata"].get("managedFields"))
@@ -183,8 +183,8 @@ def _prune_fields_no_longer_applied(
 def apply_with_client_side_migration(
     live: Object,
     config: Object,
-    object_type: KindMergeSchema,
-    writer: FieldManager,
+    object_type: RootMergeSchema,
+    writer: FieldManagerIdentity,
     *,
     is_forced: bool,
 ) -> ApplyResult:
@@ -217,7 +217,7 @@ def apply_with_client_side_migration(
     return ApplyResult({**result.item, "metadata": metadata}, result.entries)
 
 
-def _migrate_client_side_apply_fields(live: Object, writer: FieldManager) -> Object:
+def _migrate_client_side_apply_fields(live: Object, writer: FieldManagerIdentity) -> Object:
     """Return `live` with the fields of client-side `kubectl apply` reassigned to `writer`."""
     managers = index_managed_fields_by_manager(live["metadata"].get("managedFields"))
     applied = []

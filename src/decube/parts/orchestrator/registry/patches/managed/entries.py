@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import JsonValue, Object
     from decube.parts.orchestrator.registry.patches.managed.typed_values import (
         FieldDiff,
-        KindMergeSchema,
+        RootMergeSchema,
     )
 
 APPLY: Final = "Apply"
@@ -41,7 +41,7 @@ ManagerId = tuple[str, str, str, str]
 Managers = dict[ManagerId, ManagedEntry]
 
 
-class FieldManager(msgspec.Struct, frozen=True, kw_only=True):
+class FieldManagerIdentity(msgspec.Struct, frozen=True, kw_only=True):
     """The author of one write, as `managedFields` records it: name, API version and time.
 
     `ignored` holds the fields that the write cannot change, and so never owns.
@@ -146,7 +146,7 @@ def cap_update_managers(managers: Managers) -> None:
 
 
 def set_managed_fields_on_create(
-    item: Object, object_type: KindMergeSchema, writer: FieldManager
+    item: Object, object_type: RootMergeSchema, writer: FieldManagerIdentity
 ) -> None:
     """Set `managedFields` of a new object."""
     metadata = item["metadata"]
@@ -157,7 +157,7 @@ def set_managed_fields_on_create(
 
 
 def set_managed_fields_on_update(
-    item: Object, old: Object, object_type: KindMergeSchema, writer: FieldManager
+    item: Object, old: Object, object_type: RootMergeSchema, writer: FieldManagerIdentity
 ) -> None:
     """Update `managedFields` of a changed object."""
     metadata, old_entries = item["metadata"], old["metadata"].get("managedFields")
@@ -194,7 +194,9 @@ def _client_supplied_managed_fields(client_entries: list[ManagedEntry] | None) -
         return None
 
 
-def _take_field_ownership(managers: Managers, diff: FieldDiff, writer: FieldManager) -> None:
+def _take_field_ownership(
+    managers: Managers, diff: FieldDiff, writer: FieldManagerIdentity
+) -> None:
     """Make the writer of an update the owner of the fields that it changed."""
     written = diff.added_or_modified
     revoke_ownership_of_changed_fields(managers, diff)

@@ -69,7 +69,7 @@ def difference(left: FieldSet, right: FieldSet) -> FieldSet:
         elif right_node != node and (
             rest := difference(node or _EXPLICIT_MEMBER, right_node or _EXPLICIT_MEMBER)
         ):
-            result[step] = _normalize_leaf_node(rest)
+            result[step] = _drop_redundant_dot_key(rest)
     return result
 
 
@@ -83,7 +83,7 @@ def intersection(left: FieldSet, right: FieldSet) -> FieldSet:
         elif right_node is not None and (
             both := intersection(node or _EXPLICIT_MEMBER, right_node or _EXPLICIT_MEMBER)
         ):
-            result[step] = _normalize_leaf_node(both)
+            result[step] = _drop_redundant_dot_key(both)
     return result
 
 
@@ -94,19 +94,19 @@ def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
         root = roots.get(step)
         if root is None:
             result[step] = node
-        elif not is_trie_node_member(root) and (
+        elif not includes_own_path(root) and (
             rest := recursive_difference(node or _EXPLICIT_MEMBER, root)
         ):
-            result[step] = _normalize_leaf_node(rest)
+            result[step] = _drop_redundant_dot_key(rest)
     return result
 
 
-def is_trie_node_member(node: FieldSet) -> bool:
+def includes_own_path(node: FieldSet) -> bool:
     """Return whether a `FieldsV1` node's own path is in the set: the node is empty or has `.`."""
     return not node or SELF in node
 
 
-def _normalize_leaf_node(node: FieldSet) -> FieldSet:
+def _drop_redundant_dot_key(node: FieldSet) -> FieldSet:
     return MEMBER if node == _EXPLICIT_MEMBER else node
 
 
@@ -129,7 +129,7 @@ def normalize_fields_v1(fields: FieldSet, depth: int = 0) -> FieldSet:
     for step, node in fields.items():
         if not isinstance(node, dict):
             raise ValueError(f"{step} has no set")  # noqa: TRY004 - callers catch one type of error
-        result[step if step == SELF else _normalize_path_element(step)] = _normalize_leaf_node(
+        result[step if step == SELF else _normalize_path_element(step)] = _drop_redundant_dot_key(
             normalize_fields_v1(node, depth + 1)
         )
     return result
@@ -150,7 +150,7 @@ def format_paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
     prefix = shorten_for_message(prefix)
     steps = sorted((step for step in fields if step != SELF), key=_path_element_sort_key)
     for step in steps:
-        if is_trie_node_member(fields[step]):
+        if includes_own_path(fields[step]):
             yield f"{prefix}{_format_path_element(step)}"
     for step in steps:
         yield from format_paths(fields[step], f"{prefix}{_format_path_element(step)}")

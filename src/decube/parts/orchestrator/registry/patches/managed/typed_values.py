@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     FieldSet,
     difference,
     format_paths,
-    is_trie_node_member,
+    includes_own_path,
     recursive_difference,
     union,
 )
@@ -59,7 +59,7 @@ class FieldDiff(NamedTuple):
         return FieldDiff(*(recursive_difference(fields, ignored) for fields in self))
 
 
-class KindMergeSchema:
+class RootMergeSchema:
     """The root `MergeSchema` of a kind, with the empty object that new objects are compared to."""
 
     def __init__(self, shape: MergeSchema, empty: Object) -> None:
@@ -246,7 +246,7 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
             if (node := nodes[name]) is None
             else remove_fields(item, node, children[name])
             for name, item in value.items()
-            if (node := nodes[name]) is None or not is_trie_node_member(node)
+            if (node := nodes[name]) is None or not includes_own_path(node)
         } or None
     if shape.keys is None:
         return None
@@ -254,5 +254,5 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
     return [
         item if node is None else remove_fields(item, node, shape.item_schema)
         for item, node in with_nodes
-        if node is None or not is_trie_node_member(node)
+        if node is None or not includes_own_path(node)
     ] or None

@@ -24,7 +24,7 @@ _MATCH_POLICIES: Final = frozenset({"Exact", "Equivalent"})
 _MATCH_CONDITIONS_MAX: Final = 64
 
 
-class AdmissionConfigurationStrategy(Strategy[ObjectT]):
+class AdmissionRegistrationBaseStrategy(Strategy[ObjectT]):
     """The base strategy of webhook configurations, admission policies and their bindings."""
 
     requires_resource_version = True

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.api import (
 from decube.parts.orchestrator.registry.strategies.admissionregistration.matching import (
     FAILURE_POLICIES,
     REINVOCATION_POLICIES,
-    AdmissionConfigurationStrategy,
+    AdmissionRegistrationBaseStrategy,
     set_match_criteria_defaults,
     validate_match_conditions,
     validate_match_policy_and_selectors,
@@ -51,7 +51,9 @@ _RULE_FIELDS: Final[tuple[Literal["resourceRules", "excludeResourceRules"], ...]
 _CEL_IDENTIFIER: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 
 
-class ValidatingAdmissionPolicyStrategy(AdmissionConfigurationStrategy[ValidatingAdmissionPolicy]):
+class ValidatingAdmissionPolicyStrategy(
+    AdmissionRegistrationBaseStrategy[ValidatingAdmissionPolicy]
+):
     """The strategy of ValidatingAdmissionPolicies."""
 
     def set_defaults(self, policy: ValidatingAdmissionPolicy) -> None:
@@ -72,7 +74,7 @@ class ValidatingAdmissionPolicyStrategy(AdmissionConfigurationStrategy[Validatin
 
 
 class ValidatingAdmissionPolicyBindingStrategy(
-    AdmissionConfigurationStrategy[ValidatingAdmissionPolicyBinding]
+    AdmissionRegistrationBaseStrategy[ValidatingAdmissionPolicyBinding]
 ):
     """The strategy of ValidatingAdmissionPolicyBindings."""
 
@@ -123,7 +125,7 @@ def _validate_audit_annotations(policy: ValidatingAdmissionPolicy, errors: Field
             )
 
 
-class MutatingAdmissionPolicyStrategy(AdmissionConfigurationStrategy[MutatingAdmissionPolicy]):
+class MutatingAdmissionPolicyStrategy(AdmissionRegistrationBaseStrategy[MutatingAdmissionPolicy]):
     """The strategy of MutatingAdmissionPolicies."""
 
     def set_defaults(self, policy: MutatingAdmissionPolicy) -> None:
@@ -149,7 +151,7 @@ class MutatingAdmissionPolicyStrategy(AdmissionConfigurationStrategy[MutatingAdm
 
 
 class MutatingAdmissionPolicyBindingStrategy(
-    AdmissionConfigurationStrategy[MutatingAdmissionPolicyBinding]
+    AdmissionRegistrationBaseStrategy[MutatingAdmissionPolicyBinding]
 ):
     """The strategy of MutatingAdmissionPolicyBindings."""
 

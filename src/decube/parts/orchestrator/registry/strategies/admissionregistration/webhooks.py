@@ -10,7 +10,7 @@ from decube.parts.orchestrator.model.kinds import built_in_kinds
 from decube.parts.orchestrator.registry.strategies.admissionregistration.matching import (
     FAILURE_POLICIES,
     REINVOCATION_POLICIES,
-    AdmissionConfigurationStrategy,
+    AdmissionRegistrationBaseStrategy,
     set_match_criteria_defaults,
     validate_match_conditions,
     validate_match_policy_and_selectors,
@@ -33,7 +33,7 @@ _TIMEOUT_S_MAX: Final = 30
 _NAME_SEGMENTS_MIN: Final = 3
 
 
-class WebhookConfigurationStrategy(AdmissionConfigurationStrategy[MutatingWebhookConfiguration]):
+class WebhookConfigurationStrategy(AdmissionRegistrationBaseStrategy[MutatingWebhookConfiguration]):
     """The strategy of MutatingWebhookConfigurations and ValidatingWebhookConfigurations."""
 
     def __init__(self, *, is_mutating: bool) -> None:

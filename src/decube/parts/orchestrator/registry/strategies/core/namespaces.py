@@ -8,7 +8,7 @@ from decube.parts.orchestrator.model.api import Namespace
 from decube.parts.orchestrator.model.metadata import is_terminating
 from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.parts.orchestrator.registry.strategies.base import (
-    CoreGroupStrategy,
+    CoreV1BaseStrategy,
     copy_or_remove_field,
 )
 from decube.parts.orchestrator.validation import formats
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 NAME_LABEL: Final = "kubernetes.io/metadata.name"
 
 
-class NamespaceStrategy(CoreGroupStrategy[Namespace]):
+class NamespaceStrategy(CoreV1BaseStrategy[Namespace]):
     """The strategy of Namespaces. Only the `finalize` subresource changes `spec.finalizers`."""
 
     validate_name = staticmethod(formats.dns_label_error)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from decube.parts.orchestrator.model.api import Node
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY
-from decube.parts.orchestrator.registry.strategies.base import CoreGroupStrategy
+from decube.parts.orchestrator.registry.strategies.base import CoreV1BaseStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.resources import (
     set_resource_list_defaults,
@@ -36,7 +36,7 @@ _RESOURCE_FIELDS: Final[tuple[Literal["capacity", "allocatable"], ...]] = (
 _IMMUTABLE_POD_CIDR: Final = 'node updates may not change podCIDR except from "" to valid'
 
 
-class NodeStrategy(CoreGroupStrategy[Node]):
+class NodeStrategy(CoreV1BaseStrategy[Node]):
     """The strategy of Nodes."""
 
     def set_defaults(self, node: Node) -> None:

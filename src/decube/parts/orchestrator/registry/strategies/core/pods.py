@@ -10,7 +10,7 @@ from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorLi
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 from decube.parts.orchestrator.model.resize import RESIZE_SUBRESOURCE
 from decube.parts.orchestrator.registry.strategies.base import (
-    CoreGroupStrategy,
+    CoreV1BaseStrategy,
     copy_missing_fields,
     copy_or_remove_field,
 )
@@ -48,7 +48,7 @@ _EPHEMERAL_CONTAINERS: Final = "ephemeralcontainers"
 """The subresource through which `kubectl debug` adds containers."""
 
 
-class PodStrategy(CoreGroupStrategy[Pod]):
+class PodStrategy(CoreV1BaseStrategy[Pod]):
     """The strategy of Pods. If a stored pod has no containers, its whole spec is immutable."""
 
     has_generation = True

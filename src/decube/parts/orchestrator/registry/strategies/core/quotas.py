@@ -8,7 +8,10 @@ from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 from decube.parts.orchestrator.model.api import LimitRange, ResourceQuota
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.quantities import parse_quantity
-from decube.parts.orchestrator.registry.strategies.base import CoreGroupStrategy, StatuslessStrategy
+from decube.parts.orchestrator.registry.strategies.base import (
+    CoreV1BaseStrategy,
+    StatuslessStrategy,
+)
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.resources import (
     QUOTA_RESOURCES,
@@ -66,7 +69,7 @@ _ORDERED_PAIRS: Final = (
 )
 
 
-class ResourceQuotaStrategy(CoreGroupStrategy[ResourceQuota]):
+class ResourceQuotaStrategy(CoreV1BaseStrategy[ResourceQuota]):
     """The strategy of ResourceQuotas."""
 
     def set_defaults(self, quota: ResourceQuota) -> None:

@@ -5,10 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.api import PodTemplate, ReplicationController
-from decube.parts.orchestrator.registry.strategies.base import CoreGroupStrategy, StatuslessStrategy
+from decube.parts.orchestrator.registry.strategies.base import (
+    CoreV1BaseStrategy,
+    StatuslessStrategy,
+)
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
-    validate_long_running_pod_template,
     validate_replica_counts,
+    validate_template_always_restarts,
 )
 from decube.parts.orchestrator.validation.pod_specs import (
     set_pod_spec_defaults,
@@ -42,7 +45,7 @@ class PodTemplateStrategy(StatuslessStrategy[PodTemplate]):
         return pod_warnings(pod_template["template"], "template")
 
 
-class ReplicationControllerStrategy(CoreGroupStrategy[ReplicationController]):
+class ReplicationControllerStrategy(CoreV1BaseStrategy[ReplicationController]):
     """The strategy of ReplicationControllers."""
 
     has_generation = True
@@ -75,7 +78,7 @@ class ReplicationControllerStrategy(CoreGroupStrategy[ReplicationController]):
             detail = "`selector` does not match template `labels`"
             errors.invalid(f"{path}.metadata.labels", labels or None, detail)
         validate_pod_template(template, path, errors)
-        validate_long_running_pod_template(template, "ReplicationController", errors)
+        validate_template_always_restarts(template, "ReplicationController", errors)
 
     def validate_status_update(
         self, controller: ReplicationController, old: ReplicationController, errors: FieldErrorList

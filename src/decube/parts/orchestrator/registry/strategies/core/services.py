@@ -9,7 +9,7 @@ from decube.parts.orchestrator.model.api import Service
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import (
-    CoreGroupStrategy,
+    CoreV1BaseStrategy,
     copy_missing_fields,
     copy_or_remove_field,
 )
@@ -52,7 +52,7 @@ _LOAD_BALANCER_FIELDS: Final = {
 }
 
 
-class ServiceStrategy(CoreGroupStrategy[Service]):
+class ServiceStrategy(CoreV1BaseStrategy[Service]):
     """The strategy of Services."""
 
     validate_name = staticmethod(formats.dns_label_error)

@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.metadata import Object, annotations_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.base import (
-    CoreGroupStrategy,
+    CoreV1BaseStrategy,
     Strategy,
     copy_missing_fields,
     copy_or_remove_field,
@@ -81,7 +81,7 @@ _DEPRECATED_VOLUME_ANNOTATIONS: Final = {
 }
 
 
-class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
+class PersistentVolumeStrategy(CoreV1BaseStrategy[PersistentVolume]):
     """The strategy of PersistentVolumes."""
 
     def set_defaults(self, volume: PersistentVolume) -> None:
