@@ -35,9 +35,9 @@ DECODED_TYPES = {
     "_PartialObject": ("Pod",),
     "_PartialObjectMetadata": ("Pod", "PodList"),
     "_PartialObjectMetadataList": ("Pod", "PodList"),
+    "_PartialPvPvcOrAttachment": ("PersistentVolume", "PersistentVolumeClaim", "VolumeAttachment"),
     "_PartialTokenBoundObject": ("Pod", "Secret"),
     "_PartialWorkload": ("ReplicaSet",),
-    "_PartialPod": ("Pod",),
 }
 """The API types of classes whose names do not tell them. Pod also stands for any kind."""
 EXEMPT_FIELDS = {

@@ -98,7 +98,7 @@ def _built_in_merge_schema(kind: ResourceKind) -> RootMergeSchema:
 def field_manager_of_request(
     kind: ResourceKind, options: WriteOptions, now: str
 ) -> FieldManagerIdentity:
-    """Return the `FieldManagerIdentity` that records a write request's changes in `managedFields`."""
+    """Return the field manager that records a write request's changes in `managedFields`."""
     return FieldManagerIdentity(
         manager=options.manager,
         api_version=kind.api_version,

@@ -9,8 +9,8 @@ The leader decides which nodes are alive, so servers forward their renewals to e
 non-leader stores the next one. So the leader misses at most every second renewal that succeeds,
 which is well within the nodes' grace period.
 
-`LeaseRenewalFastPath` also saves the decoding: a request whose bytes differ from the previous renewal
-only in `renewTime` is neither decoded nor validated.
+`LeaseRenewalFastPath` also saves the decoding: a request whose bytes differ from the previous
+renewal only in `renewTime` is neither decoded nor validated.
 """
 
 from __future__ import annotations

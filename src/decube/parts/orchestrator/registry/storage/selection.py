@@ -1,7 +1,7 @@
 """Label and field selectors for lists and watches, and the index functions of the watch cache.
 
-Labels are matched against the `IndexedObjectFields` that the cache keeps. Most fields need the object's
-JSON to be decoded.
+Labels are matched against the `IndexedObjectFields` that the cache keeps. Most fields need the
+object's JSON to be decoded.
 """
 
 from __future__ import annotations
