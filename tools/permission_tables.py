@@ -39,7 +39,7 @@ from decube.parts.snapshots.dependencies import ServerRole
 from decube.parts.snapshots.part import SnapshotsPart
 from decube.parts.web.part import WebPart
 from decube.serving.rest.openapi.docs_page import DocsRoutes
-from decube.serving.rest.routing import RestRoutes, RestStreams
+from decube.serving.rest.routing import Endpoint, RestRoutes, RestStreams
 from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
@@ -112,12 +112,18 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
 
 
 def routes(*, optional: bool = False) -> list[tuple[str, str, RoutePermission]]:
-    """Return method, path and permission of REST routes; `optional` adds the disabled ones."""
+    """Return method, path and permission of the routes of `endpoints`."""
+    declared = (endpoint.route for endpoint in endpoints(optional=optional))
+    return [(route.method, route.template, route.permission) for route in declared]
+
+
+def endpoints(*, optional: bool = False) -> list[Endpoint]:
+    """Return the REST endpoints; `optional` adds the disabled ones."""
     streams = RestStreams(drain=Drain(), bookmark_interval_s=1.0)
     extra = [NodeRegistryRoutes(_NOTHING, _NOTHING, SystemClock())] if optional else []
     all_routes = [part.rest_routes(streams) for part in parts(optional=optional)]
     return [
-        (endpoint.route.method, endpoint.route.template, endpoint.route.permission)
+        endpoint
         for part_routes in filter(None, (*all_routes, RestRoutes(*extra, DocsRoutes("", ()))))
         for endpoint in part_routes.endpoints
     ]

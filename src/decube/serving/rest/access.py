@@ -93,7 +93,7 @@ class RestAccess:
         if audit is None or not audit.has_bodies:
             return
         state = request.scope["state"]
-        has_body = endpoint_of(request.scope).body_type is not None
+        has_body = endpoint_of(request.scope).signature.body_type is not None
         if has_body and audit.has_request_body(user_of(request.scope), state[_ATTRIBUTES_KEY]):
             state[_BODY_KEY] = await request.body()
 

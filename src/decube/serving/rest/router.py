@@ -102,7 +102,9 @@ class Router:
         if endpoint.route.method != "GET":
             _validate_headers(scope)
             await self._access.keep_body(request)
-        return await endpoint.handle(scope, await request.body() if endpoint.body_type else b"")
+        return await endpoint.handle(
+            scope, await request.body() if endpoint.signature.body_type else b""
+        )
 
     def _match(self, segments: Sequence[str]) -> tuple[_PathNode, list[str]]:
         """Return the node of a path, and the values of its parameters. Raises `HttpError`."""
@@ -154,5 +156,5 @@ def _validate_headers(scope: Scope) -> None:
     if (IF_MATCH in headers or IF_NONE_MATCH in headers) and not endpoint.route.conditional:
         reject_unsupported_preconditions(scope, endpoint.route.method)
     # `Expect: 100-continue` asks for an error before the body is sent (RFC 9110, 10.1.1).
-    if b"expect" in headers and endpoint.body_type is not None:
+    if b"expect" in headers and endpoint.signature.body_type is not None:
         validate_media_type(headers)

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import KW_ONLY, dataclass
-from functools import cache, partial
+from functools import cache, cached_property, partial
 from types import NoneType, UnionType
 from typing import (
     TYPE_CHECKING,
@@ -140,14 +140,13 @@ class Argument(NamedTuple):
     parameter: Parameter
 
 
-class Endpoint:
-    """A route with its handler. It parses requests as the handler's signature declares."""
+class HandlerSignature:
+    """What a handler's annotations declare. It parses requests into the handler's arguments."""
 
     def __init__(
         self, route: Route, handler: Handler, fixed_arguments: Mapping[str, object]
     ) -> None:
-        self.route = route
-        self.handler = handler
+        self._route = route
         self._fixed_arguments = fixed_arguments
         hints = dict(_type_hints(getattr(handler, "__func__", handler)))
         self.return_type: Any = hints.pop("return")
@@ -170,14 +169,14 @@ class Endpoint:
             else:
                 self._query_parsers[name] = (keyword, parameter.parse or _PARSERS[value_type])
 
-    async def handle(self, scope: Scope, body: bytes = b"") -> ASGIApp:
-        """Parse a request, call the handler, and return its response."""
+    async def parse(self, scope: Scope, body: bytes) -> dict[str, object]:
+        """Return the handler's keyword arguments for a request."""
         arguments = dict(self._fixed_arguments)
         if self._takes_scope:
             arguments["scope"] = scope
         for name, keyword in self._path_keywords.items():
             arguments[keyword] = scope["path_params"][name]
-        if not self.route.ignores_query:
+        if not self._route.ignores_query:
             for name, value in read_query(scope, self._query_parsers).items():
                 keyword, parse = self._query_parsers[name]
                 arguments[keyword] = parse(name, value)
@@ -188,7 +187,27 @@ class Endpoint:
             arguments["body"] = (
                 None if is_omitted else await self._body_reader.read_large(scope, body)
             )
-        result = await self.handler(**arguments)
+        return arguments
+
+
+class Endpoint:
+    """A route with its handler."""
+
+    def __init__(
+        self, route: Route, handler: Handler, fixed_arguments: Mapping[str, object]
+    ) -> None:
+        self.route = route
+        self.handler = handler
+        self._fixed_arguments = fixed_arguments
+
+    @cached_property
+    def signature(self) -> HandlerSignature:
+        """Evaluated on first use, because that of every route would delay the server's start."""
+        return HandlerSignature(self.route, self.handler, self._fixed_arguments)
+
+    async def handle(self, scope: Scope, body: bytes = b"") -> ASGIApp:
+        """Parse a request, call the handler, and return its response."""
+        result = await self.handler(**await self.signature.parse(scope, body))
         if isinstance(result, msgspec.Struct):
             return json_response(self.route.status, result)
         return result

@@ -7,6 +7,7 @@ from typing import Annotated, Any, cast
 
 import msgspec
 import pytest
+from tools.permission_tables import endpoints
 
 from decube.kit.errors import Internal, Invalid
 from decube.serving.rest.openapi.document import openapi_json
@@ -62,7 +63,12 @@ async def test_an_undeclared_parameter_is_rejected() -> None:
 
 def test_a_path_parameter_must_be_in_the_path() -> None:
     with pytest.raises(Internal, match="id"):
-        get("/shelves", needs("get", "shelves")).bind(ShelfRoutes().get_shelf)
+        _ = get("/shelves", needs("get", "shelves")).bind(ShelfRoutes().get_shelf).signature
+
+
+def test_every_route_has_a_valid_signature() -> None:
+    """A server evaluates it only at the route's first request."""
+    assert all(endpoint.signature.return_type for endpoint in endpoints(optional=True))
 
 
 def test_the_document_is_derived_from_the_handler() -> None:

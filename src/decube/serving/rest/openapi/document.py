@@ -108,7 +108,7 @@ def _build_operation(endpoint: Endpoint) -> Schema:
     route = endpoint.route
     first_line, *paragraphs = (inspect.getdoc(endpoint.handler) or "").split("\n\n")
     summary = first_line.removesuffix(".")
-    parameters = [_openapi_parameter(argument) for argument in endpoint.arguments]
+    parameters = [_openapi_parameter(argument) for argument in endpoint.signature.arguments]
     errors = {*_COMMON_ERRORS, *route.errors}
     if route.conditional:
         parameters += [_IF_MATCH, _IF_NONE_MATCH]
@@ -116,9 +116,9 @@ def _build_operation(endpoint: Endpoint) -> Schema:
     elif route.etag and route.method == "GET":
         parameters.append(_IF_NONE_MATCH)
         errors.add(_NOT_MODIFIED)
-    if endpoint.body_type not in (None, bytes):
+    if endpoint.signature.body_type not in (None, bytes):
         errors.update(_JSON_BODY_ERRORS)
-    success = _success_response(route, summary, route.response or endpoint.return_type)
+    success = _success_response(route, summary, route.response or endpoint.signature.return_type)
     operation = {
         "operationId": route.operation_id or _to_camel_case(endpoint.handler.__name__),
         "summary": summary,
@@ -154,10 +154,15 @@ def _openapi_parameter(argument: Argument) -> Schema:
 def _openapi_request_body(endpoint: Endpoint) -> Schema | None:
     if endpoint.route.binary_body:
         return {"required": True, "content": {"application/octet-stream": {"schema": BINARY}}}
-    if endpoint.body_type is None:
+    if endpoint.signature.body_type is None:
         return None
-    content = _drop_empty_values({"schema": endpoint.body_type, "example": endpoint.route.example})
-    return {"required": not endpoint.is_body_optional, "content": {"application/json": content}}
+    content = _drop_empty_values(
+        {"schema": endpoint.signature.body_type, "example": endpoint.route.example}
+    )
+    return {
+        "required": not endpoint.signature.is_body_optional,
+        "content": {"application/json": content},
+    }
 
 
 def _success_response(
