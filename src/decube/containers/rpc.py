@@ -40,6 +40,8 @@ _ERRORS_BY_CODE: Final[Mapping[int, type[DecubeError]]] = {
     StatusCode.DEADLINE_EXCEEDED: Unavailable,
     StatusCode.UNIMPLEMENTED: Unimplemented,
 }
+_STARTING: Final = "server is not initialized yet"
+"""containerd's error, with the code `UNKNOWN`, until it has recovered its containers."""
 _RESPONSE_BYTES_MAX: Final = 128 * 1024 * 1024
 
 
@@ -131,4 +133,6 @@ def _method_path(request: Descriptor, response: Descriptor) -> str:
 
 
 def _translate(error: RpcError) -> DecubeError:
+    if error.message == _STARTING:
+        return Unavailable(error.message)
     return _ERRORS_BY_CODE.get(error.code, Internal)(error.message or error.reason.lower())

@@ -52,7 +52,11 @@ async def serving(path: Path) -> AsyncIterator[asyncio.Event]:
         for _ in range(3):
             yield b""
 
+    async def list_containers(_: object, context: grpc.aio.ServicerContext) -> None:
+        await context.abort(grpc.StatusCode.UNKNOWN, "server is not initialized yet")
+
     methods = {
+        "ListContainers": grpc.unary_unary_rpc_method_handler(list_containers),
         "Version": grpc.unary_unary_rpc_method_handler(version),
         "Status": grpc.unary_unary_rpc_method_handler(status),
         "GetContainerEvents": grpc.stream_stream_rpc_method_handler(events),
@@ -79,6 +83,13 @@ async def test_the_first_calls_after_a_restart_succeed(client: SocketClient, pat
             await hangs.wait()
         with pytest.raises(Unavailable):
             await running
+
+
+async def test_a_starting_containerd_is_unavailable(client: SocketClient, path: Path) -> None:
+    """A job failed if its executor asked while containerd was recovering its containers."""
+    async with serving(path):
+        with pytest.raises(Unavailable):
+            await client.call(pb.ListContainersRequest(), pb.ListContainersResponse)
 
 
 async def test_a_stream_ends_with_that_of_the_server(client: SocketClient, path: Path) -> None:
