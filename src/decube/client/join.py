@@ -7,6 +7,7 @@ the token only to a server that has a certificate of that CA.
 from __future__ import annotations
 
 import hashlib
+import ssl
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -116,5 +117,7 @@ def parse_server_address(address: str) -> Destination:
             hint=f"write an IPv6 address in brackets, like '[fd00::1]:{KUBERNETES_PORT}'",
         )
     url = address if "://" in address else f"https://{address}"
-    destination = RestClient(url, _TIMEOUT_S).destination
+    # Only the token's CA will be trusted, and the system's take time and memory to load.
+    no_cas = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT) if url.startswith("https:") else None
+    destination = RestClient(url, _TIMEOUT_S, no_cas).destination
     return destination._replace(port=destination.port or KUBERNETES_PORT)

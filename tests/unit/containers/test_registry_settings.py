@@ -8,11 +8,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.containers.registries.hosts import render_hosts_files
-from decube.containers.registries.settings import RegistrySettings, read_registry_settings
+from decube.containers.registries.settings_file import read_registry_settings
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from decube.containers.registries.settings import RegistrySettings
 
 FILE = """\
 mirrors:

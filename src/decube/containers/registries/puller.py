@@ -16,7 +16,7 @@ from decube.containers.registries.hosts import (
     render_hosts_files,
     sync_hosts_files,
 )
-from decube.containers.registries.settings import RegistrySettings, read_registry_settings
+from decube.containers.registries.settings import RegistrySettings
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.files import FileSignature, file_signature
 
@@ -60,7 +60,7 @@ class ImagePuller:
             if version == self.applied_version:
                 return
             try:
-                self._settings = await asyncio.to_thread(read_registry_settings, self._file)
+                self._settings = await asyncio.to_thread(_read_settings, self._file)
                 await self._write_hosts_files()
             except Invalid as error:
                 self.applied_version, self.problem = None, error.message
@@ -77,3 +77,13 @@ class ImagePuller:
         except Invalid:
             if files:  # Otherwise the runtime needs no such directory.
                 raise
+
+
+def _read_settings(file: Path) -> RegistrySettings:
+    """Read the file. Most nodes have none, and then save the memory of the YAML parser."""
+    with suppress(OSError):  # The reader reports it.
+        if not file.exists():
+            return RegistrySettings()
+    from decube.containers.registries.settings_file import read_registry_settings  # noqa: PLC0415
+
+    return read_registry_settings(file)
