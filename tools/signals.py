@@ -12,6 +12,11 @@ from typing import Final
 _INHERITED: Final = (signal.SIGINT, signal.SIGQUIT, signal.SIGHUP, signal.SIGTERM)
 
 
+def ignores_signals() -> bool:
+    """Return whether children need `restore_signals`. An exec resets all other handlers."""
+    return signal.SIG_IGN in map(signal.getsignal, _INHERITED)
+
+
 def restore_signals() -> None:
     """Restore the default handling: a `preexec_fn` of `subprocess.Popen`."""
     for number in _INHERITED:

@@ -42,7 +42,7 @@ def _git(*arguments: str) -> str | None:
     return done.stdout.strip()
 
 
-def stamp(wheel: Path, time: str) -> Path:
+def stamp(wheel: Path, time: str, compression: int = zipfile.ZIP_DEFLATED) -> Path:
     """Replace a wheel by the same one with the build time in its version."""
     distribution, version, tags = wheel.name.split("-", 2)
     stamped = f"{version.partition('.post')[0]}.post{time}"
@@ -59,10 +59,10 @@ def stamp(wheel: Path, time: str) -> Path:
                     rb"(?m)^Version: .*$", f"Version: {stamped}".encode(), content, count=1
                 )
             entry.filename = entry.filename.replace(old, new)
-            result.writestr(entry, content, zipfile.ZIP_DEFLATED)
+            result.writestr(entry, content, compression)
             digest = base64.urlsafe_b64encode(hashlib.sha256(content).digest()).rstrip(b"=")
             records.append(f"{entry.filename},sha256={digest.decode()},{len(content)}\n")
         records.append(f"{new}RECORD,,\n")
-        result.writestr(f"{new}RECORD", "".join(records), zipfile.ZIP_DEFLATED)
+        result.writestr(f"{new}RECORD", "".join(records), compression)
     wheel.unlink()
     return target

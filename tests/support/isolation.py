@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING
 import pytest
 import structlog
 from hypothesis import HealthCheck, settings
+from hypothesis.internal.conjecture import providers
 from tests.support.effort import EFFORT, tries
 
 if TYPE_CHECKING:
@@ -28,6 +29,10 @@ settings.register_profile(
     suppress_health_check=[HealthCheck.too_slow],
 )
 settings.load_profile("effort")
+if EFFORT == 1:
+    # Hypothesis also draws constants of the imported modules, which earlier tests decide, and takes
+    # seconds to find them. It has no setting for this.
+    providers.is_local_module_file = lambda _path: False
 
 
 class EarlierLeakWarning(UserWarning):
@@ -76,4 +81,6 @@ def pytest_sessionstart(session: pytest.Session) -> None:
 def _default_logging() -> None:
     """Undo what a command in the process of a test configured, such as the level `error`."""
     structlog.reset_defaults()
+    # rich needs a second for one traceback.
+    structlog.dev.ConsoleRenderer.get_active().exception_formatter = structlog.dev.plain_traceback
     logging.getLogger().setLevel(logging.WARNING)

@@ -27,7 +27,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tools.servers import DECUBE
-from tools.signals import restore_signals
+from tools.signals import ignores_signals, restore_signals
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -111,7 +111,9 @@ class WarmStarts:
         command = options["args"]
         is_decube = isinstance(command, list | tuple) and str(command[0]) == str(DECUBE)
         if not (self.is_enabled and is_decube and self._started().can_start(options)):
-            _EXECUTE(process, *arguments)
+            if options["preexec_fn"] is restore_signals and not ignores_signals():
+                options["preexec_fn"] = None  # allows vfork, which does not copy this large process
+            _EXECUTE(**options)
             return
         environment = os.environ if options["env"] is None else options["env"]
         request = {

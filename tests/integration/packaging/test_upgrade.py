@@ -10,6 +10,7 @@ import re
 import shutil
 import subprocess
 import tarfile
+import zipfile
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -67,7 +68,7 @@ class Machine:
 
     def _build(self, wheel: Path, directory: Path, time: str) -> Path:
         directory.mkdir(parents=True)
-        return stamp(Path(shutil.copy(wheel, directory)), time)
+        return stamp(Path(shutil.copy(wheel, directory)), time, zipfile.ZIP_STORED)
 
     def _add_programs(self) -> None:
         self.requests = self.root / "requests"
