@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import time
 from contextlib import suppress
 
@@ -115,6 +116,7 @@ async def test_only_a_renewed_lease_survives(scene: Scene) -> None:
             sent_s = time.monotonic()
             assert await scene.store.lease_keep_alive(kept.id) == 2
             renewed_s = sent_s
+            await asyncio.sleep(0.05)
         revoked = await scene.store.lease_revoke(kept.id)
     except NotFound:
         # A busy machine can delay a renewal until it is too late.

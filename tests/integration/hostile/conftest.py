@@ -67,7 +67,7 @@ def unharmed(victim: NodeProcess) -> Unharmed:
         def work() -> None:
             with grpc.insecure_channel(victim.etcd_address) as channel:
                 kv = KVStub(channel)
-                while not over.is_set() and not failed:
+                while not over.wait(0.005) and not failed:
                     try:
                         serve_one(kv)
                         served.set()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
@@ -56,6 +57,7 @@ async def test_a_run_without_an_end_is_over_after_its_timeout() -> None:
         executors = OctaviusExecutors(dispatcher, UnreadableRows(), clock)
         found: Assignment | None = None
         while found is None:
+            await asyncio.sleep(0.05)
             found = await executors.next_run(EXECUTOR)
         assert found.run == run_id
         await dispatcher.runs.wait_until(
