@@ -126,7 +126,10 @@ async def _find_crd_cel_rule_errors(crd: Object) -> FieldErrorList:
 
 
 def _crd_schemas_with_cel_rules(crd: Object) -> dict[str, StructuralSchema]:
-    """Return a CRD's schemas that have CEL rules, by field path; a shared schema only once."""
+    """Return the schemas of a CRD's versions that have CEL rules, keyed by field path.
+
+    If all versions have the same schema, it is returned once.
+    """
     sources = [version["schema"]["openAPIV3Schema"] for version in crd["spec"]["versions"]]
     by_path = {
         f"spec.versions[{index}].schema.openAPIV3Schema": source

@@ -34,7 +34,7 @@ class _PartialServiceCidr(msgspec.Struct):
 
 
 class ClusterIpRanges:
-    """The CIDRs from which cluster IPs are allocated: the Service network, then ServiceCIDRs."""
+    """The ranges of cluster IPs: the configured Service CIDRs, then any ServiceCIDR objects."""
 
     def __init__(self, networks: ClusterNetworks) -> None:
         self._conditions: dict[str, Compare | None] = dict.fromkeys(networks.service_cidrs)
@@ -59,7 +59,7 @@ class ClusterIpRanges:
         return all(map(self._find_cidr_containing_ip, addresses))
 
     def service_cidr_preconditions(self, addresses: Iterable[str]) -> tuple[Compare, ...]:
-        """Return transaction conditions that the ServiceCIDRs of these IPs are unchanged."""
+        """Return transaction conditions that fail if these IPs' ServiceCIDRs have changed."""
         return tuple(
             filter(None, (self._conditions[self._find_cidr_containing_ip(ip)] for ip in addresses))
         )

@@ -22,7 +22,7 @@ async def estimate_validation_cpu_cost(
 ) -> int:
     """Estimate the CPU cost of decoding and validating an object, to offload heavy work.
 
-    `weight` is that of the object's JSON, if it is known.
+    `weight` is the result of `estimate_json_cost` for the object, if the caller already has it.
     """
     if weight is None:
         weight = estimate_json_cost(item if isinstance(item, bytes) else _encode(item))

@@ -67,8 +67,8 @@ class DeleteAdmissionCallback(Protocol):
 class DeleteRequest(msgspec.Struct, frozen=True):
     """A request to delete one object.
 
-    `admit` runs before each attempt. If the store is too full to write `deletionTimestamp`,
-    `prepare_removal` is called, if given, and the object is removed.
+    `admit` runs admission before each attempt. `prepare_removal` enables a fallback for a store too
+    full to write `deletionTimestamp`: it is called, and then the object is removed immediately.
     """
 
     kind: ResourceKind
@@ -99,8 +99,8 @@ class ObjectDeleter:
     async def delete(self, request: DeleteRequest, cached: KeyValue | None) -> DeleteOutcome:
         """Remove an object or mark it as terminating. Raises `StatusError`.
 
-        It starts from the `cached` object, like `conditionalDelete`. Only a successful write proves
-        that this was current, so after any other outcome it starts again from the stored one.
+        Like `conditionalDelete`, the first attempt uses the `cached` object, which may be stale. If
+        that attempt writes nothing, the deletion is retried with the object from the store.
         """
         kind = request.kind
         store = store_with_version_conversion(self._store, kind, self._converter)
@@ -129,7 +129,10 @@ class ObjectDeleter:
     async def _try_delete_object_once(
         self, store: Store, request: DeleteRequest, row: KeyValue
     ) -> DeleteOutcome | KeyValue | None:
-        """Try once to delete an object. On a conflict, return its current row (None if gone)."""
+        """Make one attempt to delete an object, and return the outcome.
+
+        After a conflict, returns the object's current key-value pair, or None if it is gone.
+        """
         kind, options = request.kind, request.options
         item = decode_stored_object(kind, row.value, row.mod_revision)
         check_preconditions(kind, item, options)
@@ -227,7 +230,10 @@ class ObjectDeleter:
 def _delete_outcome_or_conflict(
     result: int | KeyValue | None, item: Object, stored_json: bytes = b"", *, is_gone: bool
 ) -> DeleteOutcome | KeyValue | None:
-    """Convert a successful `compare_and_swap` to a `DeleteOutcome`; pass a conflict through."""
+    """Return a `DeleteOutcome` if a deletion's compare-and-swap succeeded.
+
+    After a conflict, returns the object's current key-value pair, or None if it no longer exists.
+    """
     if not isinstance(result, int):
         return result
     item["metadata"]["resourceVersion"] = str(result)

@@ -83,7 +83,10 @@ def _count_finalizers_and_owners(metadata: dict[str, Any]) -> int:
 
 
 def require_no_blocking_finalizer(kind: ResourceKind, item: Object) -> None:
-    """Raise `StatusError` if a finalizer cannot be skipped, although the store is out of space."""
+    """Raise `StatusError` if a finalizer forbids removing an object at once from a full store.
+
+    A full etcd cannot store a `deletionTimestamp`, so a deletion there has to skip finalizers.
+    """
     metadata = item["metadata"]
     finalizers = [
         name for name in metadata.get("finalizers", ()) if name not in _SKIPPABLE_FINALIZERS

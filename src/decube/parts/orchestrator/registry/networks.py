@@ -57,11 +57,12 @@ async def load_or_initialize_cluster_networks(
     is_standby: bool = False,
     report_repair: Callable[[str], None] = lambda _: None,
 ) -> ClusterNetworks:
-    """Return the cluster's pod network, service network and domain, storing them if missing.
+    """Return the cluster's pod CIDR, Service CIDR and DNS domain, storing them if missing.
 
-    Raises `Invalid` if the server's settings in `configured` contradict the stored values. A new
-    cluster avoids `local_networks`. A standby only reads its own copy of the store, so that it can
-    start without its primary. `report_repair` gets a message after a repair of corrupt values.
+    Raises `Invalid` if the server's settings in `configured` contradict the stored values. Default
+    CIDRs are chosen to avoid the host's `local_networks`. With `is_standby`, this server has a
+    read-only replica of the store, and writes nothing. If the stored values are corrupt, they are
+    inferred from the IPs in use, and `report_repair` is called with a message.
     """
     try:
         recorded = await (
@@ -107,7 +108,10 @@ async def read_cluster_networks(store: Store, *, is_local: bool = False) -> Clus
 
 
 async def read_cluster_networks_on_standby(store: Store) -> ClusterNetworks | None:
-    """Read the cluster's networks from a standby's copy of the store, or None. Raises `Invalid`."""
+    """Read the pod CIDR, Service CIDR and DNS domain from this server's replica of the store.
+
+    Returns None if they are not stored yet or unavailable. Raises `Invalid` if they are corrupt.
+    """
     try:
         return await read_cluster_networks(store, is_local=True)
     except (NotLeader, Unavailable):  # Without a copy, the read goes to the primary.
@@ -138,9 +142,10 @@ def _network_settings_with_defaults(
 async def _infer_networks_from_ips_in_use(
     store: Store, configured: Mapping[str, str], damage: _CorruptClusterNetworks
 ) -> ClusterNetworks:
-    """Infer the cluster's networks from the IPs in use, when the stored networks are corrupt.
+    """Infer the pod and Service CIDRs from the IPs in use, when the stored CIDRs are corrupt.
 
-    Tries the configured networks, or else the default candidates. Raises `Invalid` if none fits.
+    Picks the configured CIDR, or if unset a default one, that contains all those IPs. Raises
+    `Invalid` if there is none.
     """
     candidates = {**CANDIDATES, **{name: (value,) for name, value in configured.items()}}
     for name, keys, field, families in _ADDRESSES_IN_USE:

@@ -57,7 +57,7 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """Output: the returned object in its stored form, if the registry has encoded it anyway."""
 
     def add_warnings(self, warnings: Iterable[str]) -> None:
-        """Add up to `WARNINGS_MAX` warnings to the API response; none for a built-in controller."""
+        """Add up to `WARNINGS_MAX` warnings to the API response, if a client made the write."""
         if self.user is not None:
             self.warnings += islice(warnings, WARNINGS_MAX)
 

@@ -120,8 +120,8 @@ _UNDELETABLE: Final[Mapping[tuple[ResourceKind, str], str]] = {
 class Registry:
     """Reads and writes objects of all kinds, like kube-apiserver's `genericregistry.Store`.
 
-    Without `listers`, admission applies no quotas, webhooks or policies. `guard` decides the
-    `authorizer` checks in their expressions.
+    Without `listers`, admission applies no quotas, webhooks or policies. `guard` is the authorizer
+    behind the CEL variable `authorizer` of webhooks and policies.
     """
 
     def __init__(  # noqa: PLR0913 - one argument per dependency
@@ -224,7 +224,10 @@ class Registry:
         return cast("ObjectT", await self._update_with_retries(store, kind, row, change, options))
 
     def _cached_object(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
-        """Return the cached version of an object, from which a write can start without a read."""
+        """Return an object from the watch cache, to save a store read before a write.
+
+        Returns None on a cache miss, and always for custom resources and Leases.
+        """
         # The cache lacks the conversions of custom resources, and the renewals of Leases.
         if self._listers is None or kind.custom is not None or kind is LEASES:
             return None
@@ -254,7 +257,7 @@ class Registry:
     async def _raise_if_cached_object_stale(
         self, kind: ResourceKind, row: KeyValue, check: Callable[[Any], Any]
     ) -> None:
-        """Raise Conflict or NotFound if the stored object was changed or deleted since `row`."""
+        """Raise Conflict or NotFound if a cached object was changed or deleted in the store."""
         key = kind.parse_key(row.key)
         current = await read_stored_object(self._store, kind, *key)
         if current.mod_revision != row.mod_revision:
@@ -477,7 +480,10 @@ class Registry:
 async def _compute_updated_object(
     kind: ResourceKind, row: KeyValue, change: Callable[[Object], Object], options: WriteOptions
 ) -> tuple[Object, Object, int]:
-    """Decode and update a stored object. Return the old object, the new one and the CPU cost."""
+    """Decode a stored object and apply `change` to it, without storing the result.
+
+    Returns the old object, the new object, and the estimated CPU cost of validating it.
+    """
     weight = await estimate_validation_cpu_cost(kind, row.value)
     old = await offload(weight, decode_stored_object, kind, row.value, row.mod_revision)
     live = old

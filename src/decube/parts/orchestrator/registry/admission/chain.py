@@ -170,8 +170,9 @@ class _PolicyAndWebhookChain:
         self._validating_policies = ValidatingPolicyDispatcher(listers, guard)
 
     def may_apply_to_write(self, kind: ResourceKind, user: User | None) -> bool:
-        """Return False if a write is exempt, or if current caches have no webhook and no policy.
+        """Return whether an admission webhook or policy might apply to a write.
 
+        False if the write is exempt, or if the watch caches show that no webhook or policy exists.
         This is the synchronous fast path of `applies_to_write`.
         """
         if kind.group == _ADMISSION_GROUP:
@@ -257,11 +258,11 @@ class AdmissionChain:
         return attributes.new or {}
 
     def may_have_dynamic_admission(self, kind: ResourceKind, user: User | None) -> bool:
-        """Return False if it is certain that no webhook or policy sees a write."""
+        """Return whether an admission webhook or policy might apply to a user's write of a kind."""
         return self._dynamic is not None and self._dynamic.may_apply_to_write(kind, user)
 
     async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
-        """Return whether built-in controllers' writes of a kind must pass webhooks or policies."""
+        """Return whether webhooks or policies apply to a built-in controller's write of a kind."""
         return self._dynamic is not None and await self._dynamic.applies_to_write(kind, None)
 
     async def validate(self, attributes: AdmissionAttributes) -> None:

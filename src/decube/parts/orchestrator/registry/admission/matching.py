@@ -34,9 +34,9 @@ class RequestMatcher:
     async def find_matching_api_version(
         self, attributes: AdmissionAttributes, listers: ObjectLister
     ) -> ResourceKind | None:
-        """Return the API version in which a webhook's or policy's rules match a request, or None.
+        """Return the API version in which a webhook's or policy's rules match a request.
 
-        Raises `StatusError` if the request's namespace does not exist.
+        Returns None if they do not match. Raises `StatusError` if the namespace does not exist.
         """
         equivalents = [] if self._is_exact else listers.other_api_versions_of_kind(attributes.kind)
         kinds = [attributes.kind, *equivalents]

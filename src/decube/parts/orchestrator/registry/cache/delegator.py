@@ -74,7 +74,7 @@ class CacheDelegator:
         self._reports_progress: bool | None = None
 
     def serves_from_cache(self, watch_cache: WatchCache, revision_min: int | None) -> bool:
-        """Return whether a read needs no call of the store."""
+        """Return whether the watch cache serves a read on its own, without querying the store."""
         return (
             revision_min is not None
             and self._is_store_remote()

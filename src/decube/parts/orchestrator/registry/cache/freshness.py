@@ -22,7 +22,7 @@ _log = structlog.get_logger("decube.cache")
 
 
 class CacheFreshnessChecker:
-    """Compares one watch cache with the store, like upstream's `waitUntilFreshAndBlock`."""
+    """Checks that a watch cache is recent enough for a read, like `waitUntilFreshAndBlock`."""
 
     def __init__(
         self,
@@ -43,11 +43,17 @@ class CacheFreshnessChecker:
 
     @property
     def is_cache_likely_to_catch_up(self) -> bool:
-        """Return False while the cache is loading, or still behind a read that timed out."""
+        """Whether it is worth waiting for the watch cache to catch up with the store.
+
+        False while the cache is loading, or still lacks a revision for which a wait timed out.
+        """
         return self.is_fresh_at_revision(self._missed_revision)
 
     async def read_store_revision(self) -> Revision:
-        """Return the store's current revision, and call `on_rollback` if the cache is ahead."""
+        """Return the store's current revision.
+
+        Calls `on_rollback` if it is older than the watch cache's, as after an etcd restore.
+        """
         load, cached = self.cache.loads, self.cache.revision
         current = await self._revisions.read()
         if current < cached and load == self.cache.loads and self.is_fresh_at_revision(cached):
@@ -61,7 +67,7 @@ class CacheFreshnessChecker:
         return current
 
     def bypass_cache_until_relist(self) -> None:
-        """Stop serving reads from the cache's current entries, which the store may have lost."""
+        """Stop serving reads from the watch cache until it relists, after a store rollback."""
         self._rolled_back_load, self._missed_revision = self.cache.loads, Revision(0)
 
     async def wait_until_fresh(self, revision: Revision) -> bool:

@@ -239,7 +239,10 @@ class OwnerGraph:
                     yield entry
 
     def storage_key_of_owner(self, owner: OwnerEdge, namespace: str) -> bytes | None:
-        """Return an owner's storage key; None if its kind is unknown or has the wrong scope."""
+        """Return the storage key of the object that an owner reference points to.
+
+        Returns None if its kind is unknown, or if a cluster-scoped object names a namespaced owner.
+        """
         group = owner.api_version.rpartition("/")[0]
         is_aggregated = owner.api_version in self.aggregated.api_versions
         kinds = self.aggregated if is_aggregated else self._catalogue

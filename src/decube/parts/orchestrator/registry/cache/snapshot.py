@@ -60,7 +60,7 @@ class WatchCacheSnapshot:
         return RangeResult(self.revision, tuple(page), count, more=len(page) < count)
 
     def _may_have_undecodable_objects(self, keys: KeyRange) -> bool:
-        """Check for unreadable rows, which the cache lacks or has in an earlier version."""
+        """Return whether a key range may hold undecodable objects, which the cache cannot serve."""
         if self.revision < self._cache.last_repair_revision:
             return True
         if not keys.end:
@@ -68,7 +68,10 @@ class WatchCacheSnapshot:
         return any(keys.key <= key < keys.end for key in self._cache.unreadable)
 
     def _track_changes_since_snapshot(self) -> None:
-        """Note which keys changed since the last read. Raises `Compacted`."""
+        """Record which keys have changed in the watch cache since the snapshot was taken.
+
+        Raises `Compacted` if the cache's event history no longer reaches back that far.
+        """
         # Fails if the history no longer has the changes that were recorded earlier.
         self._cache.changes_between(self.revision, self.revision)
         for change in self._cache.changes_between(self._recorded_until, self._cache.revision):

@@ -62,7 +62,10 @@ class WatchEvent(msgspec.Struct, gc=False):
     _encoded: dict[tuple[str, bool], bytes] = {}
 
     def event_type_for_selectors(self, selection: SelectionPredicate) -> str:
-        """Return ADDED, MODIFIED or DELETED as a watch with these selectors sees it, or ""."""
+        """Return this event's type (ADDED, MODIFIED or DELETED) for a watch with these selectors.
+
+        Returns "" if the object matches neither before nor after the change.
+        """
         before, after = self.before, self.after
         matches_now = after is not None and selection.matches(after.row, after.view)
         if before is not None and selection.matches(before.row, before.view):
@@ -247,7 +250,10 @@ class WatchCache:
     async def subscribe(
         self, namespace: str, selection: SelectionPredicate, revision: int
     ) -> CacheWatcher:
-        """Start a watch after a revision; `unsubscribe` ends it. Raises a 410 `StatusError`."""
+        """Start a watch for the events after a revision. The caller must `unsubscribe` it.
+
+        Raises a 410 `StatusError` if the revision is too old.
+        """
         await self._synced.wait()
         scope = _index_key_for_watcher(namespace, selection)
         subscription = CacheWatcher(self, scope, revision)
@@ -302,7 +308,7 @@ def _watcher_index_keys_of_event(change: CacheEvent[IndexedObjectFields]) -> lis
 
 
 def _index_key_for_watcher(namespace: str, selection: SelectionPredicate) -> Scope:
-    """Return the object's key, the node or the namespace by which a watch is grouped."""
+    """Return the index key by which events find a watcher: its object, node or namespace."""
     if name := selection.exact_match_value_of_field("metadata.name"):
         scope = namespace or selection.exact_match_value_of_field("metadata.namespace")
         if scope or not selection.kind.is_namespaced:

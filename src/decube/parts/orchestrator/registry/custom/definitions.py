@@ -219,7 +219,7 @@ def _subresources_of_version(
 
 
 def _successor_of_deprecated_version(spec: _CrdSpec, version: _CrdVersion) -> str:
-    """Return the version to recommend instead of a deprecated one, or ""."""
+    """Return the newer CRD version to recommend instead of a deprecated one; "" if none exists."""
     usable = [
         candidate.name
         for candidate in spec.versions

@@ -106,7 +106,10 @@ def _apply_operation(
 
 
 def _parse_pointer(pointer: str) -> list[str]:
-    """Split a JSON pointer into segments, prefixed with "0": callers patch `[document]`."""
+    """Split a JSON pointer into its unescaped segments, and prepend the index "0".
+
+    Callers wrap the document in a one-item list, so that the root has a parent too.
+    """
     if pointer and not pointer.startswith("/"):
         raise ValueError(f'the path "{pointer}" does not start with /')
     return ["0", *(part.replace("~1", "/").replace("~0", "~") for part in pointer.split("/")[1:])]

@@ -132,7 +132,7 @@ def _merge_lists_by_merge_key(
 
 
 class _DuplicateMergeKeyLimiter:
-    """Rejects a patch that names one list item so often that the merges copy too many bytes."""
+    """Limits the work that a strategic merge patch can cause by repeating the same merge key."""
 
     def __init__(self) -> None:
         self._counts: Counter[Hashable] = Counter()

@@ -67,9 +67,10 @@ class QuotaEnforcer:
     def charge(
         self, kind: ResourceKind, item: Object, old: Object | None = None
     ) -> AbstractAsyncContextManager[ExtraTxnOperations]:
-        """Check a write against the ResourceQuotas; `async with` yields their `status.used` writes.
+        """Return an async context manager that charges a write to its namespace's ResourceQuotas.
 
-        Raises a 403 `StatusError` if a quota would be exceeded.
+        It yields the transaction operations that update their `status.used`, or raises a 403
+        `StatusError` if a quota would be exceeded.
         """
         if (
             self._listers is None

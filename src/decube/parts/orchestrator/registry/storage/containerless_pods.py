@@ -28,7 +28,7 @@ _UPDATE_TIMESTAMP: Final = "updateTimestamp"
 
 
 def fill_containerless_pod_defaults(pod: Object) -> None:
-    """Fill in the fields that a Kubernetes Pod needs, if a stored pod has no containers."""
+    """Add the required Pod fields to a containerless pod created by DeCube's non-Kubernetes API."""
     spec, metadata = pod.setdefault("spec", {}), pod["metadata"]
     metadata.pop(_UPDATE_TIMESTAMP, None)
     if spec.get("containers"):

@@ -13,10 +13,10 @@ if TYPE_CHECKING:
 
 
 class CurrentRevisionReader:
-    """Batches concurrent reads of the revision, as etcd batches its `ReadIndex` requests.
+    """Batches concurrent reads of the store's revision, as etcd batches `ReadIndex` requests.
 
-    A caller never shares the read in flight, which can miss a write that was acknowledged before
-    the call. It shares the next one. The store's timeout ends both tasks.
+    Callers that arrive during a read share the next read, because the one in flight could miss a
+    write acknowledged before their call. Only the store's own timeout limits a read.
     """
 
     def __init__(self, store: Store) -> None:

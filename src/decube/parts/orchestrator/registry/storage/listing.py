@@ -202,7 +202,7 @@ async def read_list_page(store: Store, kind: ResourceKind, query: ListParameters
 
 
 def _single_object_storage_key(kind: ResourceKind, query: ListParameters) -> bytes:
-    """Return the storage key of the one object that a LIST selects by `metadata.name`, or b""."""
+    """Return the object's storage key if a LIST selects just one by `metadata.name`, else b""."""
     name = query.selection.exact_match_value_of_field("metadata.name")
     is_one_object = name and (query.namespace or not kind.is_namespaced)
     return kind.key(query.namespace, name) if is_one_object else b""

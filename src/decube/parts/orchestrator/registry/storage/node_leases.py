@@ -50,7 +50,10 @@ _normalize_timestamp = SCALAR_NORMALIZERS["micro-time"]
 
 
 class PeerLeaseRenewal(msgspec.Struct, frozen=True, array_like=True):
-    """A node Lease renewal that servers send each other, with the stored Lease's `revision`."""
+    """A node heartbeat that one API server forwards to the others instead of storing it.
+
+    `revision` is the store revision of the Lease that was renewed.
+    """
 
     node: str
     revision: int
@@ -61,8 +64,8 @@ class PeerLeaseRenewal(msgspec.Struct, frozen=True, array_like=True):
 class _InMemoryLeaseRenewal(NamedTuple):
     """The latest renewal of a node's Lease, which is kept in memory instead of being stored.
 
-    `last_s` is the monotonic time of its arrival. `unforwarded_since_s` is that of the first
-    renewal that only this server knows, and infinite if there is none.
+    `last_s` is when it arrived. `unforwarded_since_s` is when the oldest renewal not yet sent to
+    the other API servers arrived, or infinity if all were sent. Both are monotonic times.
     """
 
     revision: int
@@ -71,14 +74,17 @@ class _InMemoryLeaseRenewal(NamedTuple):
     unforwarded_since_s: float = math.inf
 
     def supersedes(self, forwarded: PeerLeaseRenewal, now_s: float) -> bool:
-        """Return whether a forwarded renewal is a duplicate of this one, or was overtaken by it."""
+        """Return whether a Lease renewal from another API server is a duplicate or out of date."""
         own, other = (self.revision, self.renew_time), (forwarded.revision, forwarded.renew_time)
         # Not forever: a node's clock can be set back, and so can the revisions of a restored etcd.
         return own == other or (own > other and now_s - self.last_s < _REORDERING_S)
 
 
 class NodeLeaseStore(DelegatingStore):
-    """A store that overlays the in-memory `renewTime` on the node Leases that it returns."""
+    """A store wrapper that keeps node Lease renewals in memory, to save a write per heartbeat.
+
+    Range reads return each node Lease with its latest `renewTime`.
+    """
 
     def __init__(self, store: Store, clock: Clock, is_leader: Callable[[], bool]) -> None:
         super().__init__(store)
@@ -121,7 +127,10 @@ class NodeLeaseStore(DelegatingStore):
         )
 
     def revision_of_in_memory_renewal(self, key: bytes, renew_time: str) -> int:
-        """Return a Lease's revision if it was last renewed in memory at `renew_time`, else 0."""
+        """Return the store revision of the node Lease that was renewed in memory at `renew_time`.
+
+        Returns 0 if the Lease has no in-memory renewal, or its latest one has a different time.
+        """
         heartbeat = self._heartbeats.get(key)
         return (
             heartbeat.revision
@@ -130,7 +139,11 @@ class NodeLeaseStore(DelegatingStore):
         )
 
     def _try_record_renewal_in_memory(self, key: bytes, revision: int, renew_time: str) -> bool:
-        """Record a node's Lease renewal in memory; False if the leader needs it in the store."""
+        """Record a node's Lease renewal in memory. Return False if it must be stored instead.
+
+        It must be stored if an earlier renewal was not forwarded in time to the leader, the API
+        server that monitors node health.
+        """
         now_s, last = self._clock.monotonic_s(), self._heartbeats.get(key)
         since_s = now_s
         if last is not None and last.revision == revision:
@@ -149,7 +162,7 @@ class NodeLeaseStore(DelegatingStore):
         self._heartbeats[key] = heartbeat
 
     def renewals_to_forward_to_peers(self) -> list[PeerLeaseRenewal]:
-        """Return the unsent renewals that are recent enough to count as a heartbeat."""
+        """Return the recent node Lease renewals not yet sent to the other API servers."""
         oldest_s = self._clock.monotonic_s() - _IN_MEMORY_S
         return [
             PeerLeaseRenewal(key.removeprefix(_KEY_PREFIX).decode(), last.revision, last.renew_time)
@@ -158,7 +171,7 @@ class NodeLeaseStore(DelegatingStore):
         ]
 
     def mark_renewals_forwarded(self, renewals: Iterable[PeerLeaseRenewal]) -> None:
-        """Record that renewals were sent, so that the next ones can stay in memory too."""
+        """Record that these node Lease renewals were sent to the other API servers."""
         for renewal in renewals:
             key = _KEY_PREFIX + renewal.node.encode()
             if self.revision_of_in_memory_renewal(key, renewal.renew_time) == renewal.revision:
@@ -176,7 +189,7 @@ class NodeLeaseStore(DelegatingStore):
                 )
 
     def txn(self, request: Txn) -> Pending[TxnResult]:
-        """Run a transaction directly on the wrapped store, without overlaying `renewTime`."""
+        """Run a store transaction. Node Leases that it reads lack their in-memory renewals."""
         return self._store.txn(request)
 
     async def range(self, request: RangeRequest) -> RangeResult:
@@ -184,7 +197,7 @@ class NodeLeaseStore(DelegatingStore):
         return self.with_in_memory_renewals(await self._store.range(request))
 
     def with_in_memory_renewals(self, result: RangeResult) -> RangeResult:
-        """Give the node Leases among stored or cached rows their in-memory `renewTime`."""
+        """Return a range result with each node Lease's `renewTime` set to its latest heartbeat."""
         # The rows are sorted, so the first and last key tell whether any is a node Lease.
         if (
             not result.kvs
@@ -243,7 +256,10 @@ class LeaseRenewalFastPath:
     async def try_renew_without_decoding(
         self, key: bytes, request: HashedLeaseRenewRequest
     ) -> KeyValue | None:
-        """Renew and return a node's Lease if the request's hash matches the last; else None."""
+        """Renew a node's Lease in memory if only `renewTime` differs from the previous request.
+
+        Returns the renewed Lease, or None if the request must be handled as a regular update.
+        """
         revision, digest = self._previous.get(key, (0, b""))
         if digest != request.digest:
             return None
@@ -260,7 +276,10 @@ class LeaseRenewalFastPath:
 def hash_lease_renew_request(
     content: bytes, content_type: str, options: WriteOptions
 ) -> HashedLeaseRenewRequest | None:
-    """Return a Lease update's `renewTime` and a hash of the rest; None if it must be decoded."""
+    """Return a Lease update's `renewTime`, and a hash of the rest of the request.
+
+    Returns None for a dry run, or unless the body has exactly one `renewTime` in canonical form.
+    """
     if content_type == protobuf.MEDIA_TYPE and len(content) <= _LEASE_BYTES_MAX:
         with suppress(ValueError, KeyError):
             content = protobuf.protobuf_to_json(content)

@@ -131,7 +131,10 @@ class VersionConvertingStore(DelegatingStore):
         return msgspec.structs.replace(operation, value=encode_for_storage(kind, item))
 
     async def convert_last_written_object(self, revision: str) -> Object:
-        """Convert the last written object back to the requested version. Raises `StatusError`."""
+        """Convert the last written object from the storage version to the request's API version.
+
+        Raises `StatusError` if the conversion fails.
+        """
         version = self._kind.api_version
         (item,) = await self._converter.convert(self._kind, [self._written or {}], version)
         item["metadata"]["resourceVersion"] = revision

@@ -165,7 +165,10 @@ def _is_cpu_utilization_metric(metric: Object, side: str) -> bool:
 
 
 def _hpa_metric_to_v1(metric: Object, side: str) -> Object:
-    """Convert an HPA metric's spec (`side` is "target") or status ("current") to `v1` fields."""
+    """Convert an HPA metric from `autoscaling/v2` to `autoscaling/v1`.
+
+    `side` is "target" for a metric in the spec, and "current" for one in the status.
+    """
     metric_type = metric["type"]
     field = f"{metric_type[:1].lower()}{metric_type[1:]}"
     if field not in metric:
@@ -187,7 +190,7 @@ def _hpa_metric_to_v1(metric: Object, side: str) -> Object:
 
 
 def _capitalize_field_names(value: JsonValue) -> JsonValue:
-    """Capitalize all field names, as Kubernetes does in the `behavior` annotation."""
+    """Capitalize field names recursively, as in the `behavior` annotation of a `v1` HPA."""
     if isinstance(value, dict):
         return {
             f"{name[:1].upper()}{name[1:]}": _capitalize_field_names(child)

@@ -97,7 +97,7 @@ class Strategy(Generic[ObjectT]):
     def init_ip_families(
         self, _obj: ObjectT, _old: ObjectT | None, _networks: ClusterNetworks, /
     ) -> FieldErrorList:
-        """Default a Service's IP families from the cluster's networks; a no-op for other kinds.
+        """Default a Service's IP families from the Service CIDRs; a no-op for other kinds.
 
         If this returns errors, the write is rejected and the `validate_*` methods are not called.
         """

@@ -75,9 +75,9 @@ class _PodSecurityInspector:
         return names, [*values, *forbidden.values()]
 
     def describe_containers_without_field(self, path: str) -> str:
-        """Return `containers "a", "b"` for those where a `securityContext` field is unset.
+        """Name the containers that lack a `securityContext` field, as in `containers "a", "b"`.
 
-        Returns "" if the pod's own `securityContext` sets the field.
+        Returns "" if there are none, or if the pod's own `securityContext` sets the field.
         """
         path = f"securityContext.{path}"
         if _value_at_field_path(self.spec, path) is not None:

@@ -63,7 +63,10 @@ async def admit_service_account(pod: Pod, listers: ObjectLister | None) -> None:
 
 
 async def _wait_for_service_account(pod: Pod, listers: ObjectLister) -> ServiceAccount:
-    """Return a pod's ServiceAccount that was missing so far. Raises `StatusError`."""
+    """Return a pod's ServiceAccount, waiting briefly for `default` to be created.
+
+    Raises a 403 `StatusError` if the ServiceAccount does not exist.
+    """
     metadata, name = pod["metadata"], pod["spec"]["serviceAccountName"]
     namespace = metadata["namespace"]
     wait_s = _DEFAULT_ACCOUNT_WAIT_S if name == _DEFAULT_ACCOUNT else 0.0

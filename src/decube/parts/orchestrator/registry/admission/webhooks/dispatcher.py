@@ -197,7 +197,10 @@ class WebhookDispatcher:
 
 
 class _WebhookWithMatcher(NamedTuple):
-    """An admission webhook with its match rules. `key` is its configuration's name and index."""
+    """An admission webhook with its match rules.
+
+    `key` is the name of its webhook configuration, and its index in that configuration.
+    """
 
     key: tuple[str, int]
     source: MutatingWebhook | ValidatingWebhook

@@ -47,8 +47,8 @@ _STEPS_PER_VALUE: Final = 50
 class _FieldUnderValidation(NamedTuple):
     """A custom resource's field to validate, with its path, schema, new and old value.
 
-    `ratchet` decides whether a failed rule is only a warning: it holds the old and new value of the
-    field, or of its nearest ancestor that has an old value.
+    `ratchet` holds the old and new value of the field, or of its nearest ancestor that has an old
+    value. Validation ratcheting compares the two to decide whether a failed rule is only a warning.
     """
 
     path: str

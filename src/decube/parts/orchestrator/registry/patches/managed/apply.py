@@ -137,7 +137,10 @@ def fields_of_apply_configuration(config: Object, shape: MergeSchema) -> FieldSe
 def _field_managers_before_apply(
     live: Object, object_type: RootMergeSchema, writer: FieldManagerIdentity
 ) -> Managers:
-    """Return an object's `managedFields` by manager, defaulting to `before-first-apply`."""
+    """Return an object's `managedFields` entries, keyed by field manager.
+
+    If an existing object has none, its fields are assigned to the manager `before-first-apply`.
+    """
     managers = index_managed_fields_by_manager(live["metadata"].get("managedFields"))
     if not managers and live["metadata"].get("uid"):
         first = msgspec.structs.replace(writer, manager=_BEFORE_FIRST_APPLY)
@@ -218,7 +221,7 @@ def apply_with_client_side_migration(
 
 
 def _migrate_client_side_apply_fields(live: Object, writer: FieldManagerIdentity) -> Object:
-    """Return `live` with the fields of client-side `kubectl apply` reassigned to `writer`."""
+    """Return the live object with client-side apply's fields moved to field manager `writer`."""
     managers = index_managed_fields_by_manager(live["metadata"].get("managedFields"))
     applied = []
     for name, entry in managers.items():

@@ -102,7 +102,10 @@ def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
 
 
 def includes_own_path(node: FieldSet) -> bool:
-    """Return whether a `FieldsV1` node's own path is in the set: the node is empty or has `.`."""
+    """Return whether a `FieldsV1` node includes the field itself, and not just its children.
+
+    That is the case if the node is empty or has the key `.`.
+    """
     return not node or SELF in node
 
 

@@ -60,7 +60,7 @@ class FieldDiff(NamedTuple):
 
 
 class RootMergeSchema:
-    """The root `MergeSchema` of a kind, with the empty object that new objects are compared to."""
+    """A kind's server-side apply schema, and the empty object that a create is diffed against."""
 
     def __init__(self, shape: MergeSchema, empty: Object) -> None:
         self.shape = shape
