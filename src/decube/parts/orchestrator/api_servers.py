@@ -45,7 +45,7 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class _ServerInfoWithLeaderFlag(msgspec.Struct, frozen=True):
-    """A server's published addresses, and whether it is the leader that monitors nodes."""
+    """The record that an API server publishes for its peers: its addresses and leader status."""
 
     info: ServerInfo
     is_leader: bool
@@ -93,7 +93,10 @@ class PeerApiServerTracker:
         return self.own, *self._addresses
 
     def can_forward_node_lease_renewals(self) -> bool:
-        """Return whether other servers exist, and all support forwarded node Lease renewals."""
+        """Return whether node Lease renewals (heartbeats) may be forwarded between API servers.
+
+        This requires other running API servers, none of them too old to support forwarding.
+        """
         return self.lease != NO_LEASE and self._clock.monotonic_s() < self._can_forward_until_s
 
     async def run(self) -> None:
@@ -112,7 +115,7 @@ class PeerApiServerTracker:
     async def _publish_own_address(
         self, own: ServerAddress, record: _ServerInfoWithLeaderFlag
     ) -> None:
-        """Renew this server's lease, and write its keys if they are missing or outdated."""
+        """Publish this API server's address in the store, and renew the lease that keeps it."""
         try:
             if self._published is not None and self._published.info != record.info:
                 await self._store.lease_revoke(self.lease)  # Deletes the previous address.
@@ -133,7 +136,7 @@ class PeerApiServerTracker:
         self.lease, self._published = lease, record
 
     async def _read_servers(self) -> None:
-        """Read all API servers' published addresses, matching each server's keys by lease."""
+        """Refresh the cached list of API servers from what they have published in the store."""
         started_s = self._clock.monotonic_s()
         results = (await self._store.txn(_READ_SERVERS)).results
         rows = [row for result in results if isinstance(result, RangeResult) for row in result.kvs]

@@ -70,7 +70,7 @@ class Aggregator:
 
     @property
     def servers_by_api_service_name(self) -> Mapping[str, ExtensionServer]:
-        """All extension API servers by APIService name, including an unavailable metrics-server."""
+        """All extension API servers, available or not, by the name of their APIService."""
         self._sync_servers_with_api_services()
         return self._servers
 

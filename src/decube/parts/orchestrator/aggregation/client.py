@@ -74,7 +74,7 @@ class ApiServiceBackend(NamedTuple):
 
     @property
     def host(self) -> str:
-        """The name for which the server's certificate must be valid."""
+        """The DNS name that the extension API server's TLS certificate must match."""
         return f"{self.name}.{self.namespace}.svc"
 
 
@@ -150,7 +150,7 @@ class ExtensionServerClient:
         self._pool.close_idle_connections(idle_s_max)
 
     def close(self) -> None:
-        """Close idle connections and those of watches and upgrades. Other requests may finish."""
+        """Close idle, watch and upgraded connections, but let ordinary requests finish."""
         self._is_closed = True
         self._pool.size_max = 0
         self.close_idle_connections(0)
@@ -193,7 +193,10 @@ class ExtensionServerClient:
         return connection
 
     def _tls_context(self) -> ssl.SSLContext:
-        """Return the TLS settings, with a recent client certificate. Raises `Unavailable`."""
+        """Return the TLS context, renewing its front-proxy client certificate when due.
+
+        Raises `Unavailable`.
+        """
         now = self._clock.now()
         if self._tls is None or abs(now - self._tls[1]) > _CERTIFICATE_AGE_MAX:
             context = _tls_context_for_api_service(self.target)

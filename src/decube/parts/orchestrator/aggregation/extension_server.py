@@ -289,7 +289,7 @@ def _decode_json_response(body: bytes, document_type: type[T]) -> T:
 
 
 def _status_error_from_response(code: int, body: bytes) -> StatusError:
-    """Convert an error response to a `StatusError`. `details.name` names the object, if any."""
+    """Convert an extension API server's HTTP error response to a `StatusError`."""
     status = _StatusResponseBody()
     with suppress(msgspec.DecodeError, UnicodeDecodeError):
         status = msgspec.json.decode(body, type=_StatusResponseBody)

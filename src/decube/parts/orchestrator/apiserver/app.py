@@ -81,7 +81,7 @@ class KubernetesApi:
         self.streams = OpenStreams(_CLOCK)
 
     def register_and_serve_metrics(self, registry: CollectorRegistry) -> None:
-        """Add the request metrics to a Prometheus registry, and serve that one at `/metrics`."""
+        """Add the request metrics to a Prometheus registry, and expose it at `/metrics`."""
         self._metrics.register_with(registry)
         self._router.prometheus.registry = registry
 

@@ -123,7 +123,7 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
 def _service_unavailable_reason(
     target: ApiServiceBackend, snapshot: CacheSnapshot
 ) -> tuple[str, str] | None:
-    """Return the reason and message if an APIService's Service has no ready endpoint."""
+    """Return why an APIService's Service is unusable (reason, message), or None if it is ready."""
     subject = f'service/{target.name} in "{target.namespace}"'
     service = snapshot.get(SERVICES, target.namespace, target.name)
     if service is None:
@@ -147,7 +147,7 @@ def _service_unavailable_reason(
 
 
 async def _probe_discovery_endpoint(server: ExtensionServer) -> tuple[str, str] | None:
-    """Return the reason and message if a discovery request to an extension API server fails."""
+    """Probe an extension API server's discovery. Return (reason, message) on failure, or None."""
     cause = ""
     for _ in range(_ATTEMPTS):
         try:
@@ -220,15 +220,15 @@ class APIServiceRegistrationController(CustomQueueController[str]):
 def _map_auth_config_map_to_queue_key(
     changed: CachedObject[ConfigMap], _: CacheSnapshot
 ) -> list[ObjectKey]:
-    """Map the ConfigMap `extension-apiserver-authentication` to the key of its Namespace."""
+    """Return the queue key of `kube-system` if `extension-apiserver-authentication` changed."""
     return [("", changed.namespace)] if changed.key == _AUTHENTICATION else []
 
 
 class ClusterAuthenticationTrustController(ObjectController[Namespace]):
-    """Publishes the client CA and settings in `extension-apiserver-authentication`.
+    """Maintains the ConfigMap `extension-apiserver-authentication` for extension API servers.
 
-    Upstream keeps earlier CAs in the ConfigMap. Here they are dropped, so that discarding the
-    cluster's secret ends the trust in it.
+    It holds the client CA and the front-proxy settings. Unlike upstream, previous CAs are removed,
+    so a replaced CA is no longer trusted.
     """
 
     name = "cluster-authentication-trust-controller"

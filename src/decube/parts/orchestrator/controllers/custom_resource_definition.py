@@ -199,7 +199,7 @@ def _status_with_accepted_names(
 def _names_claimed_by_crds(
     names_of_crds: Iterable[Mapping[str, object]], fields: Sequence[str]
 ) -> set[object]:
-    """Return the names that CRDs have in these fields of `names`, such as `shortNames`."""
+    """Return all names that CRDs use in the given fields, such as `plural` and `shortNames`."""
     return {
         name
         for names in names_of_crds

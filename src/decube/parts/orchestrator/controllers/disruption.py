@@ -146,7 +146,10 @@ class DisruptionController(Controller[PodDisruptionBudget]):
     def _replicas_of_custom_resource_owners(
         self, pods: list[Pod], snapshot: CacheSnapshot
     ) -> Iterator[int | None]:
-        """Yield the desired replicas of each custom resource that owns pods; None if uncached."""
+        """Yield the desired replica count of each scalable custom resource that owns these pods.
+
+        Yields None for an owner that is not in the informer cache.
+        """
         owners = {
             (owner["apiVersion"].partition("/")[0], owner["kind"], namespace_of(pod), owner["name"])
             for pod in pods

@@ -113,7 +113,10 @@ async def build_projected_volume_files(
 
 
 def _projection_sources_and_mode(volume: Volume) -> tuple[list[VolumeProjection], int]:
-    """Return the `sources` and `defaultMode` of the equivalent `projected` volume."""
+    """Return the `sources` and `defaultMode` of a `projected` volume.
+
+    A `configMap`, `secret` or `downwardAPI` volume is treated as a projection with one source.
+    """
     if config_map := volume.get("configMap"):
         return [{"configMap": config_map}], config_map.get("defaultMode", _DEFAULT_MODE)
     if secret := volume.get("secret"):
@@ -172,7 +175,10 @@ async def _files_of_projection_source(
 
 
 def _file_with_pod_ownership(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
-    """Return a projected file, made private if the pod has a common `runAsUser` or an `fsGroup`."""
+    """Return a credential file whose owner and mode follow the pod's security context.
+
+    It is not world-readable if all containers share a `runAsUser`, or the pod has an `fsGroup`.
+    """
     user = common_run_as_user(pod)
     is_private = user >= 0 or pod_fs_group(pod) >= 0
     return ProjectedFile(data, _PRIVATE_MODE if is_private else mode, user)

@@ -127,7 +127,7 @@ class ProjectedVolumeManager:
         return _ProjectedVolumeState(pod, spec, watched_sources_of_volume(pod, spec), certificates)
 
     def untrack_pod(self, uid: str) -> None:
-        """Stop updating a pod's volumes. No write of them starts afterwards."""
+        """Stop refreshing a pod's projected volumes. No new write starts after this call."""
         self._references.forget_tokens_of_pod(uid)
         if self._volumes.pop(uid, None):
             self._needs_sync.set()
@@ -256,7 +256,7 @@ class ProjectedVolumeManager:
                 self._events.record_pod_event(volume.pod, "FailedWatch", message, is_warning=True)
 
     async def _rewrite_stale_volumes(self) -> bool:
-        """Rewrite the stale volumes, and return whether none needs a retry."""
+        """Rewrite the files of all outdated volumes. Return False if any write must be retried."""
         # One iterator for all tasks, so that each takes the next volume.
         stale = iter([volume for volume in self._all_volumes() if volume.is_stale])
 
@@ -322,7 +322,7 @@ def _write_volume_files(
 
 
 def _needs_tmpfs(spec: Volume, path: Path) -> bool:
-    """Return whether a volume should be on a tmpfs, but is not yet."""
+    """Return whether a tmpfs must still be mounted for a volume. A `configMap` needs none."""
     return "configMap" not in spec and not path.is_mount()
 
 

@@ -83,7 +83,10 @@ def verify_node_affinity(persistent: PersistentVolume, node: Node) -> None:
 
 
 def mounts_need_runtime_features(pod: Pod, container: Container) -> bool:
-    """Return whether a pod has `image` volumes, or the container a `recursiveReadOnly` mount."""
+    """Return whether a container's mounts depend on optional features of the container runtime.
+
+    True if the pod has an `image` volume, or one of the mounts sets `recursiveReadOnly`.
+    """
     return any("image" in volume for volume in pod["spec"].get("volumes", ())) or any(
         "recursiveReadOnly" in mount for mount in container.get("volumeMounts", ())
     )

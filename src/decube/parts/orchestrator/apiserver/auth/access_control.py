@@ -157,7 +157,8 @@ class ApiServerAccessControl:
     def authorize_unknown_resource_request(self, user: User, request: ApiRequest) -> None:
         """Authorize a request whose path names no served resource. Raises `StatusError`.
 
-        Permission for the resource suffices, so that a client whose CRD is missing gets 404.
+        Permission for either the resource or the non-resource URL suffices. An authorized client
+        thus gets 404, not 403, if a CRD is not installed.
         """
         if target := parse_unknown_resource_request(request.method, request.path, request.query):
             with suppress(StatusError):

@@ -118,7 +118,7 @@ class NodeAuthorizer:
         )
 
     def node_create_revision(self, user: User) -> int:
-        """Return the store revision at which an agent's Node was created, or 0 without a Node."""
+        """Return the store revision that created a kubelet's Node; 0 if there is no such Node."""
         node = node_name_of_user(user)
         entry = self._watch_caches.for_kind(NODES).cache.get(NODES.key("", node)) if node else None
         return 0 if entry is None else entry.row.create_revision
@@ -156,7 +156,10 @@ class NodeAuthorizer:
     def _is_referenced_by_node_pods(
         self, node: str, target: ResourceRequest, query: Mapping[str, str]
     ) -> bool:
-        """Return whether a request is for an object that the node's pods or their network use."""
+        """Return whether a request is allowed because a pod on the node references its object.
+
+        The ConfigMap with the pod network's settings always counts as referenced.
+        """
         resource, name = target.kind.group_resource, target.name
         if not name:
             # Kubelets watch single objects by a field selector.

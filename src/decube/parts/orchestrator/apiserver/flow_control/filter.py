@@ -167,7 +167,7 @@ class FlowControlFilter:
 
 
 def _decode_priority_level(value: bytes) -> PriorityLevelConfiguration:
-    """Decode a priority level with its defaults, which earlier releases did not store."""
+    """Decode a stored PriorityLevelConfiguration, and fill in any missing defaults."""
     level = decode_stored_object(PRIORITY_LEVEL_CONFIGURATIONS, value, 0)
     level.setdefault("spec", {})
     strategy_of(PRIORITY_LEVEL_CONFIGURATIONS).set_defaults(level)

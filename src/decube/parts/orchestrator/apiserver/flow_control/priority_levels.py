@@ -116,7 +116,10 @@ class SeatAllocator:
         return True
 
     async def queue_for_seat(self, level: PriorityLevel, flow: Flow) -> str:
-        """Queue for a seat after `try_acquire_seat` failed. Return the rejection reason, or ""."""
+        """Queue a request for a seat. Return "" once admitted, or else the rejection reason.
+
+        Call only after `try_acquire_seat` has failed.
+        """
         if not level.waiting_max:
             return "concurrency-limit"
         is_full = (
@@ -171,7 +174,7 @@ class SeatAllocator:
         return borrowed < level.borrowed_seats_max and self._count_borrowable_seats() > 0
 
     def _count_borrowable_seats(self) -> int:
-        """Count the seats left to borrow: all levels' idle lendable ones, minus those on loan."""
+        """Return how many idle seats the priority levels can still lend to each other."""
         return sum(
             min(level.lendable_seats, level.nominal_seats - level.executing)
             for level in self.levels.values()

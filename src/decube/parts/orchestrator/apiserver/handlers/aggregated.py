@@ -117,7 +117,10 @@ class AggregatedApiHandler:
 
 
 def _normalize_url(request: ApiRequest) -> str:
-    """Normalize a request's path and query as a Go server parses them; return the URL to proxy."""
+    """Normalize a request's path and query in place, and return the URL to proxy.
+
+    Follows Go's URL parsing, so that authorization sees the same request as the extension server.
+    """
     request.path = quote(unquote_to_bytes(request.path.encode("latin-1")), safe="/:@*,=+$&")
     # A server that cleans the path would serve another resource than the authorized one.
     if "//" in request.path or {".", ".."} & set(request.path.split("/")):

@@ -119,7 +119,7 @@ class DeleteHandler:
     ) -> Response | ChunkedResponse:
         """Delete all objects that match the request's selectors, and respond with their list.
 
-        The list is read again at the revision before the deletion, to save memory.
+        To save memory, the deleted objects are not kept, but listed again at the old revision.
         """
         kind, query = target.kind, parse_list_query(target, request.query)
         store = store_with_version_conversion(self._store, kind, self._converter)

@@ -61,7 +61,10 @@ def health_endpoint_response(
 def _run_health_checks(
     endpoint: str, excluded_alarm: str, readiness: ApiServerReadinessTracker
 ) -> dict[str, str]:
-    """Return each health check's failure message, or "". Only `/readyz` fails during start-up."""
+    """Map each health check's name to its failure message, or to "" if it passed.
+
+    An unfinished start-up fails only `/readyz`, not `/livez` or `/healthz`.
+    """
     failures = {"ping": "", "etcd": ""}
     if (server := readiness.server) is not None:
         alarm = "" if endpoint == _LIVE or server.alarm() == excluded_alarm else server.alarm()

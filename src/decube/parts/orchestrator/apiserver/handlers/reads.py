@@ -344,7 +344,7 @@ def _parse_selection_predicate(
 
 
 def _parse_min_resource_version(query: QueryParameters) -> int | None:
-    """Return the oldest revision that a read accepts; None for a consistent or exact read."""
+    """Return the `resourceVersion` of a read with `NotOlderThan` semantics, and otherwise None."""
     if not query.get("resourceVersion") or query.get("resourceVersionMatch") == "Exact":
         return None
     try:

@@ -118,7 +118,7 @@ def _scale_response(scale: Object) -> Response:
 
 
 def _scale_subresource_kind(parent: ResourceKind) -> ResourceKind:
-    """Return the `autoscaling/v1` Scale kind under the resource name and scope of `parent`."""
+    """Return the `ResourceKind` of `parent`'s `scale` subresource: an `autoscaling/v1` Scale."""
     return ResourceKind("autoscaling", "v1", parent.resource, "Scale", parent.is_namespaced, ())
 
 

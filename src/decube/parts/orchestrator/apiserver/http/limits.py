@@ -28,7 +28,10 @@ DEFAULT_LIMITS: Final = InFlightLimits()
 
 
 class InFlightLimiter:
-    """Limits concurrent lists or watches, in total and per user. Its 429 errors quote `label`."""
+    """Limits concurrent lists or watches, in total and per user.
+
+    `label` names the type of request in the message of the 429 error.
+    """
 
     def __init__(self, label: str, running_max: int, per_user_max: int) -> None:
         self._label = label

@@ -91,7 +91,7 @@ class ApiRequest:
 
     @property
     def path_with_mount_prefix(self) -> str:
-        """The URL path before any mount prefix, such as `/kubernetes`, was stripped."""
+        """The full URL path, with any prefix that the API is served under, like `/kubernetes`."""
         return f"{self.scope.get('root_path', '')}{self.path}"
 
     @property

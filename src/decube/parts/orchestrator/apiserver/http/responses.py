@@ -44,7 +44,7 @@ class Response:
             self.headers += headers
 
     def convert_to_protobuf(self) -> None:
-        """Re-encode a JSON body as protobuf, unless its kind lacks protobuf."""
+        """Re-encode the JSON body as protobuf, if its kind has a protobuf encoding."""
         if self.headers[0][1] != _JSON:
             return
         if (body := protobuf.object_to_protobuf(self.body)) is not None:

@@ -49,7 +49,7 @@ def _encode_varint(value: int) -> bytes:
 
 
 def _length_delimited_field_encoder(number: int, encode: _Encoder = str.encode) -> _Encoder:
-    """Return the encoder of a field with a string or a message."""
+    """Return a function that encodes a string or a nested message as a protobuf field."""
     tag = _encode_varint(number << 3 | _BYTES)
 
     def encode_field(value: object) -> bytes:
@@ -60,7 +60,7 @@ def _length_delimited_field_encoder(number: int, encode: _Encoder = str.encode) 
 
 
 def _integer_field_encoder(number: int) -> _Encoder:
-    """Return the encoder of a field with an integer or a boolean."""
+    """Return a function that encodes an integer or a boolean as a protobuf field."""
     tag = _encode_varint(number << 3 | _VARINT)
     return lambda value: tag + _encode_varint(int(value))
 
@@ -75,7 +75,7 @@ def _repeated_field_encoder(encode: _Encoder) -> _Encoder:
 
 
 def _name_value_pairs_encoder(number: int, encode: _Encoder) -> _Encoder:
-    """Return the encoder of an object as a repeated field of messages with `name` and `value`."""
+    """Return a function that encodes a JSON object as repeated protobuf name/value pairs."""
     name, value = _length_delimited_field_encoder(1), _length_delimited_field_encoder(2, encode)
     member = _length_delimited_field_encoder(number, lambda pair: name(pair[0]) + value(pair[1]))
     return lambda members: b"".join(map(member, members.items()))
@@ -112,7 +112,7 @@ def _encode_schema_or_boolean(value: object) -> bytes:
 
 
 def _value_or_reference_encoder(encode: _Encoder) -> _Encoder:
-    """Return the encoder of a message that has either a value or a `JsonReference`."""
+    """Return a protobuf encoder for an OpenAPI item that is either inline or a `$ref`."""
     value, reference = (
         _length_delimited_field_encoder(1, encode),
         _length_delimited_field_encoder(2, _length_delimited_field_encoder(1)),

@@ -51,7 +51,7 @@ class NetworkPolicyPeerIpSubscription:
         self._pending: defaultdict[str, dict[str, bool]] = defaultdict(dict)
 
     def queue_ip_changes(self, group_id: str, elements: Mapping[str, bool]) -> None:
-        """Queue the IPs that a NetworkPolicy peer now selects (True) or no longer does (False)."""
+        """Queue changes to a NetworkPolicy peer's IP set: True adds an IP, False removes it."""
         self._pending[group_id].update(elements)
         self.has_update.set()
 
@@ -166,7 +166,10 @@ class _PolicyPeerIpSet:
     def set_pod(
         self, key: ObjectKey, pod: NetworkPolicyPeerPod | None, namespace_labels: Mapping[str, str]
     ) -> None:
-        """Match a changed pod (None: deleted) against the peer; queue IP changes for the agents."""
+        """Update this IP set for a changed pod, and notify the subscribed node agents.
+
+        `pod` is None if the pod was deleted.
+        """
         new = () if pod is None else tuple(self._nft_set_elements_for_pod(pod, namespace_labels))
         old = self._elements_by_pod.pop(key, ())
         if new:

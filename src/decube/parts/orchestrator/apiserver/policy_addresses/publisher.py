@@ -128,7 +128,10 @@ class NetworkPolicyPeerIpPublisher:
                 self._index.subscribe(subscriber, frozenset())
 
     async def _list_and_watch(self) -> None:
-        """List and watch pods, namespaces and policies. Raises an `ExceptionGroup[Compacted]`."""
+        """List and watch pods, namespaces and NetworkPolicies to keep the peer IPs current.
+
+        Raises `Compacted`, in an `ExceptionGroup`, if a watch's resourceVersion has expired.
+        """
         revisions = {}
         for kind in (NAMESPACES, NETWORK_POLICIES, PODS):
             cache = self._caches.for_kind(kind).cache

@@ -138,7 +138,10 @@ class LinkRewritingAsgiSender:
     async def _rewrite_links_in_html_body(
         self, headers: Headers, body: bytes
     ) -> tuple[Headers, bytes]:
-        """Return a rewritten page without compression, or the original if it cannot be read."""
+        """Decompress a proxied HTML page, rewrite its links, and return its headers and body.
+
+        Returns both unchanged if the body cannot be decompressed.
+        """
         encoding = dict(headers).get(b"content-encoding", b"").lower()
         page = _decompress_response_body(body, encoding) if encoding else body
         if page is None:

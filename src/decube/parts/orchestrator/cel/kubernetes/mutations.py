@@ -67,10 +67,9 @@ def _resolve_mutation_type_name(name: str) -> Type | None:
 
 
 def mutation_result_to_json(value: Value, type_name: str = "") -> JsonValue:
-    """Convert the result of a mutation to JSON. Raises `EvaluationError`.
+    """Convert the CEL result of a MutatingAdmissionPolicy to JSON. Raises `EvaluationError`.
 
-    Inside an `Object{…}`, the name of each literal must be its path: `Object.spec` for the field
-    `spec`, and `Object.spec.containers` for the items of the list in that.
+    A nested struct literal must be named after its field path, as in `Object{spec: Object.spec{}}`.
     """
     charge_cpu_budget(_STEPS_PER_VALUE)
     if isinstance(value, StructValue):

@@ -32,7 +32,10 @@ _ESTIMATED_PATTERN_COST: Final = 32
 
 @dataclass(frozen=True, slots=True, eq=False)
 class NamedFormat(OpaqueValue):
-    """A string format in CEL, such as `format.dns1123Label()`: its validator and its regex size."""
+    """A named string format in CEL, such as `format.dns1123Label()`.
+
+    `find_error` validates a string. `pattern_length` is the regex length that sets the CEL cost.
+    """
 
     cel_type = FORMAT
     find_error: Callable[[str], str]

@@ -234,7 +234,7 @@ def _are_all_items_hashable(*lists: list[Value]) -> bool:
 
 
 class _ListTypeMapValue(ListWithCustomOperators):
-    """A list with `x-kubernetes-list-type: map`. `+` replaces the items with the same keys."""
+    """A CEL list with `x-kubernetes-list-type: map`, for which `+` merges items by key."""
 
     __slots__ = ("_keys",)
 

@@ -46,7 +46,7 @@ class UrlValue(OpaqueValue):
 
 
 def url_validation_error(text: str) -> str:
-    """Return why a string is not a valid URL, or "". Like Go's `url.ParseRequestURI`."""
+    """Return why a URL is invalid, or "" if it is valid. Like Go's `url.ParseRequestURI`."""
     try:
         _split_url(text)
     except ValueError as error:

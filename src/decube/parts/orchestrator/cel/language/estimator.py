@@ -76,7 +76,7 @@ _NO_PATH: Final = _FieldPath([], 0)
 
 
 class _KeyAndValueSizes(NamedTuple):
-    """The sizes of the keys and values in a list or map that the expression builds."""
+    """The size ranges of the keys and values of a CEL list or map, for cost estimation."""
 
     kind: str
     key: SizeRange

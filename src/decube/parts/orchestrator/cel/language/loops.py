@@ -138,7 +138,10 @@ def _compile_filter_and_map(
 
 
 def _iterate_list_or_map(loop: CompiledComprehension, frame: EvaluationState) -> Iterable[Value]:
-    """Iterate over a loop's list or map. With two loop variables, set the first to index or key."""
+    """Return an iterable over the list or map of a CEL comprehension.
+
+    In a two-variable comprehension, each step also assigns the index or key to the first variable.
+    """
     container = loop.range.run(frame)
     if not isinstance(container, (list, dict)):
         raise EvaluationError(f"got '{type_of(container).name}', expected iterable type")

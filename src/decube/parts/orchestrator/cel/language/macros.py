@@ -157,7 +157,7 @@ def _expand_sort_by_macro(call: Call) -> SyntaxNode:
 
 
 def _expand_optional_map_macro(call: Call) -> SyntaxNode:
-    """Expand `optMap` or `optFlatMap`, which evaluate their receiver twice."""
+    """Expand `x.optMap(…)` or `x.optFlatMap(…)` to `x.hasValue() ? … : optional.none()`."""
     at, (optional, variable, body) = call.offset, call.operands
     message = f"{call.function}() variable name must be a simple identifier"
     (name,) = _loop_variable_names([variable], message)

@@ -33,7 +33,10 @@ METER: Final = _ThreadCpuBudget()
 
 
 def charge_cpu_budget(steps: int) -> None:
-    """Deduct `steps`, each about 0.1 µs, from this thread's CPU budget for CEL; raise if spent."""
+    """Charge work to this thread's CPU budget for CEL, and raise if the budget is exceeded.
+
+    One step is about 0.1 µs of CPU time.
+    """
     METER.steps_left = steps_left = METER.steps_left - steps
     if steps_left < 0:
         raise METER.error
@@ -41,7 +44,10 @@ def charge_cpu_budget(steps: int) -> None:
 
 @contextmanager
 def enforce_cpu_budget(steps: int, error: type[Exception] = CostLimitExceeded) -> Iterator[None]:
-    """Limit CEL to `steps` (0.1 µs of CPU each) in a `with` block; beyond that, raise `error`."""
+    """Limit the CPU time that CEL may use in a `with` block, and raise `error` at the limit.
+
+    One step is about 0.1 µs of CPU time.
+    """
     previous = METER.steps_left, METER.error
     METER.steps_left, METER.error = steps, error
     try:

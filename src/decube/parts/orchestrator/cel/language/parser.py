@@ -197,7 +197,7 @@ class _Parser:
         )
 
     def _parse_comma_separated_items(self, parse_item: Callable[[], T], closer: str) -> list[T]:
-        """Parse items between commas. A literal may have a comma after the last one."""
+        """Parse comma-separated items up to `closer`. Allow a trailing comma, except in calls."""
         items: list[T] = []
         if self._next.kind not in (closer, ","):
             items.append(parse_item())

@@ -49,7 +49,10 @@ class CompiledExpression(NamedTuple):
 
     @property
     def cost_without_variable_lookup(self) -> int:
-        """The fixed cost as an index or `?:` branch, where reading a variable costs nothing."""
+        """The expression's fixed CEL cost, minus the cost of reading its root variable.
+
+        CEL does not charge for that read when the expression is an index or a branch of `?:`.
+        """
         return self.cost - (self.root_cost or 0)
 
 

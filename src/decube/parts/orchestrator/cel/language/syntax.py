@@ -72,7 +72,7 @@ class FieldSelection(SyntaxNode):
     is_presence_test: bool = False
 
     def children(self) -> Sequence[SyntaxNode]:
-        """Return the operand."""
+        """Return the only subexpression: `operand` in `operand.field`."""
         return (self.operand,)
 
 
@@ -92,7 +92,7 @@ class Call(SyntaxNode):
 
 
 class CollectionLiteralEntry(NamedTuple):
-    """An item of a list literal, or an entry of a map or struct literal, maybe marked with `?`."""
+    """An entry of a CEL list, map or struct literal. `is_optional` marks one such as `[?x]`."""
 
     key: SyntaxNode | None
     value: SyntaxNode
@@ -121,7 +121,7 @@ class CelBindExpression(SyntaxNode):
     body: SyntaxNode
 
     def children(self) -> Sequence[SyntaxNode]:
-        """Return the value and the body."""
+        """Return the subexpressions `value` and `body` of `cel.bind(name, value, body)`."""
         return self.value, self.body
 
 
@@ -154,7 +154,7 @@ class Comprehension(SyntaxNode):
 
 
 def dotted_name(node: SyntaxNode) -> str:
-    """Return the qualified name, such as `a.b.c`, that a syntax node spells, or ""."""
+    """Return a syntax node as a qualified name such as `a.b.c`, or "" if it is not a name."""
     fields = []
     while isinstance(node, FieldSelection) and not node.is_presence_test:
         fields.append(node.field)

@@ -57,7 +57,10 @@ class TypeUnifier:
         return False
 
     def substitute_type_variables(self, source: Type, *, is_final: bool = False) -> Type:
-        """Replace the bound variables in a type. With `is_final`, the others become `dyn`."""
+        """Replace the type variables in `source` with the types inferred for them.
+
+        With `is_final`, variables that are still unresolved become `dyn`.
+        """
         if not source.has_variables:
             return source
         if source.kind != "variable":

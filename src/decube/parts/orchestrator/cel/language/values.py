@@ -78,7 +78,7 @@ class ListWithCustomOperators(list[Value]):
     __slots__ = ()
 
     def equals(self, other: list[Value]) -> bool:
-        """Return whether a list of the same length is equal to this one."""
+        """Return CEL's `self == other`. The caller has checked that the lengths match."""
         raise NotImplementedError
 
     def concatenate(self, other: list[Value]) -> list[Value]:
@@ -93,7 +93,7 @@ class MapWithCustomOperators(dict[Value, Value]):
     cel_type: Type = types.MAP
 
     def equals(self, other: dict[Value, Value]) -> bool:
-        """Return whether a map of the same size is equal to this one."""
+        """Return CEL's `self == other`. The caller has checked that the sizes match."""
         return type_of(other) == self.cel_type and _map_entries_equal(self, other)
 
 

@@ -107,7 +107,7 @@ def _have_common_item(items: list[Value], others: list[Value]) -> bool:
 
 
 def _pairwise_comparison_cost(*operands: list[Value]) -> int:
-    """Return the quadratic CEL cost of sorting or deduplicating a list, the last of `operands`."""
+    """Return the CEL cost of sorting or deduplicating the list `operands[-1]`, which is O(n²)."""
     keys = operands[-1]
     factor = 2 + TRAVERSAL_FACTOR if keys and type(keys[0]) in (str, bytes) else 2
     return int(len(keys) ** 2 * factor) + _NEW_LIST_COST

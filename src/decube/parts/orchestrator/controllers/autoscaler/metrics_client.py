@@ -127,7 +127,7 @@ class MetricsClient:
     async def _read_resource_metric(
         self, resource: str, container: str, scope: MetricQueryScope
     ) -> dict[str, PodMetric]:
-        """Return each pod's usage of a resource, in one container or (for "") in all of them."""
+        """Return each pod's usage of a resource in the named container; "" means all containers."""
         server = self._find_metrics_api_server(METRICS_GROUP)
         if server is None:
             return self._kubelet_reported_pod_usage(resource, container, scope.pods)

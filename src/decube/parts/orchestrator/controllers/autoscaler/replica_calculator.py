@@ -28,7 +28,7 @@ class MetricError(Exception):
 
 
 class PodMetric(NamedTuple):
-    """A pod's usage of a resource in milli-units, averaged over the window before `timestamp`."""
+    """A pod's metric value in milli-units, averaged over `window_s` seconds up to `timestamp`."""
 
     milli: int
     timestamp: datetime

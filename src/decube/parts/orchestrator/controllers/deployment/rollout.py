@@ -123,7 +123,7 @@ def _scale_proportionally(deployment: Deployment, active: list[PlannedReplicaSet
 def _proportional_replica_change(
     deployment: Deployment, replica_set: PlannedReplicaSet, allowed: int
 ) -> int:
-    """Return a ReplicaSet's proportional share of a scaling, like `getReplicaSetFraction`."""
+    """Return a ReplicaSet's size change in proportional scaling, like `getReplicaSetFraction`."""
     if not allowed:
         return -replica_set.size
     old_allowed = replica_set.annotation_as_int(MAX_REPLICAS_ANNOTATION)
