@@ -37,16 +37,16 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class _LeaseRenewalBatch(msgspec.Struct, frozen=True):
-    """The node Lease renewals that a server forwards to the other servers in one write.
+    """The node Lease renewals that an API server forwards to its peers in one storage write.
 
-    Not a bare list, because the garbage collector decodes each value of this prefix as an object.
+    The list is wrapped because the garbage collector expects the stored value to be an object.
     """
 
     renewals: list[PeerLeaseRenewal]
 
 
 class LeaseRenewalForwarder:
-    """Sends this server's renewals of node Leases to the other servers, and receives theirs."""
+    """Exchanges node Lease renewals (heartbeats) between this API server and its peers."""
 
     def __init__(
         self, store: Store, leases: NodeLeaseStore, servers: PeerApiServerTracker, clock: Clock
@@ -61,7 +61,7 @@ class LeaseRenewalForwarder:
         return _KEY_PREFIX + format_lease_id(self._servers.lease).encode()
 
     async def run_sender(self) -> None:
-        """Send the new renewals periodically, until cancelled."""
+        """Periodically send new node Lease renewals to the other API servers, until cancelled."""
         while True:
             await self._clock.sleep(_INTERVAL_S)
             if self._servers.can_forward_node_lease_renewals():

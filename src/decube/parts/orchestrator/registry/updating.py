@@ -42,7 +42,10 @@ def set_defaults_and_managed_fields(attributes: AdmissionAttributes, now: str) -
 def prepare_and_validate_update(
     attributes: AdmissionAttributes, networks: ClusterNetworks, *, is_mutated: bool
 ) -> FieldErrorList:
-    """Prepare an update after mutating admission, and return its errors. Raises `StatusError`."""
+    """Prepare and validate an updated object with its kind's strategy, like `rest.BeforeUpdate`.
+
+    Returns the field errors. Raises `StatusError` if a Service's IP families are invalid.
+    """
     new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
     subresource = attributes.options.subresource
     if subresource != "status":

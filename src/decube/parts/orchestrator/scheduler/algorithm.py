@@ -76,7 +76,10 @@ class SchedulingAlgorithm:
         self._framework = Framework(cache)
 
     def schedule_one(self, pod: QueuedPod) -> SchedulingPlan:
-        """Choose a node for one pod, or try preemption. `nominatedNodeName` is not tried first."""
+        """Choose a node for one pod, and try preemption if the pod fits on no node.
+
+        Unlike kube-scheduler, this does not try the pod's `nominatedNodeName` first.
+        """
         cache = self._cache
         reservation = cache.remove_pod(pod.key)
         plan = self._run_scheduling_cycle(pod, reservation)
@@ -144,7 +147,7 @@ class SchedulingAlgorithm:
     def _try_preemption(
         self, pod: QueuedPod, diagnosis: FilterDiagnosis, reservation: AssignedPod | None
     ) -> SchedulingFailure:
-        """Try preemption for an unschedulable pod, unless its earlier victims still terminate."""
+        """Try preemption for a pod, unless pods that it preempted earlier are still terminating."""
         cache, node_count = self._cache, self._cache.nodes.node_count
         message = diagnosis.failed_scheduling_message(node_count)
         if reservation is not None and any(

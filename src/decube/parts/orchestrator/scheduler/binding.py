@@ -48,7 +48,10 @@ _log = structlog.get_logger("decube.scheduler")
 
 
 class Binder:
-    """Writes pod bindings, volume bindings and scheduling failures. Only logs storage errors."""
+    """Writes pod bindings, volume bindings and scheduling failures to the API objects.
+
+    If a write fails, the error is logged and not raised.
+    """
 
     def __init__(self, registry: Registry, clock: Clock, recorder: EventRecorder) -> None:
         self._registry = registry
@@ -56,7 +59,7 @@ class Binder:
         self._recorder = recorder
 
     async def bind_pods(self, bindings: Sequence[PodBinding], *, atomic: bool = False) -> list[int]:
-        """Set `spec.nodeName` of pods. Return the revision of each write, 0 if it failed."""
+        """Bind pods to nodes. Return each pod's new `resourceVersion`, 0 if its binding failed."""
         now = rfc3339(self._clock.now())
         updates = [_new_pod_binding_update(binding, now) for binding in bindings]
         together = atomic and len(updates) <= BATCH_SIZE_MAX  # The limit of one transaction.

@@ -55,7 +55,10 @@ _log = structlog.get_logger("decube.scheduler")
 
 @dataclass(slots=True)
 class _AssumedPod:
-    """A pod whose binding the watch has not delivered yet, and the revision of that write."""
+    """A pod that the scheduler has assigned to a node, but has not yet seen bound in the watch.
+
+    `revision` is the pod's `resourceVersion` after the binding is written.
+    """
 
     pod: QueuedPod
     node: str
@@ -85,7 +88,10 @@ class SchedulerEventHandler:
     def handle_watch_event(
         self, kind: ResourceKind, store_key: bytes, row: KeyValue | None
     ) -> None:
-        """Update the cache and queue from a watch event. `row` is the stored object, or None."""
+        """Update the scheduler's cache and queue from a watch event.
+
+        `row` is the object as stored, or None if it was deleted.
+        """
         key = kind.parse_key(store_key)
         try:
             if kind is PODS:
@@ -111,7 +117,7 @@ class SchedulerEventHandler:
         self._assumed[binding.pod.key] = _AssumedPod(*binding)
 
     def finish_binding(self, pod: QueuedPod, revision: int) -> None:
-        """Record the revision at which an assumed pod was bound, and dequeue the pod."""
+        """Remove a newly bound pod from the queue, and record its new `resourceVersion`."""
         self._queue.remove(pod.key)
         if pod.key in self._assumed:
             self._assumed[pod.key].revision = revision

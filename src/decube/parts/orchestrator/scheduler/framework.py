@@ -151,7 +151,7 @@ class Framework:
         return self._run_filter_phase(pod, state)
 
     def _pre_filter(self, pod: PodInfo) -> _PreFilterState:
-        """Run the filters that read only Node objects, and select the other plugins that apply."""
+        """Run a pod's cordon, taint and node affinity filters; list the other plugins it needs."""
         node_filters = (self._unschedulable.filter, self._taints.filter, self._node_affinity.filter)
         filters: list[tuple[object, Filter]] = [
             (pod.host_ports, self._ports.filter),
@@ -199,7 +199,7 @@ class Framework:
 def _run_filter_plugins(
     filters: Iterable[Filter], pod: PodInfo, earlier: FilterDiagnosis
 ) -> FilterDiagnosis:
-    """Return the diagnosis of earlier filters, extended by the rejections of more filters."""
+    """Run filter plugins for a pod, and return their results merged with the `earlier` results."""
     feasible, results = earlier.feasible.copy(), earlier.rejections
     for run_filter in filters:
         if rejections := run_filter(pod):

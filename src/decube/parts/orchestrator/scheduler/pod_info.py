@@ -237,7 +237,7 @@ def _pod_host_ports(spec: PodSpec) -> tuple[ContainerPort, ...]:
 
 
 def _pod_claims(pod: Pod) -> tuple[list[str], list[tuple[str, str]]]:
-    """Return the names of a pod's claims, and its ephemeral claims with their owner's uid."""
+    """Return the names of a pod's PVCs, and (PVC name, pod UID) for each ephemeral volume."""
     names, ephemeral = [], []
     for volume in pod.spec.volumes:
         if volume.ephemeral is not None:

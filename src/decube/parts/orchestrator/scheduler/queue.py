@@ -63,7 +63,10 @@ class SchedulingQueue:
         return len(self._pods)
 
     def add(self, pod: QueuedPod) -> None:
-        """Add or update a pending pod. Reactivates a known pod only if its constraints changed."""
+        """Add a pending pod to the active queue, or update it if it is already queued.
+
+        An updated pod moves to the active queue only if its scheduling constraints changed.
+        """
         old = self._pods.get(pod.key)
         if old is not None and old.uid == pod.uid and old.info is pod.info:
             old.row, old.start_time = pod.row, pod.start_time

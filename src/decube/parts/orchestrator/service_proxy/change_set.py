@@ -146,9 +146,10 @@ class NftablesChangeSet:
 def _nft_elements_for_endpoints(
     address: str, first_index: int, frontend: ServiceFrontend
 ) -> tuple[set[Slot], list[str]]:
-    """Return a Service address's elements of the nftables maps `endpoints` and `endpoint_ids`.
+    """Return the nftables map elements that route one Service address to its endpoints.
 
-    With session affinity, an endpoint's id is its hash, which survives a restart of the agent.
+    The two results are for the maps `endpoints` and `endpoint_ids`. Only session affinity uses the
+    latter: it pins a client to an endpoint's id, a hash that is stable across proxy restarts.
     External clients use separate ids, valid only while the endpoint takes external traffic.
     """
     if not frontend.affinity_timeout_s:
@@ -167,7 +168,10 @@ def _nft_elements_for_endpoints(
 
 
 def _frontend_for_external_traffic(frontend: ServiceFrontend) -> ServiceFrontend | None:
-    """Return the frontend for external traffic, or None if it has no separate endpoints."""
+    """Return a Service address's routing for external clients (`externalTrafficPolicy: Local`).
+
+    Returns None if external clients use the same endpoints as all other clients.
+    """
     if frontend.external_endpoints is None:
         return None
     return frontend._replace(endpoints=frontend.external_endpoints)

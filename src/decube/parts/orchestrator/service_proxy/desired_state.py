@@ -172,7 +172,10 @@ class DesiredProxyState:
                 changed[address] = None
 
     def _try_build_frontends(self, key: ObjectKey) -> tuple[dict[str, ServiceFrontend], set[str]]:
-        """Return a Service's frontends and local endpoint IPs, or none and store the error."""
+        """Return the endpoints for each address of a Service, and its endpoint IPs on this node.
+
+        If the Service is invalid, records the error and returns empty results.
+        """
         self.invalid.pop(key, None)
         service, slices = self._services.get(key), self._slices.slices_of_service(key)
         try:

@@ -57,7 +57,7 @@ def select_endpoints(
 
 
 def canonical_ip(ip: str) -> str:
-    """Return an IPv6 address as the kernel prints it, and others unchanged. Raises `ValueError`."""
+    """Return an IP in canonical form. Raises `ValueError` for a malformed IPv6 address."""
     try:
         return inet_ntop(AF_INET6, inet_pton(AF_INET6, ip)) if ":" in ip else ip
     except OSError:
@@ -88,7 +88,7 @@ def _local_endpoints(endpoints: dict[str, bool]) -> tuple[str, ...]:
 
 
 def _target_port(port: ServicePort, endpoint_slice: EndpointSlice) -> int:
-    """Return the port number that an EndpointSlice lists for a Service port, or 0."""
+    """Return the port number that an EndpointSlice lists for a Service port, 0 if it has none."""
     name, protocol = port.get("name") or "", port.get("protocol", "TCP")
     for candidate in endpoint_slice.get("ports") or ():
         if (candidate.get("name") or "") == name and candidate.get("protocol", "TCP") == protocol:

@@ -132,7 +132,10 @@ def _affinity_timeout_s(spec: ServiceSpec) -> int:
 def _external_frontends(
     service: Service, port: ServicePort, frontend: ServiceFrontend, node: ProxyNodeConfig
 ) -> Iterator[tuple[str, ServiceFrontend]]:
-    """Yield the address and frontend for a port's external IPs, node port and load balancer IPs."""
+    """Yield each external address of a Service port, with its endpoints and traffic policy.
+
+    These addresses are the `externalIPs`, the node port and the load balancer IPs.
+    """
     spec = service["spec"]
     protocol = PROTOCOLS[port.get("protocol", "TCP")]
     suffix = f" . {protocol} . {port['port']}"
@@ -152,7 +155,11 @@ def _external_frontends(
 
 
 def _load_balancer_frontend_ips(service: Service, node: ProxyNodeConfig) -> tuple[str, ...]:
-    """Return a Service's ingress IPs, plus the node's IPs if `loadBalancerClass` is unset."""
+    """Return the IPs on which this node accepts traffic for a `LoadBalancer` Service.
+
+    These are the VIPs in `status.loadBalancer.ingress`, plus the node's own IPs if the Service has
+    no `loadBalancerClass`.
+    """
     ingresses = service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
     ips = [
         ingress["ip"]

@@ -103,7 +103,10 @@ def list_session_affinity_entries(family: IpFamily) -> dict[str, list[str]]:
 
 
 def can_send_elements_by_netlink(delta: NftablesChangeSet) -> bool:
-    """Return whether changes can be sent by netlink: they touch no nftables interval set."""
+    """Return whether nftables changes can be sent by netlink instead of the `nft` command.
+
+    Changes to interval sets (sets of IP ranges) need the command.
+    """
     return _INTERVAL_SETS.isdisjoint((*delta.removed, *delta.added))
 
 

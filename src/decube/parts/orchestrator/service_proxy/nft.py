@@ -120,10 +120,10 @@ async def find_unsupported_nftables_features(
 async def bisect_failing_transaction(
     items: Sequence[ItemT], script_of: Callable[[Sequence[ItemT]], str]
 ) -> dict[ItemT, str]:
-    """Find the items that make an nftables transaction fail, by bisection with dry runs.
+    """Find the items (such as Service addresses) whose rules `nft` rejects, by bisection.
 
-    Returns the error of each such item. At the limit of dry runs, returns all items of the groups
-    that still fail.
+    Returns the error message for each such item. The number of dry runs is limited; once it is
+    reached, all items of a failing group count as rejected.
     """
     rejected: dict[ItemT, str] = {}
     groups, dry_runs = [items] if items else [], 0

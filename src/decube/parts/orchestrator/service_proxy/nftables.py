@@ -89,7 +89,10 @@ class NftablesProxier:
             await self._clean_conntrack(desired.family)
 
     async def retry_rejected_rules(self, desired: DesiredProxyState) -> None:
-        """Dry-run rejected rules again; if the result differs, resync. Raises `Unavailable`."""
+        """Test by dry run whether `nft` now accepts the rules that it rejected earlier.
+
+        If the set of rejected rules has changed, the table is resynced. Raises `Unavailable`.
+        """
         if (self._missing_features or self._rejected) and self.errors_by_service_address(desired):
             await self._diagnose_rejected_rules(desired, self._rejected)
 
@@ -187,7 +190,10 @@ class NftablesProxier:
     def _diff_service_frontends(
         self, addresses: Iterable[str], desired: DesiredProxyState
     ) -> NftablesChangeSet:
-        """Diff Service addresses against their last synced endpoints, and remember the new ones."""
+        """Return the nftables changes that bring the given Service addresses up to date.
+
+        Also records their new state as synced.
+        """
         delta = NftablesChangeSet(desired.family, self._chains)
         for address in addresses:
             old, new = self._frontends.get(address), desired.frontends.get(address)
@@ -265,7 +271,10 @@ async def _commit_transactions_pipelined(
 
 
 async def _commit_nftables_change_sets(deltas: list[NftablesChangeSet]) -> None:
-    """Change set elements in one transaction, by netlink if possible. Raises `Unavailable`."""
+    """Commit changes to nftables sets and maps in one transaction. Raises `Unavailable`.
+
+    Uses netlink if possible, and otherwise the `nft` command.
+    """
     if not (deltas := [delta for delta in deltas if not delta.is_empty]):
         return
     if not all(map(can_send_elements_by_netlink, deltas)):

@@ -61,7 +61,7 @@ def watch_nftables_tables(names: Collection[str], on_change: Callable[[], None])
 
 @contextmanager
 def suppress_nftables_monitor() -> Iterator[None]:
-    """Keep the monitor from reporting the `with` block's transaction as an external change."""
+    """Mark the nftables transaction in the `with` block as our own, so the monitor ignores it."""
     monitor = _monitors.get(asyncio.get_running_loop())
     if monitor is None:
         yield

@@ -170,7 +170,10 @@ class ServiceProxy:
         return chain.from_iterable([proxy.render_table_script() for proxy in self._proxies])
 
     async def _resync_loop(self) -> None:
-        """Periodically retry failed health ports and Services, and less often force a full sync."""
+        """Periodically retry Services that failed to sync and health ports that failed to open.
+
+        At a longer interval, also requests a full sync of all proxy rules.
+        """
         last_full_sync_s = self._clock.monotonic_s()
         while True:
             await self._clock.sleep(_RETRY_PERIOD_S)
@@ -226,7 +229,7 @@ class _SingleStackProxy:
             self.sync_error, self.errors_by_service = "", self._find_errors_by_service()
 
     def render_table_script(self) -> Iterable[str]:
-        """Return the `nft` commands that replace the table; none for the userspace proxier."""
+        """Return the `nft` script that recreates the Service rules; empty in userspace mode."""
         if isinstance(self._proxier, NftablesProxier):
             return self._proxier.render_table_script(self.desired.family)
         return ()

@@ -28,10 +28,11 @@ _UDP_SESSIONS_MAX: Final = 10_000
 
 
 class TcpRelay:
-    """Relays TCP connections. Established connections outlive their listener.
+    """Relays TCP connections from clients to Service endpoints, for the userspace proxy.
 
-    It uses at most half of the process's file descriptors, and one client IP half of that. Further
-    connections are reset, and `on_rejection` gets the reason.
+    Established connections outlive their listener. The relay may use half of the process's file
+    descriptors, and a single client IP half of the relay's share. Connections beyond these limits
+    are reset and reported to `on_rejection`.
     """
 
     def __init__(self, on_rejection: Callable[[str], None] = lambda _: None) -> None:

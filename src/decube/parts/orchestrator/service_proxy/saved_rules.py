@@ -44,7 +44,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class NftablesRulesFile:
-    """Saves the IPv4 and IPv6 nftables tables of one name to a file, and restores them."""
+    """Saves an nftables table's IPv4 and IPv6 rules to a file, and restores them from it."""
 
     def __init__(
         self, data_directory: Path, table: str, problems: NodeProblemTracker, clock: Clock
@@ -65,7 +65,7 @@ class NftablesRulesFile:
         self._writer = ThreadPoolExecutor(1, thread_name_prefix="decube-rules")
 
     async def restore_rules_until_synced(self, has_desired_state: Awaitable[object]) -> None:
-        """Restore missing or modified nftables rules until the desired state is known."""
+        """Keep the saved nftables rules in force until `has_desired_state` completes at startup."""
         restoring = asyncio.create_task(self._restore_rules_when_modified(), name="restore-rules")
         try:
             await has_desired_state
@@ -73,12 +73,18 @@ class NftablesRulesFile:
             await cancel_and_wait(restoring)
 
     def schedule_save(self, snapshot: Callable[[], Iterable[str]]) -> None:
-        """Schedule a save. `snapshot` is called on the event loop, and returns the `nft` script."""
+        """Request that the nftables rules be written to their file in the background.
+
+        `snapshot` returns the rules as an `nft` script. It is called on the event loop.
+        """
         self._unsaved = snapshot
         self._needs_save.set()
 
     async def run_save_loop(self) -> None:
-        """Save the nftables rules when scheduled, until cancelled; flush a pending save."""
+        """Write the nftables rules to their file after calls of `schedule_save`.
+
+        Runs until cancelled, and then writes any unsaved rules.
+        """
         try:
             while True:
                 await self._needs_save.wait()

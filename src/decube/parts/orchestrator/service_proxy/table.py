@@ -68,7 +68,10 @@ def service_table_name(family: IpFamily) -> str:
 def nft_script_for_empty_table(
     family: IpFamily, missing: Collection[OptionalServiceFeature] = ()
 ) -> str:
-    """Return the `nft` script that recreates the Service table, empty, with supported features."""
+    """Return the `nft` script that recreates the proxy's nftables table without any Services.
+
+    Omits the rules for the `missing` features, which this node does not support.
+    """
     features = _nft_scripts_for_optional_features(family)
     return "".join(
         (
@@ -142,7 +145,7 @@ def features_required_by_frontend(frontend: ServiceFrontend) -> set[OptionalServ
 def strip_unsupported_features(
     frontend: ServiceFrontend, missing: Collection[OptionalServiceFeature]
 ) -> ServiceFrontend:
-    """Return a Service frontend without the features that this node's nftables lacks.
+    """Return a Service address's settings without the features that this node's nftables lacks.
 
     If `loadBalancerSourceRanges` cannot be enforced, all traffic to the address is dropped.
     """
@@ -187,7 +190,10 @@ def _nft_base_table_script(family: IpFamily) -> str:
 
 
 def _nft_scripts_for_optional_features(family: IpFamily) -> dict[OptionalServiceFeature, str]:
-    """Return each optional Service feature's `nft` commands. Later inserted rules match first."""
+    """Return the `nft` commands that set up each optional feature, such as session affinity.
+
+    Their order matters, because `insert rule` prepends to a chain.
+    """
     syntax, table = NFTABLES_SYNTAX[family], service_table_name(family)
     ip, frontend = syntax.ip, syntax.ip_protocol_port_set_type
     frontend_and_client = f"{ip} daddr . {syntax.header_protocol} . th dport . {ip} saddr"

@@ -115,7 +115,7 @@ class UserspaceProxier:
 
 
 def _bind_socket(kind: socket.SocketKind, address: tuple[str, int]) -> socket.socket:
-    """Bind a socket to an IP that may only have a local route. Raises `OSError`."""
+    """Bind a socket to a Service address, even if no interface has that IP. Raises `OSError`."""
     bound = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET, kind)
     try:
         bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)

@@ -161,7 +161,7 @@ def _is_pod_starting(pod: Pod) -> bool:
 
 
 def _unschedulable_message(pod: Pod) -> str:
-    """Return the message of a false `PodScheduled` condition, or ""."""
+    """Return why a pod is unschedulable, or "" unless its `PodScheduled` condition is false."""
     condition = find_condition(pod["status"].get("conditions"), "PodScheduled")
     return condition.get("message", "") if condition.get("status") == "False" else ""
 

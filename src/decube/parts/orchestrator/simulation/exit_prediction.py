@@ -28,7 +28,10 @@ class PredictedContainerExit(NamedTuple):
 
 
 def predict_pod_exit(pod: Pod) -> PredictedContainerExit | None:
-    """Return the latest exit time and highest exit code of a pod's containers, None if unknown."""
+    """Predict a simulated pod's run time and exit code, each the maximum over its containers.
+
+    Returns None if the exit of any container cannot be predicted.
+    """
     predictions = [_predict_container_exit(container) for container in pod["spec"]["containers"]]
     exits = [prediction for prediction in predictions if prediction is not None]
     if len(exits) < len(predictions):

@@ -54,7 +54,10 @@ _log = structlog.get_logger("decube.simulation")
 
 
 class SimulatedKubelet:
-    """Updates the pods' statuses on simulated nodes. `nodes` maps names to pod CIDR indexes."""
+    """Acts as the kubelet of simulated nodes: updates pod statuses, but runs no containers.
+
+    `nodes` maps each node's name to the index that determines its IP and pod CIDR.
+    """
 
     def __init__(
         self,
@@ -125,7 +128,7 @@ class SimulatedKubelet:
         self._timers_changed.set()
 
     async def _run_requeue_timer_loop(self) -> None:
-        """Pass each pod whose timer has expired to the workers."""
+        """Put each pod back on the work queue when its requeue delay has elapsed."""
         while True:
             wait_s = self._timers[0][0] - self._clock.monotonic_s() if self._timers else _IDLE_S
             if wait_s > 0:
@@ -178,7 +181,7 @@ class SimulatedKubelet:
         return admitted is not None and uid_of(admitted) == uid_of(pod)
 
     async def _advance_pod_lifecycle(self, node: int, pod: Pod) -> None:
-        """Write the next state of a pod, and set its timer. Raises `DecubeError`."""
+        """Write a simulated pod's next status, and schedule its next sync. Raises `DecubeError`."""
         key, deferral = key_of(pod), await self._resize_deferral_reason(node, pod)
         if self._informer.objects.get(key) is not pod:
             return  # It has changed meanwhile, and is synced again.

@@ -62,7 +62,10 @@ class PodSyncResult(NamedTuple):
 def simulate_pod_sync(
     pod: Pod, addresses: PodAddresses, now: datetime, resize_deferral: str = ""
 ) -> PodSyncResult:
-    """Return a simulated pod's next state. `resize_deferral` is why its resize must wait, or ""."""
+    """Simulate one kubelet sync of a pod. Return the updated pod, and when to sync it again.
+
+    `resize_deferral` is the reason why an in-place resize is deferred, or "" if it is not.
+    """
     if has_no_containers(pod):
         return PodSyncResult()
     if is_terminating(pod):
@@ -153,7 +156,7 @@ def _sync_crash_looping_pod(pod: Pod, addresses: PodAddresses, now: datetime) ->
 
 
 def _first_unfinished_container(pod: Pod) -> ContainerStatus:
-    """Return the status of a container that runs or will restart. All of these share one state."""
+    """Return the status of a pod's first non-terminated container, or else of its first one."""
     statuses = pod["status"]["containerStatuses"]
     return next((status for status in statuses if "terminated" not in status["state"]), statuses[0])
 

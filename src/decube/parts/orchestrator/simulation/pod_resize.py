@@ -74,7 +74,10 @@ def resized_pod_status(pod: Pod, status: PodStatus, deferral: str, now: str) -> 
 
 
 def _may_have_pending_resize(pod: Pod) -> bool:
-    """Return whether a pod's status has allocated resources, and its spec was ever updated."""
+    """Return whether a pod may be awaiting an in-place resize.
+
+    That is possible only if its spec has been updated and it has `status.resources`.
+    """
     generation = pod["metadata"].get("generation", 0)
     return may_pod_have_been_resized(generation) and "resources" in pod.get("status", {})
 

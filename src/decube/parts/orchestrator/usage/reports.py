@@ -64,7 +64,7 @@ class NodeUsage(_CpuAndMemoryUsage, frozen=True):
 
 
 class UsageReportList(msgspec.Struct, forbid_unknown_fields=True, rename="camel"):
-    """The body of a `nodereports` request: one report per node."""
+    """The request body in which nodes report their CPU and memory usage to the API server."""
 
     nodes: tuple[NodeUsage, ...]
     kind: str = "NodeReport"
@@ -72,7 +72,7 @@ class UsageReportList(msgspec.Struct, forbid_unknown_fields=True, rename="camel"
 
 
 def parse_usage_reports(sent: object) -> UsageReportList:
-    """Convert a decoded request body to reports. Raises `Invalid`."""
+    """Parse the nodes' CPU and memory usage from a request body. Raises `Invalid` if malformed."""
     try:
         return msgspec.convert(sent, UsageReportList)
     except msgspec.ValidationError as error:
@@ -80,7 +80,7 @@ def parse_usage_reports(sent: object) -> UsageReportList:
 
 
 class UsageSample(NamedTuple):
-    """The usage of a pod's containers or of one node, with the time and window of measurement."""
+    """The CPU and memory usage of a pod's containers or a node, over `window_s` seconds."""
 
     time: datetime
     window_s: float
@@ -105,7 +105,7 @@ class ResourceUsageCache:
         self._checked_s = clock.monotonic_s()
 
     def store_reports(self, reports: UsageReportList) -> None:
-        """Store nodes' usage reports, replacing their previous ones. Raises `Exhausted`."""
+        """Store each node's latest usage report. Raises `Exhausted` if too many nodes report."""
         now_s, now = self._clock.monotonic_s(), self._clock.now()
         if now_s - self._checked_s > _REPORT_TTL_S:
             self._checked_s = now_s

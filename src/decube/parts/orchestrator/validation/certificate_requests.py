@@ -70,7 +70,10 @@ def _csr_parse_error(pem: bytes) -> str:
 
 
 def parse_and_validate_client_csr(encoded: str) -> CertificateSigningRequest:
-    """Parse a CSR's `spec.request`. Raises `Invalid` if malformed or for `system:masters`."""
+    """Parse the `spec.request` of a CSR for a client certificate.
+
+    Raises `Invalid` if it is malformed or asks for the group `system:masters`.
+    """
     try:
         request = read_csr(base64.b64decode(encoded))
     except ValueError as error:

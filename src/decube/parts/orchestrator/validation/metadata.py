@@ -185,7 +185,10 @@ def _validate_owner_references(owners: list[dict[str, Any]], errors: FieldErrorL
 def validate_object_meta_update(
     metadata: dict[str, Any], old: dict[str, Any], errors: FieldErrorList
 ) -> None:
-    """Validate that an update keeps uid, name and namespace, and adds no finalizer in deletion."""
+    """Validate that an update keeps an object's uid, name and namespace.
+
+    Also rejects new finalizers on an object that is being deleted.
+    """
     for name in ("uid", "name", "namespace"):
         if metadata.get(name) != old.get(name):
             errors.invalid(f"metadata.{name}", metadata.get(name, ""), IMMUTABLE)

@@ -182,7 +182,7 @@ def _scheduling_gated_condition(now: str) -> PodCondition:
 
 
 def _merge_label_keys_into_selectors(pod: Pod) -> None:
-    """Add the pod labels named by `matchLabelKeys` and `mismatchLabelKeys` to its selectors."""
+    """Merge `matchLabelKeys` and `mismatchLabelKeys` into a pod's affinity and spread selectors."""
     labels, spec = labels_of(pod), pod["spec"]
     terms: list[Mapping[str, Any]] = list(spec.get("topologySpreadConstraints", ()))
     for affinity_field in POD_AFFINITIES:

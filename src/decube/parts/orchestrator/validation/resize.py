@@ -51,7 +51,7 @@ def _is_resize_supported_by_node(pod: Pod) -> bool:
 
 
 def _validate_container_names_unchanged(new: PodSpec, old: PodSpec, errors: FieldErrorList) -> bool:
-    """Validate that a resize adds, removes, renames or reorders no container; return True if so."""
+    """Validate that a resize keeps the containers' names and order. Return True if it is valid."""
     error_count = len(errors)
     for field in CONTAINER_LISTS:
         containers, old_containers = new.get(field) or (), old.get(field) or ()

@@ -177,7 +177,10 @@ def validate_one_per_ip_family(
 
 
 def _discard_ip_with_zone_id(address: str) -> str:
-    """Return "" for an IP with a zone (`fe80::1%eth0`), which Python parses but the API rejects."""
+    """Return an IP unchanged, or "" if it has an IPv6 zone ID, as in `fe80::1%eth0`.
+
+    Python's parser accepts zone IDs, but the Kubernetes API does not.
+    """
     return "" if "%" in address else address
 
 

@@ -113,7 +113,7 @@ class PodCertificateRequestStrategy(Strategy[PodCertificateRequest]):
 def _parse_stub_pkcs10_request(
     spec: PodCertificateRequestSpec, errors: FieldErrorList
 ) -> x509.CertificateSigningRequest | None:
-    """Parse and validate `spec.stubPKCS10Request`. If it is invalid, add a field error."""
+    """Parse the CSR in `spec.stubPKCS10Request`. If invalid, add a field error and return None."""
     encoded = base64.b64decode(spec.get("stubPKCS10Request") or "")
     if not encoded:
         detail = (
@@ -193,7 +193,7 @@ def _validate_validity_period(
     status: PodCertificateRequestStatus,
     errors: FieldErrorList,
 ) -> None:
-    """Validate `notBefore`, `notAfter` and `beginRefreshAt` against the leaf and the spec."""
+    """Validate an issued certificate's lifetime, and that the status timestamps agree with it."""
     for field, condition in _REQUIRED_TIMES.items():
         if not status.get(field):
             errors.required(f"status.{field}", f"must be present and {condition}")

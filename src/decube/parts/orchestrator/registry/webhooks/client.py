@@ -47,7 +47,10 @@ class WebhookFailed(Exception):
 
 
 class WebhookTarget(NamedTuple):
-    """A webhook's endpoint, TLS server name (`name`), URL path, and `url` for error messages."""
+    """The resolved destination of a webhook call.
+
+    `name` is the TLS server name, and `url` is the full URL for error messages.
+    """
 
     endpoint: ResolvedEndpoint
     name: str
@@ -56,7 +59,10 @@ class WebhookTarget(NamedTuple):
 
 
 def pick_review_version(accepted: Iterable[str]) -> str:
-    """Return the first AdmissionReview or ConversionReview version that is supported, or ""."""
+    """Return the first of a webhook's review versions that this server supports, "" if none.
+
+    `accepted` is its `admissionReviewVersions` or `conversionReviewVersions`.
+    """
     return next((version for version in accepted if version in _REVIEW_VERSIONS), "")
 
 

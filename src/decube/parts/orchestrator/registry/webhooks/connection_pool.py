@@ -29,7 +29,7 @@ _IDLE_S_MAX: Final = 30.0
 
 
 class WebhookConnectionPool:
-    """Sends requests to webhooks over pooled connections, which are reused only during `run`."""
+    """A pool of HTTP connections to webhooks. Keeps idle connections only while `run` runs."""
 
     def __init__(self, backend: ServiceResolverBackend) -> None:
         self.backend = backend

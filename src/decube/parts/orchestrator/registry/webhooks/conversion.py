@@ -100,9 +100,9 @@ class CustomResourceConverter:
 
 
 def _restore_metadata_after_conversion(original: Object, converted: Object, version: str) -> Object:
-    """Restore a converted object's metadata, except labels and annotations.
+    """Undo a conversion webhook's changes to metadata, except to labels and annotations.
 
-    Raises `WebhookFailed` if the webhook changed the object's identity.
+    Raises `WebhookFailed` if the webhook changed the object's identity, such as its kind or name.
     """
     metadata = converted.get("metadata")
     if not isinstance(metadata, dict):

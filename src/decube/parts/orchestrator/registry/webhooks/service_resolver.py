@@ -48,19 +48,22 @@ class PodTunnelDialer(Protocol):
     def dial_pod_port(
         self, pod: Pod, port: int
     ) -> AbstractAsyncContextManager[socket.socket | None]:
-        """Connect to a pod, or yield None if its agent is not connected. Raises `Unavailable`."""
+        """Open a tunnel to a pod's port through its node agent (kubelet), and yield the socket.
+
+        Yields None if that agent is not connected. Raises `Unavailable`.
+        """
         ...
 
 
 class ServiceResolverBackend(Protocol):
-    """Provides the cached objects and pod tunnels needed to reach a Service."""
+    """The interface for reaching a webhook's Service: reads API objects, and tunnels to pods."""
 
     tunnels: PodTunnelDialer | None
 
     async def get_from_cache_or_store(
         self, kind: ResourceKind[ObjectT], namespace: str, name: str
     ) -> ObjectT | None:
-        """Return an object, None if it does not exist."""
+        """Read an API object from the cache or from storage. Return None if it does not exist."""
         ...
 
     async def list_objects(self, kind: ResourceKind[ObjectT], namespace: str = "") -> list[ObjectT]:
@@ -77,14 +80,17 @@ class ResolvedEndpoint(NamedTuple):
 
 
 class EndpointDialer:
-    """Opens HTTP connections to endpoints, and closes each tunnel after its connection."""
+    """Opens HTTP connections to Service endpoints, directly or tunnelled through the pod's node."""
 
     def __init__(self, listers: ServiceResolverBackend) -> None:
         self._listers = listers
         self._tunnel_tasks: dict[asyncio.Task[None], Connection] = {}
 
     async def connect(self, destination: Destination, endpoint: ResolvedEndpoint) -> Connection:
-        """Connect, via a node agent if possible. Raises `Unavailable` and `OSError`."""
+        """Connect to an endpoint, tunnelling through its pod's node agent (kubelet) if possible.
+
+        Raises `Unavailable` or `OSError`.
+        """
         if endpoint.pod is None or (tunnels := self._listers.tunnels) is None:
             return await connect(destination)
         async with AsyncExitStack() as stack:
@@ -98,7 +104,7 @@ class EndpointDialer:
         return connection
 
     async def wait_for_closing_tunnels(self) -> None:
-        """Wait until the tunnels of closed connections are closed too."""
+        """Wait for the teardown of each tunnel to a pod whose HTTP connection has been closed."""
         tasks = self._tunnel_tasks.items()
         await asyncio.gather(*(task for task, connection in tasks if not connection.is_open))
 
@@ -144,7 +150,7 @@ async def resolve_service(
 async def resolve_host_to_safe_ip(
     name: str, port: int, *, allows_loopback: bool
 ) -> ResolvedEndpoint:
-    """Resolve a host name to its first IP that is not blocked (SSRF). Raises `Unavailable`."""
+    """Resolve a host name to its first IP that SSRF protection allows. Raises `Unavailable`."""
     try:
         infos = await asyncio.get_running_loop().getaddrinfo(name, port, type=socket.SOCK_STREAM)
     except OSError as error:
@@ -154,7 +160,7 @@ async def resolve_host_to_safe_ip(
 
 
 def first_ssrf_safe_ip(addresses: Iterable[str], *, allows_loopback: bool) -> str:
-    """Return the first IP that is not blocked, as link-local ones are. Raises `Unavailable`."""
+    """Return the first IP that SSRF protection allows. Raises `Unavailable` if there is none."""
     rejections = []
     for address in addresses:
         reason = denial_reason(read_address(address), _LOOPBACK if allows_loopback else ())

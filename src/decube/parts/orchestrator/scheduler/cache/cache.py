@@ -108,7 +108,10 @@ class SchedulerCache:
 
     @contextmanager
     def preserve_change_counters(self) -> Iterator[None]:
-        """Restore the cache's change counters after a preemption dry run has moved pods."""
+        """Restore the cache's pod change counters when the `with` block ends.
+
+        Thus pods that a preemption dry run removes and adds back do not count as changes.
+        """
         versions = self.removals, self.pods_version
         try:
             yield

@@ -177,7 +177,11 @@ class NodeTable:
         self._domains.clear()
 
     def _compact_or_grow_node_arrays(self) -> None:
-        """Free the indexes of deleted nodes without pods; double the arrays if still half full."""
+        """Make room for new nodes in the per-node arrays.
+
+        Frees the slots of deleted nodes that have no pods left. If the arrays are still at least
+        half full, doubles their size.
+        """
         has_no_pods = self.requested[:, self.columns[POD_COUNT]] == 0
         for row in np.flatnonzero(~self.exists & has_no_pods):
             del self.rows[self.names[row]]

@@ -112,7 +112,7 @@ class MatchingPodCounter:
         return arrays
 
     def _drop_cached_selector_matches(self, pod: PodInfo) -> None:
-        """Drop the cached selector and affinity matches of a `PodInfo` without assigned pods."""
+        """Forget which selectors match a pod, once no pod with the same `PodInfo` is on a node."""
         del self._rows_by_pod[pod]
         self._selector_counts_of.pop(pod, None)
         self._terms_selecting.pop(pod, None)

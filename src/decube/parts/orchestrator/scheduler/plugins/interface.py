@@ -47,7 +47,10 @@ def normalize_scores(values: NodeValues, feasible: NodeMask) -> NodeValues:
 
 
 class PerPodResultCache(Generic[ValueT]):
-    """Memoizes a plugin's result per `PodInfo`, until the caller passes a new cache version."""
+    """Memoizes a plugin's result per pod. Drops all results when the cluster state changes.
+
+    The caller signals such a change by passing a different `version`.
+    """
 
     def __init__(self, compute: Callable[[PodInfo], ValueT]) -> None:
         self._compute = compute

@@ -185,7 +185,7 @@ def _used_fraction(requested: _Amount, capacity: _Amount) -> _Amount:
 
 
 def _clamp_to_capacity(amount: _Amount, capacity: _Amount) -> _Amount:
-    """Limit a resource amount to 0..capacity. A sum of huge requests can overflow to below 0."""
+    """Clamp a resource amount between 0 and `capacity`. It can be negative after an overflow."""
     return amount * ((amount > 0) & (amount <= capacity)) + capacity * (amount > capacity)
 
 

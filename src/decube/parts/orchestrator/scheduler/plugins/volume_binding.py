@@ -220,7 +220,10 @@ class VolumeBindingPlugin:
         )
 
     def _claim_reserving_volume(self, volume: PersistentVolume) -> ObjectKey | None:
-        """Return the key of the PVC in a PV's `claimRef`, or else of the PVC assumed for it."""
+        """Return the key of the PVC for which a PV is reserved, or None if the PV is free.
+
+        A PV is reserved by its `claimRef`, or by a binding that the scheduler has assumed.
+        """
         if (reference := volume.spec.claim_ref) is not None:
             return reference.namespace, reference.name
         if (key := self._storage.assumed_claims.get(volume.metadata.name)) is None:

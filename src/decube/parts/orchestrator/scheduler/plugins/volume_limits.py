@@ -82,9 +82,9 @@ class NodeVolumeLimitsPlugin:
         }
 
     def _csi_driver_and_handle(self, namespace: str, name: str) -> tuple[str, str]:
-        """Return a claim's CSI driver and volume handle, or empty strings.
+        """Return the CSI driver and volume handle of a PVC, both "" if it has no CSI volume.
 
-        An unbound claim counts as one volume of its class's provisioner.
+        For an unbound PVC, returns its StorageClass's provisioner and its own `namespace/name`.
         """
         claim = self._storage.claims.get((namespace, name))
         if claim is None:

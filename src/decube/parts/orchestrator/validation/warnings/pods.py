@@ -201,7 +201,10 @@ def _port_warnings(containers: Mapping[str, Container]) -> Iterator[str]:
 
 
 def _describe_port_conflict(port: ContainerPort, other: ContainerPort) -> str:
-    """Describe the `hostIP` or `hostPort` conflict of two equal container ports, or return ""."""
+    """Return how two ports with the same `containerPort` conflict, or "" if they do not.
+
+    The result is a phrase for the warning, such as "duplicate" or "overlapping".
+    """
     has_same_host_port = port.get("hostPort") == other.get("hostPort")
     if has_same_host_port and port.get("hostIP") == other.get("hostIP"):
         return "duplicate"

@@ -85,14 +85,14 @@ class PodStrategy(CoreV1BaseStrategy[Pod]):
             super().prepare_for_subresource_update(pod, old, subresource)
 
     def _undo_containerless_pod_defaulting(self, pod: Pod, old: Pod) -> None:
-        """Restore a containerless pod's stored spec if the new one differs only by defaulting."""
+        """Keep defaulting from changing the immutable spec of a pod stored without containers."""
         defaulted = deepcopy(old)
         self.set_defaults(defaulted)
         if {**pod["spec"], "containers": pod["spec"].get("containers") or []} == defaulted["spec"]:
             copy_or_remove_field(pod, old, "spec")
 
     def prepare_for_status_update(self, pod: Pod, old: Pod) -> None:
-        """Keep a pod's stored spec on a status update, and status fields that the node omitted."""
+        """On a status update, keep the pod's stored spec and omitted fields such as `qosClass`."""
         super().prepare_for_status_update(pod, old)
         fields = ("qosClass", "observedGeneration", "resourceClaimStatuses")
         copy_missing_fields(pod["status"], old.get("status", {}), *fields)
@@ -210,7 +210,10 @@ def _drop_non_resize_updates(pod: Pod, old: Pod) -> None:
 
 
 def _drop_non_spec_updates(pod: Pod, old: Pod, spec: PodSpec) -> None:
-    """Overwrite `pod` with `old`, but use `spec` and keep `pod`'s own `managedFields`."""
+    """Reset an updated pod to the stored pod `old`, and then set its spec to `spec`.
+
+    The updated pod keeps its own `managedFields`.
+    """
     metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}
     fields = cast("Object", pod)
     fields.clear()

@@ -38,7 +38,8 @@ def default_and_validate_ip_families(
 ) -> None:
     """Default a Service's `ipFamilyPolicy` and `ipFamilies` in place, like `initIPFamilyFields`.
 
-    `old` is empty for a new Service. Pass an empty `errors`, because any error ends the defaulting.
+    `old` is the stored spec, empty on create. Validation errors are added to `errors`, which must
+    be empty at the start.
     """
     # Such a Service has neither addresses nor pods, so it can have families that the cluster lacks.
     is_only_name = spec.get("clusterIP") == "None" and not spec.get("selector")
@@ -119,9 +120,9 @@ def _validate_cluster_ips(spec: ServiceSpec, errors: FieldErrorList) -> None:
 def _release_secondary_ip_family(
     spec: ServiceSpec, old: ServiceSpec, errors: FieldErrorList
 ) -> None:
-    """Drop a Service's unchanged secondary cluster IP and IP family if it becomes `SingleStack`.
+    """Drop a Service's second cluster IP and IP family when an update makes it `SingleStack`.
 
-    Adds an error if an update removes them under any other `ipFamilyPolicy`.
+    Adds a field error if the number of IPs or families contradicts `ipFamilyPolicy`.
     """
     policy = spec["ipFamilyPolicy"]
     for field, singular, plural in _FIELDS_PER_FAMILY:
