@@ -116,7 +116,7 @@ class EventRecorder:
                 _log.debug("events were not written", count=len(batch), error=str(error))
 
     async def _wait_for_event_batch(self) -> list[tuple[PendingEvent, datetime]]:
-        """Wait for an event, and briefly for more unless the batch is full."""
+        """Wait for queued events and return a batch, after a short delay if it is not yet full."""
         await self._has_events.wait()
         queue, size_max = self._queue, self._sink.batch_size_max
         if len(queue) < size_max:

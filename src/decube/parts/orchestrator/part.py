@@ -185,7 +185,7 @@ class KubernetesControlPlanePart(Part):
         )
 
     def problem_sources(self) -> Sequence[PerUserProblemSource]:
-        """Return the finder of unhealthy Kubernetes objects, for `GET /api/v1/problems`."""
+        """Return the provider that lists unhealthy Kubernetes objects in `GET /api/v1/problems`."""
         source = PerUserProblemSource(
             name="kubernetes",
             find=self._diagnosis.list_problems,

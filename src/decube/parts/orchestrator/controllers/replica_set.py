@@ -148,7 +148,8 @@ def _plan_replica_set_sync(
 def _is_initial_scale_up(replica_set: ReplicaSet, pods: list[Pod], snapshot: CacheSnapshot) -> bool:
     """Return whether a new ReplicaSet is about to create its first pods.
 
-    A status of zeros would only delay them. Their creation or rejection triggers the next plan.
+    If so, the controller skips writing an all-zero status, which would only delay the pods. It
+    reconciles again once they are created or rejected.
     """
     is_new = not replica_set.get("status", {}).get("observedGeneration")
     creates_pods = replica_set["spec"]["replicas"] > 0 and not is_terminating(replica_set)

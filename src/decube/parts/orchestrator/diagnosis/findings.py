@@ -116,7 +116,10 @@ class Diagnosis(msgspec.Struct, frozen=True, kw_only=True):
 
     @classmethod
     def from_finding(cls, finding: Finding | None) -> Diagnosis:
-        """Build the response from a finding's causes, with the fix closest to the root cause."""
+        """Build the API response from a finding and its chain of causes; empty for None.
+
+        If several findings in the chain suggest a fix, uses the one closest to the root cause.
+        """
         if finding is None:
             return cls()
         chain = list(finding.cause_chain())

@@ -79,7 +79,7 @@ class UserScopedLister:
         """Filled by the creator of the view, before rules run."""
 
     def seconds_since(self, timestamp: str | None) -> float:
-        """Return the seconds since an RFC 3339 time, 0 without one."""
+        """Return the seconds since an RFC 3339 timestamp, or 0 if the timestamp is unset."""
         return (self.now - datetime.fromisoformat(timestamp)).total_seconds() if timestamp else 0
 
     def is_recently_created(self, obj: AnyObject) -> bool:
@@ -101,7 +101,7 @@ class UserScopedLister:
         return Finding(subject, "Unreadable", "is unreadable in the store", REMEDY)
 
     def diagnose_missing_object(self, subject: DiagnosedObjectRef, hint: str = "") -> Finding:
-        """Return a finding that an object absent from the cache is corrupt or does not exist."""
+        """Return a finding on why an object is not in the cache: it is corrupt or nonexistent."""
         return self.diagnose_unreadable_object(subject) or missing_object_finding(subject, hint)
 
     def list_owned_objects(
@@ -117,7 +117,7 @@ class UserScopedLister:
     def pods_matching_selector(
         self, namespace: str, selector: Mapping[str, str], *, is_ready: bool
     ) -> Iterator[Pod]:
-        """Return either the ready or the unready active pods that match a label selector."""
+        """Return the active pods that match a label selector and whose readiness is `is_ready`."""
         return _active_pods(
             self._cache_entries_by_selector(PODS, namespace, selector), is_ready=is_ready
         )

@@ -89,7 +89,7 @@ def encode_domain_name(name: str) -> bytes:
 
 
 def encode_subdomain_name(labels: str, parent: bytes) -> bytes:
-    """Prepend dotted labels to a name in wire format. Raises `Invalid`."""
+    """Return the DNS name `<labels>.<parent>` in wire format. Raises `Invalid`."""
     return encode_domain_name(labels)[:-1] + parent
 
 

@@ -41,7 +41,10 @@ class TimelineFilter(NamedTuple):
 def watch_event_to_timeline_entry(
     kind: ResourceKind, event: Event, shown: TimelineFilter
 ) -> TimelineEntry | None:
-    """Return the history entry for a watch event; None if filtered out or nothing changed."""
+    """Convert a watch event to an entry of an object's change history.
+
+    Returns None if the filter `shown` excludes the object, or if no compared field changed.
+    """
     rows = (event.previous, None if event.deleted else event.kv)
     error = next((reason for row in rows if row and (reason := unreadable_reason(row))), "")
     before, after = (

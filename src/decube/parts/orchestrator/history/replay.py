@@ -44,7 +44,7 @@ class StoreRevisionRange(NamedTuple):
 
 
 class ReplayedWatchEvents(NamedTuple):
-    """The past watch events of a range of revisions, the cost of reading them, and the next range.
+    """One batch of past watch events, with its read cost and the revision range to read next.
 
     `events` is newest first, and pairs each event with the index of the key range that contains it.
     """
@@ -90,9 +90,10 @@ class WatchHistoryReader:
         self._cost = 0
 
     async def replay(self, window: StoreRevisionRange, oldest: int) -> ReplayedWatchEvents:
-        """Return the watch events in `window` that are after the revision `oldest`.
+        """Return the past watch events in the revision range `window` that are newer than `oldest`.
 
-        Returns no events and a smaller window if reading costs too much. Raises `Compacted`.
+        If the range exceeds the read budget, returns no events and a smaller range to retry with.
+        Raises `Compacted`.
         """
         window = StoreRevisionRange(window.last, min(window.span, window.last - oldest))
         self._events, self._cost = [], 0

@@ -50,7 +50,7 @@ _ASSIGNED_FIELDS: Final = {
 class ObjectReverter:
     """Reverts an object to an earlier `resourceVersion`, recreating it if it was deleted.
 
-    `store` must return the object in the API version of `source`.
+    `source` identifies the object. `store` must return it in the API version of `source.kind`.
     """
 
     def __init__(

@@ -35,7 +35,7 @@ _TOKEN: Final = re.compile(r"([1-9][0-9]{0,17})-([1-9][0-9]{0,17})")
 
 
 class HistoryObjectSelector(NamedTuple):
-    """Selects whose change history to read: one object, or without `name` a kind in a namespace."""
+    """Selects the objects whose change history to read, by kind, namespace and optional name."""
 
     kind: ResourceKind
     namespace: str
@@ -104,7 +104,10 @@ class _TimelinePageReader:
     async def _collect_entries_backwards(
         self, window: StoreRevisionRange, oldest: int
     ) -> StoreRevisionRange:
-        """Add entries from `window` backwards. Return the range of revisions for the next page."""
+        """Fill the page with history entries, newest first, starting in the revisions of `window`.
+
+        Returns the revision range at which the next page starts.
+        """
         reader = WatchHistoryReader(
             self._store,
             [source.storage_key_range for source in self._sources],
@@ -130,7 +133,10 @@ class _TimelinePageReader:
         return not differ_only_in_status(event.previous.value, event.kv.value)
 
     async def _add_oldest_known_object_versions(self, oldest: int) -> bool:
-        """Add objects selected by name as of the last compaction; False if the page is full."""
+        """Add to the page the oldest uncompacted version of each object that is selected by name.
+
+        Returns whether all of them fit on the page.
+        """
         for source in self._sources:
             if not source.name:
                 continue

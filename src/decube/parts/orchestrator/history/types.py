@@ -61,10 +61,10 @@ class Timeline(_HistoryApiTypeBase, frozen=True, kw_only=True):
 
 
 class RevertRequest(_HistoryApiTypeBase, frozen=True, forbid_unknown_fields=True):
-    """Asks to revert an object to a revision.
+    """A request to revert an object to the state that it had at `revision`.
 
-    With `resource_version`, only the object's status may have changed since that version; "0"
-    requires that the object does not exist.
+    `resource_version` is an optional precondition: the revert fails if anything but the object's
+    status has changed since that version. The value "0" requires that the object does not exist.
     """
 
     revision: Annotated[int, msgspec.Meta(ge=1, lt=2**63 - 1)]

@@ -87,7 +87,10 @@ class _VerifiedToken:
 
     @cached_property
     def bound_objects(self) -> list[_TokenBoundObject]:
-        """The ServiceAccount and the bound object. Not for legacy tokens."""
+        """The token's ServiceAccount, and any Pod, Secret or Node that the token is bound to.
+
+        Unavailable for legacy Secret-based tokens.
+        """
         claims = self.jwt.claims["kubernetes.io"]
         namespace = claims["namespace"]
         objects = [_TokenBoundObject(SERVICE_ACCOUNTS, namespace, claims["serviceaccount"])]
@@ -99,7 +102,7 @@ class _VerifiedToken:
 
     @cached_property
     def user(self) -> User:
-        """The user that the token authenticates. Not for legacy tokens."""
+        """The user that the token authenticates. Unavailable for legacy Secret-based tokens."""
         claims = self.jwt.claims
         private_claims = claims["kubernetes.io"]
         extra = {"credential-id": f"JTI={claims['jti']}"}
@@ -122,7 +125,7 @@ class _VerifiedToken:
 
 
 class ServiceAccountAuthenticator:
-    """Authenticates service account tokens. Caches verified signatures, but no decisions."""
+    """Authenticates service account tokens. A cache avoids verifying a signature repeatedly."""
 
     def __init__(
         self,

@@ -99,9 +99,10 @@ class CredentialFileWriter:
         )
 
     def write_etcd_client_ca(self) -> ConfiguredFile:
-        """Write a separate client CA for the etcd port, so that the port rejects node certificates.
+        """Write the certificate of the CA that authenticates clients of the server's etcd API.
 
-        Makes later calls of `write_kubeconfig` also write an admin certificate of the etcd CA.
+        This CA is separate from the cluster CA, so that node certificates grant no access to etcd.
+        Afterwards, `write_kubeconfig` also writes an admin client certificate for etcd.
         """
         self._etcd_ca = derive_root_ca(_ETCD_CA_NAME, f"{_ETCD_CA_NAME} {self.secret}")
         file = self._directory / "etcd-ca.crt"

@@ -26,7 +26,7 @@ _CACHED_MAX: Final = 16_384
 
 
 class _CachedRevocationCutoff(NamedTuple):
-    """The cached time before which an object's bound tokens are revoked, and its cache expiry."""
+    """A cache entry: tokens bound to an object are revoked if issued before `revoked_before_s`."""
 
     row: KeyValue
     first_read_s: float
@@ -52,7 +52,10 @@ class TokenRevocationCache:
         self._lookups: dict[bytes, _CachedRevocationCutoff] = {}
 
     async def revocation_cutoff_time_s(self, row: KeyValue) -> float:
-        """Return the time before which the tokens bound to an object are revoked, or 0."""
+        """Return the revocation time of the tokens bound to an object, or 0 if none are revoked.
+
+        Tokens that were issued before this time are invalid.
+        """
         now_s = self._clock.monotonic_s()
         cached = self._lookups.get(row.key)
         first_read_s = now_s

@@ -30,10 +30,10 @@ _REASONS_THAT_QUOTE_VALUES: Final = ("BadRequest", "InternalError", "Invalid")
 def choose_newer_manifest_source(
     own: ManifestSourceFileInfo, stored: ManifestSourceFileInfo
 ) -> ManifestSourceFileInfo | None:
-    """Decide whether this server's manifest or the one last applied to an object wins.
+    """Choose between this server's manifest for an object and the manifest last applied to it.
 
-    Returns the origin (file, time, hash) to annotate the object with, or None if the stored object
-    comes from a newer manifest in a different file.
+    Returns the file information to annotate the object with. Returns None if this server's manifest
+    must be skipped, because the object was applied from a different, newer file.
     """
     if own.digest == stored.digest:
         return stored  # Equal copies on several servers cause no writes.

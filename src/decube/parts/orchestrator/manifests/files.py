@@ -39,7 +39,7 @@ _LAST_KINDS: Final = ("MutatingWebhookConfiguration", "ValidatingWebhookConfigur
 class ManifestSourceFileInfo(NamedTuple):
     """The file, modification time and hash of the manifest from which an object was applied.
 
-    Stored in the object's annotations, so that object and origin change atomically.
+    Stored in the object's annotations, so that one write updates both the object and this record.
     """
 
     source: str = ""
@@ -50,12 +50,12 @@ class ManifestSourceFileInfo(NamedTuple):
 
     @classmethod
     def from_annotations(cls, item: Object) -> ManifestSourceFileInfo:
-        """Read the origin from an object's annotations; empty if no manifest file was applied."""
+        """Parse an object's `decube.io/manifest-*` annotations. Missing ones become ""."""
         annotations = item.get("metadata", {}).get("annotations") or {}
         return cls(*(annotations.get(f"decube.io/manifest-{name}", "") for name in cls._fields))
 
     def as_annotations(self) -> dict[str, str]:
-        """Return the origin as `decube.io/manifest-*` annotations."""
+        """Return the manifest's file name, mtime and hash as `decube.io/manifest-*` annotations."""
         return {f"decube.io/manifest-{name}": value for name, value in self._asdict().items()}
 
 

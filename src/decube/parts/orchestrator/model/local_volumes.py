@@ -91,7 +91,10 @@ def volume_directory_state(volume: PersistentVolume) -> str:
 
 
 def generation_annotation_of(volume: PersistentVolume) -> int:
-    """Return the counter in a local PV's annotations that detects stale deletion requests."""
+    """Return a local PV's generation annotation as an integer, or 0 if it is missing or invalid.
+
+    The node agent uses this counter to detect stale requests to delete the volume's files.
+    """
     generation = annotations_of(volume).get(GENERATION, "")
     return int(generation) if generation.isdecimal() else 0
 

@@ -29,8 +29,8 @@ _UNNAMED_TOKEN_VOLUME: Final = build_token_volume("")
 
 
 def is_token_volume(volume: Volume) -> bool:
-    """Return whether a volume equals that of `build_token_volume`, whatever its name.
+    """Return whether a volume is the standard projected service account token volume.
 
-    Nearly every pod has one. Its source has all defaults, is valid and causes no warning.
+    Ignores the volume's name. Callers can skip defaulting and validation of such a volume's source.
     """
     return {**volume, "name": ""} == _UNNAMED_TOKEN_VOLUME

@@ -83,9 +83,10 @@ def admit_pod(
     node: Node | None,
     allowed_unsafe_sysctls: Iterable[str] = (),
 ) -> PodRejection | None:
-    """Return why a pod cannot run next to a node's other active pods, None to admit it.
+    """Run kubelet admission on a pod. Return the rejection, or None if the pod is admitted.
 
-    `node` is None for pods that the scheduler has bound, and for static pods.
+    With `node=None`, skips the checks of the Node's pressure, resources, labels and taints. Callers
+    pass None for static pods and for pods that the scheduler has bound.
     """
     return (
         _check_sysctls_allowed(pod, allowed_unsafe_sysctls)

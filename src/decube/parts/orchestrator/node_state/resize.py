@@ -59,10 +59,10 @@ class PodResizeState(NamedTuple):
 def resize_deferral_reason(
     pod: Pod, allocations: Collection[PodWithAllocatedRequests], allocatable: Mapping[str, str]
 ) -> str:
-    """Return why a pod's desired requests do not fit now, or "". Like `retryPendingResizes`.
+    """Return why a pod's in-place resize does not fit on its node now, or "" if it fits.
 
-    `allocations` has all active pods of the node. Other pending resizes go first if they fit, and
-    have a higher priority, the QoS class `Guaranteed`, or have waited longer.
+    `allocations` has all active pods of the node. As in `retryPendingResizes`, pending resizes get
+    the free capacity in order: by priority, then `Guaranteed` pods first, then by waiting time.
     """
     capacities = resource_list_to_integers(parse_resources(allocatable))
     used: Counter[str] = Counter()

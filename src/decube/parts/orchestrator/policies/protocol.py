@@ -51,7 +51,7 @@ class PeerIpUpdate(msgspec.Struct, rename="camel", omit_defaults=True):
     def removed_and_added_ips(
         self, family: IpFamily
     ) -> tuple[dict[str, list[str]], dict[str, list[str]]]:
-        """Return the removed and the added IPs of a family, each by the name of their set."""
+        """Return the removed and the added pod IPs of one IP family, keyed by nftables set name."""
         return (
             (self.removed, self.added) if family == IPV4 else (self.removed_ipv6, self.added_ipv6)
         )

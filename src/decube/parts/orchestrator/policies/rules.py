@@ -72,7 +72,10 @@ def _build_allow_rule(
     peer: NetworkPolicyPeer | None,
     port: NetworkPolicyPort | None,
 ) -> NftablesAllowRule | None:
-    """Return the rule for one peer and port, or None if no connection of the family can match."""
+    """Return the nftables rule that allows one peer and port of a NetworkPolicy.
+
+    Returns None if no traffic can match, for example for an `ipBlock` of another IP family.
+    """
     if port is not None and port.get("protocol", "TCP") not in PROTOCOLS:
         return None
     syntax, namespace = NFTABLES_SYNTAX[family], policy["metadata"]["namespace"]
@@ -120,7 +123,7 @@ def _selector_to_json(selector: LabelSelector | None) -> str:
 def _ip_block_match_expressions(
     block: IPBlock, family: IpFamily, peer_address: str
 ) -> list[str] | None:
-    """Return the nftables matches for an `ipBlock`, or None if it is not of the family."""
+    """Return the nftables matches for an `ipBlock`; None if invalid or of another IP family."""
     try:
         network = ip_network(block["cidr"], strict=False)
         exceptions = [ip_network(cidr, strict=False) for cidr in block.get("except") or ()]

@@ -250,7 +250,7 @@ def _plan_endpoints_write(
 
 
 def _pods_to_endpoint_addresses(service: Service, pods: list[Pod]) -> Iterator[SubsetAddress]:
-    """Yield the addresses of the Service's primary IP family: Endpoints have only one."""
+    """Yield the pods' addresses for a Service's Endpoints object, in its primary IP family only."""
     spec, family = service["spec"], _service_ip_families(service)[0]
     publishes_not_ready = bool(spec.get("publishNotReadyAddresses"))
     is_portless = spec.get("clusterIP") == "None" and "ports" not in spec

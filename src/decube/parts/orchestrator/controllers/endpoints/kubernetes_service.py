@@ -164,9 +164,9 @@ def _new_endpoints(hosts: list[str], port: int) -> Endpoints:
 
 
 def _new_endpoint_slice(hosts: list[str], port: int, family: str) -> EndpointSlice:
-    """Return the `kubernetes` Service's EndpointSlice, with the hosts of one IP family.
+    """Return the `kubernetes` Service's EndpointSlice, with the API server IPs of one IP family.
 
-    Uses `family` if a host has it, and otherwise the family of the first host.
+    If no IP in `hosts` belongs to `family`, uses the family of the first IP instead.
     """
     if hosts and not first_of_family(hosts, family):
         family = ip_family_of(hosts[0])

@@ -127,7 +127,10 @@ async def _send_garbage_collection_writes(
     steps: list[Step],
     context: ControllerContext,
 ) -> ApiWriteResults:
-    """Send an object's GC writes, unless the cache is stale for an owner in an aggregated API."""
+    """Send the API writes that garbage-collect an object.
+
+    Sends nothing if a live read shows that a cached owner from an aggregated API is stale.
+    """
     try:
         depends_on_owners = bool(steps) and not entry.view.is_terminating
         if depends_on_owners and not await monitor.are_cached_owners_up_to_date(entry.view):
@@ -171,7 +174,11 @@ def _keys_to_reconcile_after_change(
 
 
 def _needs_garbage_collection(node: GraphNode, graph: OwnerGraph) -> bool:
-    """Return whether an object has a pending GC finalizer, or a dangling or waiting owner."""
+    """Return whether the garbage collector must process an object.
+
+    True for a terminating object with an `orphan` or `foregroundDeletion` finalizer, and for a
+    non-terminating object with an owner that is gone or in foreground deletion.
+    """
     if node.is_terminating:
         return ORPHAN in node.finalizers or FOREGROUND in node.finalizers
     if not node.owners:

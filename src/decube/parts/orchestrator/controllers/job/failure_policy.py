@@ -54,7 +54,7 @@ def match_pod_failure_policy(policy: PodFailurePolicy | None, pod: Pod) -> PodFa
 
 
 def _failure_policy_match_message(rule: PodFailurePolicyRule, pod: Pod) -> str:
-    """Describe the exit code or pod condition that matches a `podFailurePolicy` rule, or ""."""
+    """Return a message on how a pod matches a `podFailurePolicy` rule, or "" if it does not."""
     pod_name = "/".join(key_of(pod))
     if (on_exit_codes := rule.get("onExitCodes")) is not None:
         for status in regular_and_init_container_statuses(pod):

@@ -57,7 +57,7 @@ def outcome_from_conditions(status: JobStatus) -> JobOutcome | None:
 
 
 def early_termination_outcome(tracker: JobPodTracker, now: datetime) -> JobOutcome | None:
-    """Return the reason to end a Job early, such as `backoffLimit` or `successPolicy`, or None."""
+    """Return why a Job must end early, such as its `backoffLimit`, or None if it may continue."""
     return (
         outcome_from_conditions(tracker.status)
         or _job_failure_outcome(tracker, now)

@@ -94,7 +94,8 @@ class NodeHealthTracker:
     ) -> Iterator[list[Step]]:
         """Check all heartbeats, and yield the resulting node status and taint updates in batches.
 
-        `lease_renewed_s` returns when a node last renewed its Lease in memory, without a write.
+        `lease_renewed_s` maps a node name to the time of its last Lease renewal that the API server
+        kept in memory instead of writing it to storage.
         """
         next_expiry_s = math.inf
         observations: dict[str, _LastObservedHeartbeat] = {}

@@ -157,7 +157,7 @@ class CustomQueueController(BaseController, ABC, Generic[KeyT]):
 
     @abstractmethod
     async def reconcile(self, key: KeyT, context: ControllerContext, /) -> float | None:
-        """Reconcile a key, and return the requeue delay in seconds, or None."""
+        """Reconcile a work queue key. Return the requeue delay in seconds; None for no requeue."""
 
 
 AnyController: TypeAlias = ObjectController[Any] | CustomQueueController[Any]

@@ -99,8 +99,9 @@ class UpdateStep(msgspec.Struct, Generic[AnyObjectT], frozen=True):
 class DeleteStep(msgspec.Struct, frozen=True):
     """A planned API delete, with `uid` and `revision` (`resourceVersion`) as preconditions.
 
-    A `revision` of 0 is not checked, and an empty `uid` deletes a corrupt object. `finalizer` is
-    removed first. `is_cleanup` means that the object's owner, namespace or CRD was deleted.
+    A `revision` of 0 is not checked. `uid` is empty when the object to delete is corrupt. If
+    `finalizer` is set, it is removed from the object before the delete. `is_cleanup` means that the
+    object is deleted because its owner, namespace or CRD was.
     """
 
     kind: ResourceKind
@@ -231,7 +232,7 @@ class ApiWriteResults(msgspec.Struct):
         return ordered[0][1] if ordered else None
 
     def add_api_error(self, step: Step, error: StatusError) -> None:
-        """Record an API error as a rejection, unless it only means that the cache was stale."""
+        """Record that an API write was rejected, ignoring errors caused by a stale watch cache."""
         if isinstance(error, WebhookDenial):  # a webhook can respond with any reason
             self.rejected.append((step, error))
         elif error.reason == "AlreadyExists":

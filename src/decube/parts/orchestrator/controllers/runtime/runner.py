@@ -87,7 +87,7 @@ async def run_controller(
 
 
 class _PreviousReconcileResult(msgspec.Struct):
-    """The written revisions, API error, Events and debounce delay of the last reconciliation."""
+    """The state kept between reconciliations of an object, such as the last API error."""
 
     written_revisions: dict[str, int] = msgspec.field(default_factory=dict)
     has_unknown_writes: bool = False
@@ -189,7 +189,7 @@ class ControllerRunner(CustomQueueController[ObjectKey]):
     async def _wait_until_caches_see_writes(
         self, state: _PreviousReconcileResult, context: ControllerContext
     ) -> None:
-        """Wait until the watch caches have this controller's writes and any former leader's."""
+        """Wait until the watch caches reflect all writes by this controller and former leaders."""
         if self._start_revision is None:
             self._start_revision = await context.registry.current_store_revision()
         minimum = self._start_revision
@@ -258,7 +258,7 @@ def controller_task_factories(
     caches: WatchCacheManager,
     clock: Clock,
 ) -> dict[str, Start]:
-    """Return task factories by name: one per controller, and one that fills the owner graph."""
+    """Return the functions that start each controller and the GC's graph builder, by task name."""
     tasks: dict[str, Start] = {"owner-graph": lambda _: caches.owner_graph.run()}
     for controller in controllers:
         tasks[controller.name] = partial(run_controller, controller, registry, caches, clock)

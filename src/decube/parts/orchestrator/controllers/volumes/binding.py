@@ -260,7 +260,7 @@ def _is_reserved_for_claim(volume: PersistentVolume, claim: PersistentVolumeClai
 
 
 def _volume_mismatch_reason(volume: PersistentVolume, claim: PersistentVolumeClaim) -> str:
-    """Return why a volume does not satisfy a claim, or "". Like `checkVolumeSatisfyClaim`."""
+    """Return why a PV does not satisfy a PVC, or "" if it does. Like `checkVolumeSatisfyClaim`."""
     requested, offered = claim["spec"], volume["spec"]
     requested_size = parse_quantity(requested["resources"]["requests"]["storage"]).nano
     mismatches = {

@@ -29,7 +29,10 @@ _UNCHANGED_TYPES: Final[dict[str, type]] = {"string": str, "bool": bool}
 
 
 class UnknownFieldCollector(list[list[str]]):
-    """Collects the paths of the first 100 unknown fields of an object, innermost name first."""
+    """Collects the paths of the first 100 unknown fields found while decoding an object.
+
+    Each path is stored in reverse: `spec.foo` is `["foo", "spec"]`.
+    """
 
     def append(self, parts: list[str]) -> None:
         """Add an unknown field, unless the limit is reached."""
@@ -47,7 +50,7 @@ class UnknownFieldCollector(list[list[str]]):
         ]
 
     def prefix_paths_with_parent(self, start: int, name: str) -> None:
-        """Add the parent field `name` to the collected paths, from the one at index `start` on."""
+        """Prefix the unknown-field paths in `self[start:]` with their parent field `name`."""
         for parts in self[start:]:
             parts.append(name)
 
@@ -63,7 +66,10 @@ def normalize_json_as_go_struct(
 
 
 def fields_unchanged_by_update(sent: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
-    """Return the top-level maps that an update leaves unchanged, which are normalized already."""
+    """Return the top-level map fields, such as `spec`, that are equal in `sent` and `stored`.
+
+    An update can skip normalizing these fields, because stored objects are already normalized.
+    """
     return {
         name: value
         for name, value in sent.items()
@@ -93,7 +99,10 @@ def _normalizer_for_type(type_name: str) -> Normalizer:
 def _field_normalizers(
     struct: str,
 ) -> tuple[dict[str, tuple[Normalizer, bool]], list[tuple[str, Normalizer | None]]]:
-    """Return the normalizer of each field of a struct, and list the fields without `omitempty`."""
+    """Return the functions that normalize the JSON values of a Go struct's fields, by field name.
+
+    The second result lists the fields without `omitempty`, which are always serialized.
+    """
     fields, always_present = {}, []
     for name, field in json_fields_of_struct(struct).items():
         normalizer = _normalizer_for_type(field.type)

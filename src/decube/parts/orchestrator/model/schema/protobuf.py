@@ -43,7 +43,7 @@ def _convert_to_protobuf(content: bytes) -> bytes:
 
 @lru_cache(_RECENT_OBJECTS_MAX)
 def _convert_to_protobuf_cached(content: bytes) -> bytes:
-    """Convert an object once for the response to its write and for all its watch events."""
+    """Convert a JSON object to protobuf, cached so that responses and watch events share it."""
     return _protobuf_codec().object_to_protobuf(content)
 
 

@@ -32,7 +32,7 @@ class JsonUnmarshalError(Exception):
         self.path: list[str] = []
 
     def add_parent(self, field: str, struct: str) -> None:
-        """Prepend an enclosing field to the error's path; keep the innermost struct's name."""
+        """Prepend a parent field to the error's path, and set the Go struct name if it is unset."""
         self.path.insert(0, field)
         self.struct = self.struct or struct
 
