@@ -252,7 +252,7 @@ class _ServiceIpAndPortAllocator:
                 continue
             address = _canonical_ip(addresses[index])
             pool = next((pool for pool in pools if pool.contains(address)), pools[0])
-            if problem := self._try_reserve_ip_or_port(pool, address):
+            if problem := self._reserve_or_return_error(pool, address):
                 message = f"failed to allocate IP {addresses[index]}: {problem}"
                 self._raise_invalid_field("spec.clusterIPs", addresses, message)
         spec["clusterIP"], spec["clusterIPs"] = addresses[0], addresses
@@ -261,7 +261,7 @@ class _ServiceIpAndPortAllocator:
         ports = spec.get("ports", [])
         for index, port in enumerate(ports):
             node_port = port.get("nodePort")
-            if node_port and (problem := self._try_reserve_ip_or_port(NODE_PORTS, node_port)):
+            if node_port and (problem := self._reserve_or_return_error(NODE_PORTS, node_port)):
                 self._raise_invalid_field(f"spec.ports[{index}].nodePort", node_port, problem)
         if spec["type"] == "LoadBalancer" and not spec.get("allocateLoadBalancerNodePorts"):
             return
@@ -290,13 +290,13 @@ class _ServiceIpAndPortAllocator:
         problem = (
             _already_allocated_message(NODE_PORTS)
             if is_used
-            else self._try_reserve_ip_or_port(NODE_PORTS, port)
+            else self._reserve_or_return_error(NODE_PORTS, port)
         )
         if problem:
             message = f"failed to allocate requested HealthCheck NodePort {port}: {problem}"
             raise internal_error(message)
 
-    def _try_reserve_ip_or_port(self, pool: ClusterIpOrNodePortRange, value: str | int) -> str:
+    def _reserve_or_return_error(self, pool: ClusterIpOrNodePortRange, value: str | int) -> str:
         """Reserve a specific IP or port. Return "" on success, else the reason for the failure."""
         name = pool.allocation_key(value)
         if name in self._held or name in self.reserved:

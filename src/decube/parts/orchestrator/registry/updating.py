@@ -100,17 +100,19 @@ def _drop_preexisting_errors(
     of_update = (
         _validate_update(attributes, attributes.new or {}, stored) if lacked_defaults else errors
     )
-    tolerated = Counter(map(_error_comparison_key, _validate_update(attributes, stored, stored)))
+    tolerated = Counter(
+        map(_error_key_for_ratcheting, _validate_update(attributes, stored, stored))
+    )
     fields = {error.field for error in errors}
     remaining = FieldErrorList()
     for error in of_update:
-        tolerated[key := _error_comparison_key(error)] -= 1
+        tolerated[key := _error_key_for_ratcheting(error)] -= 1
         if tolerated[key] < 0 and error.field in fields:
             remaining.append(error)
     return errors if of_update.is_truncated else remaining
 
 
-def _error_comparison_key(error: FieldError) -> tuple[str, str]:
+def _error_key_for_ratcheting(error: FieldError) -> tuple[str, str]:
     """Return the key for comparing errors: the field path without list indexes, and the message."""
     return re.sub(r"\[\d+\]", "", error.field), error.message
 

@@ -95,13 +95,13 @@ def plan_policy_chains(
         for direction, name in _VERDICT_MAPS.items():
             key = family, direction
             if rule_lists := [rules[key] for rules in selecting if key in rules]:
-                chains[name][ip] = _build_policy_chain(
+                chains[name][ip] = _build_pod_chain(
                     [rule for rules in rule_lists for rule in rules]
                 )
     return chains
 
 
-def _build_policy_chain(rules: Sequence[NftablesAllowRule]) -> NetworkPolicyChain:
+def _build_pod_chain(rules: Sequence[NftablesAllowRule]) -> NetworkPolicyChain:
     expressions = tuple(sorted({rule.expression for rule in rules}))
     # Joined, no rules and one empty expression, which allows everything, would be the same text.
     name = "only_" + sha256(repr(expressions).encode()).hexdigest()[:20]

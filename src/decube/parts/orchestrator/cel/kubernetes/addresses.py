@@ -58,7 +58,7 @@ class CidrValue(OpaqueValue):
     address: IPv4Address | IPv6Address
     prefix_length: int
 
-    def mask_host_bits(self, address: IPv4Address | IPv6Address) -> int:
+    def network_bits_of(self, address: IPv4Address | IPv6Address) -> int:
         """Return an IP address as an integer, with the host bits of this CIDR set to zero."""
         host_bits = address.max_prefixlen - self.prefix_length
         return int(address) >> host_bits << host_bits
@@ -138,7 +138,7 @@ def _cidr_contains_ip(cidr: CidrValue, operand: IpValue | CidrValue | str) -> bo
     except EvaluationError:
         raise EvaluationError(NO_SUCH_OVERLOAD) from None
     is_same_family = address.version == cidr.address.version
-    return is_same_family and cidr.mask_host_bits(address) == cidr.mask_host_bits(cidr.address)
+    return is_same_family and cidr.network_bits_of(address) == cidr.network_bits_of(cidr.address)
 
 
 def _cidr_contains_cidr(cidr: CidrValue, operand: CidrValue | str) -> bool:
@@ -147,7 +147,7 @@ def _cidr_contains_cidr(cidr: CidrValue, operand: CidrValue | str) -> bool:
 
 
 def _mask_cidr_host_bits(cidr: CidrValue) -> CidrValue:
-    return CidrValue(type(cidr.address)(cidr.mask_host_bits(cidr.address)), cidr.prefix_length)
+    return CidrValue(type(cidr.address)(cidr.network_bits_of(cidr.address)), cidr.prefix_length)
 
 
 def _declare_cidr_contains_overloads(

@@ -54,14 +54,14 @@ class NodeVolumeLimitsPlugin:
         rejected = self._nodes.new_node_mask(value=False)
         needed: defaultdict[str, set[str]] = defaultdict(set)
         for name in pod.claims:
-            driver, handle = self._csi_driver_and_handle(pod.namespace, name)
+            driver, handle = self._csi_driver_and_handle_of_claim(pod.namespace, name)
             needed[driver].add(handle)
         limits = self._csi_volume_limits(needed.keys())
         if not limits:
             return rejected
         attached: defaultdict[tuple[str, int], set[str]] = defaultdict(set)
         for key, rows in self._claim_users.items():
-            driver, handle = self._csi_driver_and_handle(*key)
+            driver, handle = self._csi_driver_and_handle_of_claim(*key)
             if driver in needed:
                 for row in rows:
                     attached[driver, row].add(handle)
@@ -81,7 +81,7 @@ class NodeVolumeLimitsPlugin:
             and node in self._nodes.rows
         }
 
-    def _csi_driver_and_handle(self, namespace: str, name: str) -> tuple[str, str]:
+    def _csi_driver_and_handle_of_claim(self, namespace: str, name: str) -> tuple[str, str]:
         """Return the CSI driver and volume handle of a PVC, both "" if it has no CSI volume.
 
         For an unbound PVC, returns its StorageClass's provisioner and its own `namespace/name`.

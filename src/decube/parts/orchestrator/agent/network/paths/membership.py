@@ -157,7 +157,7 @@ class PeerNodeTracker:
             await self._is_publication_due.wait()
             self._is_publication_due.clear()
             try:
-                if patch := self._plan_annotation_patch():
+                if patch := self._plan_own_tunnel_annotations():
                     await self._api.patch(
                         NODES, "", self._node, {"metadata": {"annotations": patch}}
                     )
@@ -170,7 +170,7 @@ class PeerNodeTracker:
                 backoff.reset()
             await backoff.pause()
 
-    def _plan_annotation_patch(self) -> dict[str, str | None]:
+    def _plan_own_tunnel_annotations(self) -> dict[str, str | None]:
         if self.mode is None or (current := self._own_annotations) is None:
             return {}
         desired: dict[str, str | None] = {TUNNEL_MODE_ANNOTATION: self.mode}
