@@ -31,7 +31,7 @@ from decube.parts.jobs.part import JobsNeeds, jobs_parts
 from decube.parts.keys.part import KeysPart
 from decube.parts.leases.part import LeasesPart
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
-from decube.parts.orchestrator.node_registry.rest import NodeRegistryRoutes
+from decube.parts.orchestrator.node_registry.rest import LegacyNodeHeartbeatRoutes
 from decube.parts.pods.part import PodsPart
 from decube.parts.problems.part import ProblemsPart
 from decube.parts.replication.part import ReplicationPart
@@ -120,7 +120,7 @@ def routes(*, optional: bool = False) -> list[tuple[str, str, RoutePermission]]:
 def endpoints(*, optional: bool = False) -> list[Endpoint]:
     """Return the REST endpoints; `optional` adds the disabled ones."""
     streams = RestStreams(drain=Drain(), bookmark_interval_s=1.0)
-    extra = [NodeRegistryRoutes(_NOTHING, _NOTHING, SystemClock())] if optional else []
+    extra = [LegacyNodeHeartbeatRoutes(_NOTHING, _NOTHING, SystemClock())] if optional else []
     all_routes = [part.rest_routes(streams) for part in parts(optional=optional)]
     return [
         endpoint

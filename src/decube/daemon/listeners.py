@@ -129,7 +129,7 @@ class Listeners:
     async def use_issued_certificate(self, orchestrator: Orchestrator) -> None:
         """Give all listeners the orchestrator's certificate, and open an etcd port that waits."""
         issued, files = orchestrator.certificates.serving.tls, orchestrator.files
-        issued = replace(issued, ca=orchestrator.files.write_etcd_client_ca())
+        issued = replace(issued, ca=orchestrator.files.set_up_etcd_client_ca())
         self._certificates.use_issued(issued, self._settings, SystemClock().now())
         if self._store_awaiting_certificate is not None:
             await self.open_embedded_etcd(self._store_awaiting_certificate)

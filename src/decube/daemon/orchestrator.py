@@ -132,7 +132,7 @@ class Orchestrator:
         node.part_problems.append(self.part.health.problem_summary)
         if settings.manifests_dir:
             directory, name = Path(settings.manifests_dir), node.settings.node.id
-            node.part_problems.append(self.part.add_manifest_directory(directory, name))
+            node.part_problems.append(self.part.add_manifest_applier_task(directory, name))
         limits, certificate = CONNECTION_LIMITS, self.certificates.serving
         options = ListenerOptions(listen=self._listen, limits=limits, certificate=certificate)
         self._listener = HttpListener(PeerFileServer(self.part.api, data_directory), options)

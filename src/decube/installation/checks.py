@@ -219,7 +219,7 @@ def _check_server(
 
 def _check_runtime(installation: Installation) -> Iterator[Finding]:
     if is_runtime_running() and not installation.containerd:
-        results = asyncio.run(preflight.check_running_container_runtime(CONTAINERD_SOCKET))
+        results = asyncio.run(preflight.check_runtime_config_and_host(CONTAINERD_SOCKET))
     elif not installation.containerd:
         remedy = "install a release, or start containerd: apt-get install containerd"
         yield Finding("there is no container runtime", remedy)

@@ -10,7 +10,7 @@ from tests.support.nodes.images import Image
 
 from decube.containers.client import ContainerRuntime
 from decube.kit.clock import SystemClock
-from decube.parts.orchestrator.agent.garbage_collection import NodeGarbageCollector
+from decube.parts.orchestrator.agent.garbage_collection import ImageAndLogGarbageCollector
 from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ def test_unused_images_go_but_not_that_of_all_pods(containerd: Containerd, tmp_p
 
     async def free() -> list[str]:
         runtime = ContainerRuntime(containerd.socket)
-        cleaning = NodeGarbageCollector(
+        cleaning = ImageAndLogGarbageCollector(
             runtime,
             NodeConfig(tmp_path, 2**30, cluster_dns=()),
             SystemClock(),

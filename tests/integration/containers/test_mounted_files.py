@@ -22,7 +22,7 @@ from decube.parts.orchestrator.agent.mounts import (
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.agent.volumes.devices import (
     MountableBlockDevice,
-    ensure_device_mounted,
+    format_if_blank_and_mount,
 )
 from decube.parts.orchestrator.agent.volumes.local import LocalVolumeDirectoryStore
 from decube.parts.orchestrator.agent.volumes.pod_directories import (
@@ -157,13 +157,13 @@ def test_only_a_blank_device_is_formatted(volume: Path, tmp_path: Path) -> None:
     partitioned = bytes(446) + b"\0\0\2\0\x83\0\0\0\1\0\0\0\xff\x0f\0\0" + bytes(48) + b"\x55\xaa"
     disk.write_bytes(partitioned.ljust(4 << 20, b"\0"))
     with pytest.raises(Unavailable, match="mount failed"):
-        ensure_device_mounted(MountableBlockDevice(disk), target, is_read_only=False)
+        format_if_blank_and_mount(MountableBlockDevice(disk), target, is_read_only=False)
     assert disk.read_bytes().rstrip(b"\0") == partitioned
     disk.write_bytes(bytes(4 << 20))
     with pytest.raises(PodConfigError, match="has no filesystem"):
-        ensure_device_mounted(MountableBlockDevice(disk), target, is_read_only=True)
-    ensure_device_mounted(MountableBlockDevice(disk), target, is_read_only=False)
+        format_if_blank_and_mount(MountableBlockDevice(disk), target, is_read_only=True)
+    format_if_blank_and_mount(MountableBlockDevice(disk), target, is_read_only=False)
     (target / "file").write_text("kept")
     subprocess.run(["umount", target], check=True)
-    ensure_device_mounted(MountableBlockDevice(disk), target, is_read_only=False)
+    format_if_blank_and_mount(MountableBlockDevice(disk), target, is_read_only=False)
     assert (target / "file").read_text() == "kept"

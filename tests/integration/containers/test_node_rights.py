@@ -27,9 +27,9 @@ from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.crypto.ca import LeafRequest, Validity, issue_certificate
 from decube.kit.crypto.trust import client_context
-from decube.parts.orchestrator.agent.bootstrap import renew_certificate
+from decube.parts.orchestrator.agent.bootstrap import renew_node_client_certificate
 from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
-from decube.parts.orchestrator.identity.files import derive_ca
+from decube.parts.orchestrator.identity.files import derive_cluster_ca
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -149,8 +149,8 @@ def test_a_certificate_from_a_wrong_clock_gives_way_to_the_previous(
     file, now = tmp_path / "kubeconfig", SystemClock().now()
     shutil.copy(cluster.agents[0].kubeconfig, file)
     config, valid = load_client_config(file), read_client_certificate(file)
-    asyncio.run(renew_certificate(config, "one", file))
-    signer = derive_ca("another cluster's secret, long enough").signer()
+    asyncio.run(renew_node_client_certificate(config, "one", file))
+    signer = derive_cluster_ca("another cluster's secret, long enough").signer()
     leaf = LeafRequest("system:node:one", (), server=False, client=True)
     future = issue_certificate(signer, leaf, Validity(now + timedelta(days=70), timedelta(days=90)))
     address = cluster.kubernetes_address

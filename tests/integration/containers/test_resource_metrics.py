@@ -12,7 +12,7 @@ from decube.containers.client import ContainerRuntime
 from decube.containers.types import ContainerConfig, SandboxConfig
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.agent.resource_metrics import sample_containers
+from decube.parts.orchestrator.agent.resource_metrics import sample_container_usage
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_NAME_LABEL, POD_UID_LABEL
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ async def test_the_runtime_reports_only_on_containers_outside_the_cgroups_of_pod
         cleanup.push_async_callback(runtime.close)
         inside = await run_pod("inside", has_cgroup=True)
         outside = await run_pod("outside", has_cgroup=False)
-        samples = await sample_containers(runtime, clock)
+        samples = await sample_container_usage(runtime, clock)
     # The runtime has a clock of its own.
     assert samples[inside].time_ns == clock.now().timestamp() * 10**9 != samples[outside].time_ns
     assert min(*samples[inside].usage, *samples[outside].usage) > 0

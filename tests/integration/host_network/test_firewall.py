@@ -21,7 +21,7 @@ from decube.parts.orchestrator.agent.network.firewall.controller import (
     format_firewall_fix_hint,
     read_host_firewall_state,
     remove_firewall_rules,
-    sync_firewalls,
+    sync_pod_traffic_firewall_rules,
 )
 from decube.parts.orchestrator.agent.network.firewall.ports import (
     BlockedPorts,
@@ -74,7 +74,7 @@ def test_rules_come_before_the_default_and_leave_no_trace(backend: str) -> None:
     shell(load(CLOSED, backend))
     program = f"iptables-{backend}"
     original, before = saved(program), asyncio.run(read_host_firewall_state())
-    asyncio.run(sync_firewalls(before, TRAFFIC))
+    asyncio.run(sync_pod_traffic_firewall_rules(before, TRAFFIC))
     rules = saved(program)
     assert rules[rules.index("-A INPUT -j DECUBE-INPUT") + 1].startswith("-A INPUT -j REJECT")
     assert rules[rules.index("-A FORWARD -j DECUBE-FORWARD") - 1] == "-A FORWARD -j DOCKER-USER"

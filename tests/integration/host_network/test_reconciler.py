@@ -30,8 +30,8 @@ from decube.parts.orchestrator.agent.network.reconciler import (
 )
 from decube.parts.orchestrator.node_state.problems import (
     NETWORK_DEGRADED,
-    NodeProblem,
     NodeProblemTracker,
+    NodeProblemType,
 )
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
 from decube.parts.orchestrator.service_proxy.nftables_monitor import (
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
 
 MAC: Final = "02:00:00:00:00:02"
-PROBLEM: Final = NodeProblem(NETWORK_DEGRADED, "Failed")
+PROBLEM: Final = NodeProblemType(NETWORK_DEGRADED, "Failed")
 TUNNEL: Final = Link("tun", "vxlan", "02:00:00:00:00:01", 1400, VxlanConfig(1, 4789, "172.30.0.1"))
 DESIRED: Final = DesiredNetwork(
     links=(TUNNEL,),

@@ -14,7 +14,7 @@ from decube.kit.net.ip_families import IPV4, IPV6, IpFamily
 from decube.parts.orchestrator.agent.network.policy_chains import (
     PodLabelsAndIps,
     parse_network_policy,
-    plan_policy_chains,
+    plan_chains_for_isolated_pods,
 )
 from decube.parts.orchestrator.agent.network.policy_table import (
     Ipv6BlockingTable,
@@ -72,7 +72,9 @@ class Cluster:
             if machine == 1
         ]
         with self.machine.entered():
-            asyncio.run(self.rules.sync(plan_policy_chains(own, policies, self.rules.family)))
+            asyncio.run(
+                self.rules.sync(plan_chains_for_isolated_pods(own, policies, self.rules.family))
+            )
 
     def sources(self, name: str = "web") -> str:
         """Return which pods reach another one."""
@@ -199,7 +201,7 @@ def test_a_rejected_rule_allows_nothing_and_the_others_work(
     assert "not supported" in block.error
     monkeypatch.undo()
     with cluster.machine.entered():
-        asyncio.run(cluster.rules.retry_rejected_rules())
+        asyncio.run(cluster.rules.recheck_rejected_rules())
     cluster.apply(of_web(named, {"from": [app("friend")]}))
     assert cluster.sources() == "friend far"
 

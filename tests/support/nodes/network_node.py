@@ -39,8 +39,8 @@ from decube.parts.orchestrator.agent.network.reconciler import (
 )
 from decube.parts.orchestrator.node_state.problems import (
     NETWORK_UNAVAILABLE,
-    NodeProblem,
     NodeProblemTracker,
+    NodeProblemType,
 )
 
 if TYPE_CHECKING:
@@ -166,12 +166,12 @@ class NetworkNode:
 
         def publish(key: bytes) -> None:
             if membership is not None:
-                membership.publish_public_key(key)
+                membership.publish_own_wireguard_key(key)
 
         paths = InterNodeRouteController(
             networks, reconciler, problems, clock, on_wireguard_key=publish
         )
-        bridge_failed = NodeProblem(NETWORK_UNAVAILABLE, "PodNetworkFailed")
+        bridge_failed = NodeProblemType(NETWORK_UNAVAILABLE, "PodNetworkFailed")
         reconciler.add_desired_state_provider(
             DesiredNetworkProvider(bridge_failed, "no bridge", plan_bridge)
         )

@@ -36,7 +36,7 @@ class Proxy:
     def retry(self) -> None:
         """Do what an agent does every few seconds while a Service is not served."""
         with self.machine.entered():
-            asyncio.run(self.rules.retry_rejected_rules(self.desired))
+            asyncio.run(self.rules.recheck_rejected_rules(self.desired))
         self.apply()
 
     def failures(self) -> dict[str, str]:

@@ -21,12 +21,12 @@ from decube.parts.orchestrator.controllers.manager import new_controllers
 from decube.parts.orchestrator.controllers.runtime.controller import AnyController, Controller
 from decube.parts.orchestrator.controllers.runtime.runner import controller_task_factories
 from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, CacheSnapshot
-from decube.parts.orchestrator.identity.files import derive_ca
+from decube.parts.orchestrator.identity.files import derive_cluster_ca
 from decube.parts.orchestrator.identity.signers import UserCertificateSigner
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, built_in_kind
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
-from decube.parts.orchestrator.registry.cache.watch_cache import indexes_of_kind
+from decube.parts.orchestrator.registry.cache.watch_cache import index_functions_of_kind
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -66,7 +66,7 @@ def all_controllers(
     config = ControllerConfig(
         ca_certificate="",
         token_key=shared_token_key(),
-        user_certificates=UserCertificateSigner(derive_ca(_SECRET).signer),
+        user_certificates=UserCertificateSigner(derive_cluster_ca(_SECRET).signer),
         api_servers=tuple,
         usage=ResourceUsageCache(SystemClock()),
         aggregator=aggregator or new_aggregator(caches),
@@ -255,7 +255,9 @@ def snapshot_of(now: datetime, *items: Object, last_rejection: str = "") -> Cach
         row = KeyValue(key, encode_for_storage(kind, item), revision, revision, 1)
         view = decode_indexed_fields(row)
         indexed = tuple(
-            (name, value) for name, of in indexes_of_kind(kind).items() for value in of(view)
+            (name, value)
+            for name, of in index_functions_of_kind(kind).items()
+            for value in of(view)
         )
         found.setdefault(kind, _Objects()).add(Entry(row, view, indexed))
     return CacheSnapshot(lambda kind: found.get(kind, _Objects()), now, last_rejection)

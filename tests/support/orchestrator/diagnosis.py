@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.diagnosis.evaluator import HealthEvaluator
+from decube.parts.orchestrator.diagnosis.evaluator import ObjectDiagnoser
 from decube.parts.orchestrator.model import kinds
 from decube.parts.orchestrator.model.metadata import key_of
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -35,7 +35,7 @@ _CONTAINERS: Final = [{"name": "main", "image": "any"}]
 @asynccontextmanager
 async def evaluator_of(
     objects: Sequence[Stored], clock: Clock | None = None, unreadable: Sequence[bytes] = ()
-) -> AsyncIterator[HealthEvaluator]:
+) -> AsyncIterator[ObjectDiagnoser]:
     """Yield an evaluator for a store with these objects, by default at the time `NOW`."""
     async with embedded() as store, asyncio.TaskGroup() as tasks:
         puts = [Put(kind.key(*key_of(obj)), encode_for_storage(kind, obj)) for kind, obj in objects]
@@ -47,7 +47,7 @@ async def evaluator_of(
         for kind in {kinds.CUSTOM_RESOURCE_DEFINITIONS, *(kind for kind, _ in objects)}:
             await watch_caches.for_kind(kind).wait_until_synced()
             assert watch_caches.for_kind(kind).cache.unreadable == {}
-        yield HealthEvaluator(watch_caches, clock or ManualClock(NOW))
+        yield ObjectDiagnoser(watch_caches, clock or ManualClock(NOW))
         running.cancel()
 
 

@@ -121,8 +121,8 @@ def agent(
     import_structlog()
     from decube.client.kubernetes.kubeconfig import load_client_config
     from decube.parts.orchestrator.agent.health import (
-        health_status_overrides_from_env,
         legacy_heartbeat_interval_s,
+        legacy_status_overrides_from_env,
     )
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.agent.process import run
@@ -151,7 +151,7 @@ def agent(
         health=_parse_health_address(os.environ.get("MUBELET_HEALTH_LISTEN") or ":10250"),
         heartbeats=os.environ.get("MUBE_API_SERVER", ""),
         heartbeat_s=legacy_heartbeat_interval_s(os.environ),
-        reported=health_status_overrides_from_env(os.environ),
+        reported=legacy_status_overrides_from_env(os.environ),
         kubeconfig=file,
         has_joined=file == data_dir / "kubeconfig",
     )

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local_path_volume,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
-    node_name_of_volume,
+    node_name_of_local_volume,
     orphaned_volume_directories,
     to_on_disk_volume_record,
     volume_directory_state,
@@ -70,12 +70,15 @@ async def read_inventory(api: KubernetesClient) -> list[LocalVolume]:
     nodes, _ = await api.list(NODES, {})
     inventory = [
         LocalVolume(
-            name_of(volume), node_name_of_volume(volume), to_on_disk_volume_record(volume), volume
+            name_of(volume),
+            node_name_of_local_volume(volume),
+            to_on_disk_volume_record(volume),
+            volume,
         )
         for volume in filter(is_local_path_volume, volumes)
     ]
     # A node's list of orphans lags after an adoption, and ignores hand-written volumes.
-    used = {(node_name_of_volume(volume), _directory_name(volume)) for volume in volumes}
+    used = {(node_name_of_local_volume(volume), _directory_name(volume)) for volume in volumes}
     for node in nodes:
         node_name = name_of(node)
         inventory += (

@@ -27,7 +27,7 @@ from decube.kit.tasks import cancel_and_wait
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.objects.codec import UnreadableRows
 from decube.parts.orchestrator.apiserver.http.limits import CONNECTION_LIMITS
-from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_ca
+from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_cluster_ca
 from decube.parts.orchestrator.identity.token_key import ISSUER, TokenSigningKey
 from decube.parts.orchestrator.options import ControlPlaneOptions, validate_controller_selection
 from decube.parts.orchestrator.part import KubernetesControlPlanePart
@@ -63,7 +63,7 @@ async def serve_api(
     certificate = _load_certificate(flags)
     options = _control_plane_options(flags, certificate.material.ca_pem or b"")
     if options.is_controller_enabled(_CSR_SIGNER):
-        certificate.trust_clients_of(derive_ca(secret).certificate)
+        certificate.trust_clients_of(derive_cluster_ca(secret).certificate)
     settings = AccessSettings(authentication_file=flags.authentication_config)
     access = AccessControl(store, store, UnreadableRows(), settings, _reject_audit_log)
     drain = Drain()

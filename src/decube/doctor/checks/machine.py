@@ -27,7 +27,7 @@ from decube.kit.version import product_version
 from decube.parts.orchestrator.agent.host_stats import has_disk_pressure, read_host_memory_usage
 from decube.parts.orchestrator.agent.preflight import (
     check_host_for_bundled_containerd,
-    check_running_container_runtime,
+    check_runtime_config_and_host,
 )
 
 if TYPE_CHECKING:
@@ -219,7 +219,7 @@ def check_container_runtime(target: Target) -> Iterator[Result]:
     if target.agent_data is None and shutil.which("containerd") and not CONTAINERD_SOCKET.exists():
         results = check_host_for_bundled_containerd(cni_plugin_directories())
     else:
-        results = asyncio.run(check_running_container_runtime(CONTAINERD_SOCKET))
+        results = asyncio.run(check_runtime_config_and_host(CONTAINERD_SOCKET))
     severity: Severity = "warning" if target.agent_data is None else "error"
     is_own = bool(target.installation and target.installation.containerd)
     problems = (

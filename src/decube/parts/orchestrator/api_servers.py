@@ -107,7 +107,7 @@ class PeerApiServerTracker:
                     await self._publish_own_address(
                         self.own, _ServerInfoWithLeaderFlag(self._own_info, self._is_leader())
                     )
-                    await self._read_servers()
+                    await self._refresh_cached_server_list()
                 except DecubeError as error:
                     _log.debug("other servers cannot be found now", error=error.message)
             await self._clock.sleep(_RENEWAL_S)
@@ -135,7 +135,7 @@ class PeerApiServerTracker:
         await self._store.txn(Txn(success=rows))
         self.lease, self._published = lease, record
 
-    async def _read_servers(self) -> None:
+    async def _refresh_cached_server_list(self) -> None:
         """Refresh the cached list of API servers from what they have published in the store."""
         started_s = self._clock.monotonic_s()
         results = (await self._store.txn(_READ_SERVERS)).results

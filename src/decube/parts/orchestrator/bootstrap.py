@@ -60,7 +60,7 @@ async def create_system_objects(
         await _create_object_if_missing(registry, PRIORITY_CLASSES, priority_class)
     for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await read_namespaces_with_pods(store))):
         await _create_object_if_missing(registry, NAMESPACES, {"metadata": {"name": name}})
-    await _ensure_service_cidr(registry)
+    await _ensure_default_service_cidr(registry)
     if has_dns:
         await _create_object_if_missing(
             registry, SERVICES, _new_kube_dns_service(networks.dns_address)
@@ -78,14 +78,14 @@ async def bootstrap_cluster(
     while True:
         try:
             await create_system_objects(registry, store, pod_tunnel, has_dns=has_dns)
-            await _create_api_services(registry)
+            await _create_built_in_api_services(registry)
         except (Exhausted, Unavailable):
             await backoff.pause()
         else:
             return
 
 
-async def _create_api_services(registry: Registry) -> None:
+async def _create_built_in_api_services(registry: Registry) -> None:
     """Create a local APIService for each built-in group version, as Helm charts expect."""
     missing = []
     for group, version in dict.fromkeys((kind.group, kind.version) for kind in built_in_kinds()):
@@ -129,7 +129,7 @@ def _new_kube_dns_service(address: str) -> Service:
     }
 
 
-async def _ensure_service_cidr(registry: Registry) -> None:
+async def _ensure_default_service_cidr(registry: Registry) -> None:
     """Create the default ServiceCIDR, and mark it as ready."""
     spec = {"cidrs": list(registry.networks.service_cidrs)}
     status = WriteOptions(subresource="status")

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.model.kinds import (
     SERVICE_ACCOUNTS,
     SERVICES,
 )
-from decube.parts.orchestrator.registry.storage.unreadable import describe_object_at_key
+from decube.parts.orchestrator.registry.storage.unreadable import resource_and_name_from_key
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
@@ -63,7 +63,9 @@ class ControlPlaneHealthReporter(Collector):
         """Return a summary of the problems that an administrator must repair, or ""."""
         problems = self._supervisor.problems()[:_NAMED_MAX]
         if rows := self._watch_caches.unreadable_object_keys():
-            names = [describe_object_at_key(rows[key], key) for key in sorted(rows)[:_NAMED_MAX]]
+            names = [
+                resource_and_name_from_key(rows[key], key) for key in sorted(rows)[:_NAMED_MAX]
+            ]
             more = f" and {len(rows) - len(names)} more" if len(rows) > len(names) else ""
             problems.insert(0, f"unreadable objects: {', '.join(names)}{more}")
         return "; ".join(problems)

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.controllers.config import ControllerConfig
 from decube.parts.orchestrator.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
 from decube.parts.orchestrator.controllers.runtime.runner import controller_task_factories
 from decube.parts.orchestrator.health import ApiServerReadinessTracker, ControlPlaneHealthReporter
-from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_ca
+from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_cluster_ca
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.parts.orchestrator.identity.token_key import derive_token_signing_key
 from decube.parts.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
@@ -37,7 +37,7 @@ from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.encryption import EncryptingStore
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.renewal_forwarding import LeaseRenewalForwarder
-from decube.parts.orchestrator.scheduler.start import run_scheduler
+from decube.parts.orchestrator.scheduler.start import run_scheduler_lazily
 from decube.parts.orchestrator.usage.reports import ResourceUsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.serving.part import Part, Task
@@ -151,7 +151,7 @@ class KubernetesControlPlanePart(Part):
             is_store_remote=self._is_store_remote,
         )
 
-    def add_manifest_directory(self, directory: Path, server: str) -> Callable[[], str]:
+    def add_manifest_applier_task(self, directory: Path, server: str) -> Callable[[], str]:
         """Add a task that applies a directory of manifests; return a function listing failures."""
         from decube.parts.orchestrator.manifests.directory import (  # noqa: PLC0415 - optional
             ManifestDirectoryApplier,
@@ -178,10 +178,11 @@ class KubernetesControlPlanePart(Part):
         if self._node_inventory is None:
             return RestRoutes(mounts=mounts)
         # Most servers do not need this module.
-        from decube.parts.orchestrator.node_registry.rest import NodeRegistryRoutes  # noqa: PLC0415
+        from decube.parts.orchestrator.node_registry.rest import LegacyNodeHeartbeatRoutes  # noqa: PLC0415
 
         return RestRoutes(
-            NodeRegistryRoutes(self._node_inventory, self._registry, self._clock), mounts=mounts
+            LegacyNodeHeartbeatRoutes(self._node_inventory, self._registry, self._clock),
+            mounts=mounts,
         )
 
     def problem_sources(self) -> Sequence[PerUserProblemSource]:
@@ -262,7 +263,7 @@ class KubernetesControlPlanePart(Part):
             kubelet_ca_certificate=self._identity.kubelet_ca_pem,
             token_key=self._token_key,
             user_certificates=UserCertificateSigner(
-                lambda: derive_ca(self._identity.secret).signer()
+                lambda: derive_cluster_ca(self._identity.secret).signer()
             ),
             api_servers=self.servers.all_addresses,
             usage=self._usage,
@@ -310,7 +311,7 @@ class KubernetesControlPlanePart(Part):
         watch_caches, clock = self._watch_caches, self._clock
         tasks = controller_task_factories(self._new_controllers(), registry, watch_caches, clock)
         if self._options.is_controller_enabled(SCHEDULER):
-            tasks[SCHEDULER] = partial(run_scheduler, registry, watch_caches, clock)
+            tasks[SCHEDULER] = partial(run_scheduler_lazily, registry, watch_caches, clock)
         tasks["bootstrap"] = lambda _: bootstrap_cluster(
             registry, store, clock, tunnel, has_dns=has_dns
         )

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     SELF,
     FieldSet,
     difference,
-    includes_own_path,
+    includes_field_itself,
     intersection,
     recursive_difference,
     union,
@@ -44,7 +44,9 @@ def closed(node: FieldSet) -> FieldSet:
 def listed(fields: FieldSet, start: Path = ()) -> frozenset[Path]:
     """Return the paths of a set."""
     found = {
-        (*start, step) for step, node in fields.items() if step != SELF and includes_own_path(node)
+        (*start, step)
+        for step, node in fields.items()
+        if step != SELF and includes_field_itself(node)
     }
     for step, node in fields.items():
         found |= listed(node, (*start, step))

@@ -84,7 +84,7 @@ def set_kubeconfig_server_address(server: str, name: str, file: Path) -> None:
         _save_node_kubeconfig(file, current._replace(server=address), name)
 
 
-async def renew_certificate(config: ClientConfig, name: str, file: Path) -> None:
+async def renew_node_client_certificate(config: ClientConfig, name: str, file: Path) -> None:
     """Renew the node's client certificate in its kubeconfig. Raises `DecubeError`."""
     replaced = _read_kubeconfig(file)
     await _request_and_save_certificate(config, replaced.ca, name, file, None)

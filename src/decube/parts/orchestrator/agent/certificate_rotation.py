@@ -17,10 +17,10 @@ from decube.kit.files import file_signature
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.bootstrap import (
     REJOIN_HINT,
-    renew_certificate,
+    renew_node_client_certificate,
     roll_back_client_certificate,
 )
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -34,7 +34,7 @@ _CHECK_INTERVAL_S: Final = 5.0
 _RENEWAL_INTERVAL_S_MIN: Final = 60.0
 """The minimum time between renewals: with a badly skewed clock, each new certificate is due."""
 _EXPIRY_METRIC: Final = "decube_agent_certificate_not_after_timestamp_seconds"
-_CERTIFICATE_NOT_VALID: Final = NodeProblem(NETWORK_DEGRADED, "CertificateNotValid")
+_CERTIFICATE_NOT_VALID: Final = NodeProblemType(NETWORK_DEGRADED, "CertificateNotValid")
 _log = structlog.get_logger("decube.agent")
 
 
@@ -65,10 +65,10 @@ class ClientCertificateManager:
                     cause = self.explain_certificate_error(error)
                     _log.error("the certificate cannot be renewed", error=cause.message)
                     next_renewal_s = now_s + _RENEWAL_INTERVAL_S_MIN
-            self._report_invalid_certificate(problems)
+            self._report_certificate_validity(problems)
             await self._clock.sleep(_CHECK_INTERVAL_S)
 
-    def _report_invalid_certificate(self, problems: NodeProblemTracker) -> None:
+    def _report_certificate_validity(self, problems: NodeProblemTracker) -> None:
         """Report in a Node condition that the clock is outside the certificate's validity."""
         validity = self._validity
         if validity is None or validity.is_valid(self._clock.now()):
@@ -102,7 +102,7 @@ class ClientCertificateManager:
         """Renew a node's certificate in the last third of its lifetime. Raises `DecubeError`."""
         if not (self._node and self._validity and self._validity.needs_renewal(self._clock.now())):
             return False
-        await renew_certificate(self._config, self._node, self._file)
+        await renew_node_client_certificate(self._config, self._node, self._file)
         self.reload_certificate_if_changed()
         return True
 

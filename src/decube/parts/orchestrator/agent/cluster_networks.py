@@ -57,7 +57,7 @@ class ClusterNetworkConfigLoader:
         with suppress(DecubeError):  # The node's registration reports it.
             self.networks = await retry_until_server_responds(self._fetch_and_save_config, clock)
 
-    async def verify_cidrs_match_api_server(self, clock: Clock) -> None:
+    async def verify_config_matches_api_server(self, clock: Clock) -> None:
         """Wait for an API server to confirm the CIDRs and domain with which the agent started.
 
         Raises `StartFailure` if the server reports different values.

@@ -115,8 +115,8 @@ async def _evict_pod_to_relieve_pressure(
     used: dict[ObjectKey, int] = {}
     for stats in await node.runtime.list_stats():
         key = (stats.labels.get(POD_NAMESPACE_LABEL, ""), stats.labels.get(POD_NAME_LABEL, ""))
-        used[key] = used.get(key, 0) + _container_resource_usage(stats, condition)
-    pods = manager.pods_bound_to_node()
+        used[key] = used.get(key, 0) + _container_usage_of_starved_resource(stats, condition)
+    pods = manager.list_non_static_pods()
     for candidate in pods if condition == DISK_PRESSURE else ():
         key = key_of(candidate)
         directories = [
@@ -151,17 +151,17 @@ def _disk_backed_empty_dir_paths(node: PodWorkerDependencies, pod: Pod) -> dict[
     return {name: node.volumes.pod_volume_directory(pod, name) for name in names}
 
 
-def _container_resource_usage(stats: ContainerStats, condition: str) -> int:
+def _container_usage_of_starved_resource(stats: ContainerStats, condition: str) -> int:
     """Return a container's usage of the resource under pressure; always 0 for `PIDPressure`."""
     return {MEMORY_PRESSURE: stats.memory_bytes, DISK_PRESSURE: stats.disk_bytes}.get(condition, 0)
 
 
-async def enforce_storage_limits(node: PodWorkerDependencies, manager: PodManager) -> None:
+async def evict_pods_over_storage_limits(node: PodWorkerDependencies, manager: PodManager) -> None:
     """Evict pods above their storage limits until cancelled, like `localStorageEviction`."""
     while True:
         await node.clock.sleep(_LIMIT_CHECK_INTERVAL_S)
         try:
-            limited = list(filter(_needs_storage_limit_check, manager.pods_bound_to_node()))
+            limited = list(filter(_needs_storage_limit_check, manager.list_non_static_pods()))
             stats = await node.runtime.list_stats() if limited else []
             for pod in limited:
                 if message := await asyncio.to_thread(

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.agent.host_stats import disk_bytes_to_reclaim
+from decube.parts.orchestrator.agent.host_stats import image_gc_bytes_to_free
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL, NodeConfig
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ _LOG_FILES_MAX: Final = 5
 _log = structlog.get_logger("decube.agent")
 
 
-class NodeGarbageCollector:
+class ImageAndLogGarbageCollector:
     """Rotates container logs and removes unused images, like the kubelet."""
 
     def __init__(
@@ -49,7 +49,7 @@ class NodeGarbageCollector:
             await self._clock.sleep(_INTERVAL_S)
             try:
                 await self._rotate_logs()
-                if missing := disk_bytes_to_reclaim(await self._runtime.images.directory()):
+                if missing := image_gc_bytes_to_free(await self._runtime.images.directory()):
                     await self.remove_unused_images(missing)
             except DecubeError as error:
                 _log.warning("log rotation or image GC failed", error=error.message)
@@ -73,7 +73,7 @@ class NodeGarbageCollector:
 
     async def remove_images_under_disk_pressure(self) -> None:
         """Remove unused images under disk pressure, before any eviction. Raises `DecubeError`."""
-        missing = disk_bytes_to_reclaim(await self._runtime.images.directory())
+        missing = image_gc_bytes_to_free(await self._runtime.images.directory())
         await self.remove_unused_images(missing, is_urgent=True)
 
     async def remove_unused_images(self, bytes_to_free: int, *, is_urgent: bool = False) -> None:

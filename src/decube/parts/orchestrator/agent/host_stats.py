@@ -34,7 +34,7 @@ def has_disk_pressure(directory: Path) -> bool:
     )
 
 
-def disk_bytes_to_reclaim(directory: Path) -> int:
+def image_gc_bytes_to_free(directory: Path) -> int:
     """Return how many bytes image GC must free on a filesystem, 0 if it has enough space."""
     disk = os.statvfs(directory if directory.exists() else "/")
     free = _free_disk_bytes(disk)

@@ -20,7 +20,7 @@ from decube.kit.errors import DecubeError, Invalid, system_reason
 from decube.kit.files import FileSignature, file_signature, replace_file
 from decube.kit.tasks import wait_at_most
 from decube.kit.watched_directory import WatchedDirectory
-from decube.parts.orchestrator.node_state.problems import IMAGES_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import IMAGES_DEGRADED, NodeProblemType
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -37,8 +37,8 @@ _RETRY_S: Final = 60.0
 _START_WAIT_S_MAX: Final = 120.0
 _NOTICE_S_MAX: Final = 10.0
 _NOTICE_POLL_S: Final = 0.05
-_REGISTRIES_INVALID: Final = NodeProblem(IMAGES_DEGRADED, "RegistriesNotApplied")
-_IMPORT_FAILED: Final = NodeProblem(IMAGES_DEGRADED, "ImageImportFailed")
+_REGISTRIES_INVALID: Final = NodeProblemType(IMAGES_DEGRADED, "RegistriesNotApplied")
+_IMPORT_FAILED: Final = NodeProblemType(IMAGES_DEGRADED, "ImageImportFailed")
 _log = structlog.get_logger("decube.agent")
 
 
@@ -49,7 +49,7 @@ class _ImportedImageArchive(msgspec.Struct):
     signature: FileSignature = None
 
 
-class ImageSourceManager:
+class ImageRegistryAndArchiveManager:
     """Applies the node's image registry configuration, and imports image archives from disk."""
 
     def __init__(
@@ -108,7 +108,7 @@ class ImageSourceManager:
                 errors = {
                     self._directory.name_of(file): error for file, error in self._errors.items()
                 }
-                self._problems.report_per_object_errors(_IMPORT_FAILED, errors)
+                self._problems.report_or_clear_object_errors(_IMPORT_FAILED, errors)
             finally:
                 self._has_imported.set()
             if is_retry:

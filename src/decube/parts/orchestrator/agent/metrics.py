@@ -81,7 +81,9 @@ class KubeletMetrics:
                 with self._count_attempts_and_errors("started_user_namespaced_pods"):
                     yield
 
-    def record_pod_status_change(self, pod: Pod, status: PodStatus, first_seen_s: float) -> None:
+    def record_pod_start_and_container_exits(
+        self, pod: Pod, status: PodStatus, first_seen_s: float
+    ) -> None:
         """Update the pod start duration and container termination metrics from a new pod status."""
         if phase_of(pod) == "Pending" and status.get("phase") == "Running":
             self._observe_duration("pod_start_duration_seconds", (), first_seen_s)

@@ -38,7 +38,7 @@ from decube.kit.net.local_addresses import (
 from decube.kit.net.netlink import NETLINK_ROUTE, NetlinkSubscription
 from decube.kit.net.stale_connections import shut_down_connections_from
 from decube.kit.tasks import run_in_network_thread, wait_at_most
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -64,7 +64,7 @@ _GROUPS: Final = (5, 7, 9, 11)
 """The netlink groups `RTNLGRP_*_IFADDR` and `RTNLGRP_*_ROUTE` of both families."""
 _PAUSE_S: Final = 0.25
 _RESYNC_PERIOD_S: Final = 30.0
-_ADDRESS_MISSING: Final = NodeProblem(NETWORK_DEGRADED, "NodeAddressMissing")
+_ADDRESS_MISSING: Final = NodeProblemType(NETWORK_DEGRADED, "NodeAddressMissing")
 _log = structlog.get_logger("decube.agent")
 
 
@@ -240,7 +240,7 @@ def _select_node_ip_for_family(
             ip
             for source in sources
             if source in usable
-            for ip in _prefer_stable_addresses(source, usable)
+            for ip in _stable_ips_for_route_source(source, usable)
         ]
         if routed:  # The order of the servers changes with each failover.
             return next((ip for ip in previous if ip in routed), routed[0])
@@ -252,7 +252,7 @@ def _select_node_ip_for_family(
     return next(iter((*(ip for ip in previous if ip in usable), *others)), "")
 
 
-def _prefer_stable_addresses(source: str, usable: Mapping[str, InterfaceAddress]) -> list[str]:
+def _stable_ips_for_route_source(source: str, usable: Mapping[str, InterfaceAddress]) -> list[str]:
     """Return a route's source IP, or if that is temporary, the stable IPs of its interface."""
     if usable[source].is_stable:
         return [source]

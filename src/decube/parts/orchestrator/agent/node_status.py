@@ -61,7 +61,7 @@ if TYPE_CHECKING:
         NodeSystemInfo,
         OwnerReference,
     )
-    from decube.parts.orchestrator.node_state.problems import NodeProblem, NodeProblemTracker
+    from decube.parts.orchestrator.node_state.problems import NodeProblemTracker, NodeProblemType
 
 _NOT_READY_INTERVAL_S: Final = 0.5
 """The update interval while the runtime is not ready, as before the pod network is configured."""
@@ -103,8 +103,8 @@ class NodeStatusUpdater:
         self._clock = clock
         self._problems = problems
         self._events = events
-        self._logged: dict[NodeProblem, str] = {}
-        self._recorded: dict[NodeProblem, str] = {}
+        self._logged: dict[NodeProblemType, str] = {}
+        self._recorded: dict[NodeProblemType, str] = {}
         self._reported_conditions: list[NodeCondition] | None = None
         self._reported_at_s = 0.0
         self._is_shutting_down = False
@@ -366,7 +366,9 @@ class NodeStatusBuilder(NamedTuple):
             "memory": f"{self.memory_bytes // _KIB}Ki",
             "pods": str(PODS_MAX),
             **{
-                HUGE_PAGES_PREFIX + _format_bytes(size): _format_bytes(total)
+                HUGE_PAGES_PREFIX + _format_bytes_as_quantity(size): _format_bytes_as_quantity(
+                    total
+                )
                 for size, total in read_huge_page_capacity().items()
             },
         }
@@ -435,7 +437,7 @@ class NodeStatusBuilder(NamedTuple):
         }
 
 
-def _format_bytes(count: int) -> str:
+def _format_bytes_as_quantity(count: int) -> str:
     return str(Quantity(count * 10**9, "binary"))
 
 

@@ -65,7 +65,7 @@ async def run_preflight_checks(
         PreflightResult("root", is_root, "yes" if is_root else "no", "run the agent as root")
     ]
     with _hold_preflight_lock():
-        runtime_config, runtime_results = await _check_runtime_and_host(socket)
+        runtime_config, runtime_results = await _check_runtime_host_and_sandbox(socket)
         results += runtime_results
         if is_root and _check_cni_plugins(runtime_config).is_met:
             async for name, outcome, remedy in run_connectivity_checks(
@@ -78,7 +78,7 @@ async def run_preflight_checks(
     return results
 
 
-async def check_running_container_runtime(socket: Path) -> list[PreflightResult]:
+async def check_runtime_config_and_host(socket: Path) -> list[PreflightResult]:
     """Check a runtime's configuration and the host, without starting a pod."""
     runtime = ContainerRuntime(socket)
     try:
@@ -109,7 +109,7 @@ def _hold_preflight_lock() -> Iterator[None]:
         yield
 
 
-async def _check_runtime_and_host(
+async def _check_runtime_host_and_sandbox(
     socket: Path,
 ) -> tuple[_ContainerRuntimeConfig, list[PreflightResult]]:
     """Check the container runtime and the host, temporarily starting containerd if needed."""
@@ -127,7 +127,7 @@ async def _check_runtime_and_host(
         ]
     else:
         finding = f"{version}, which the agent starts" if is_started else version
-        problem = await _try_starting_sandbox(runtime)
+        problem = await _find_sandbox_start_failure(runtime)
         return runtime_config, [
             PreflightResult("container runtime", is_met=True, finding=finding),
             *_check_host_requirements(runtime_config),
@@ -189,7 +189,7 @@ def _check_host_requirements(runtime_config: _ContainerRuntimeConfig) -> Iterato
     problem = find_cgroup_problem(Path("/sys/fs/cgroup"))
     yield PreflightResult("cgroups", problem is None, *(problem or ("complete",)))
     if runtime_config.version or runtime_config.values:  # Otherwise its settings are unknown.
-        yield _check_oom_score_adj(runtime_config)
+        yield _check_oom_score_adj_permission(runtime_config)
         yield _check_cni_plugins(runtime_config)
     for program, package in _PROGRAMS:
         path = shutil.which(program)
@@ -198,7 +198,7 @@ def _check_host_requirements(runtime_config: _ContainerRuntimeConfig) -> Iterato
         )
 
 
-def _check_oom_score_adj(runtime_config: _ContainerRuntimeConfig) -> PreflightResult:
+def _check_oom_score_adj_permission(runtime_config: _ContainerRuntimeConfig) -> PreflightResult:
     is_usable = can_lower_oom_score() or bool(runtime_config.values.get("restrictOOMScoreAdj"))
     return PreflightResult(
         "oom_score_adj",
@@ -267,7 +267,7 @@ _KNOWN_ERRORS: Final = (
 """Patterns of runtime errors, each with its diagnosis."""
 
 
-async def _try_starting_sandbox(runtime: ContainerRuntime) -> PreflightFailure | None:
+async def _find_sandbox_start_failure(runtime: ContainerRuntime) -> PreflightFailure | None:
     """Start and remove a host-network sandbox. Return why that failed, None on success."""
     config = SandboxConfig(
         namespace="decube-trial",

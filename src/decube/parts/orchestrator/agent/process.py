@@ -30,15 +30,15 @@ from decube.parts.orchestrator.agent.certificate_rotation import ClientCertifica
 from decube.parts.orchestrator.agent.cluster_networks import ClusterNetworkConfigLoader
 from decube.parts.orchestrator.agent.csi.mounter import CsiVolumePlugin
 from decube.parts.orchestrator.agent.eviction import (
-    enforce_storage_limits,
+    evict_pods_over_storage_limits,
     evict_pods_under_node_pressure,
 )
-from decube.parts.orchestrator.agent.garbage_collection import NodeGarbageCollector
+from decube.parts.orchestrator.agent.garbage_collection import ImageAndLogGarbageCollector
 from decube.parts.orchestrator.agent.health import (
     respond_to_health_request,
     send_legacy_node_heartbeats,
 )
-from decube.parts.orchestrator.agent.image_sources import ImageSourceManager
+from decube.parts.orchestrator.agent.image_sources import ImageRegistryAndArchiveManager
 from decube.parts.orchestrator.agent.kubelet_api.api import KubeletApi
 from decube.parts.orchestrator.agent.kubelet_api.listener import KubeletPortListener
 from decube.parts.orchestrator.agent.kubelet_api.sources import KubeletApiDataSources
@@ -139,17 +139,17 @@ async def _run_agent_components(
         options, servers, api, runtime, version=version, networks=cluster.networks, clock=clock
     )
     await components.addresses.resolve_api_server_hostnames()
-    await _register_node(components.node_status, components.manifests, certificates)
-    health_status = _build_health_status_body(options, version, client_config)
+    await _try_initial_node_registration(components.node_status, components.manifests, certificates)
+    health_status = _build_legacy_status_endpoint_body(options, version, client_config)
     loops = components.background_tasks(ready, handover)
     loops["certificate"] = partial(certificates.run, components.problems)
     health = partial(respond_to_health_request, health_status, certificates.format_expiry_metric)
     listener = KubeletPortListener(components.kubelet_api, health, api, components.node)
     loops["kubelet-port"] = partial(listener.run, *options.health)
-    loops["cluster-networks"] = partial(cluster.verify_cidrs_match_api_server, clock)
+    loops["cluster-networks"] = partial(cluster.verify_config_matches_api_server, clock)
     try:
         await _run_tasks_with_restart(
-            loops | _optional_background_tasks(options, health_status, containerd, clock)
+            loops | _containerd_and_mube_heartbeat_tasks(options, health_status, containerd, clock)
         )
     finally:
         components.node.prober.close()
@@ -194,7 +194,7 @@ class _NodeAgent:
         )
         self._csi = CsiVolumePlugin(api, references, options, clock)
         self._local_volumes = LocalPathVolumeManager(api, options.name, options.data, problems)
-        self._image_sources = ImageSourceManager(runtime, options, problems, clock)
+        self._image_sources = ImageRegistryAndArchiveManager(runtime, options, problems, clock)
         self.node = PodWorkerDependencies(
             api,
             runtime,
@@ -221,7 +221,9 @@ class _NodeAgent:
             api, self.node, options.unsafe_sysctls, self.node_status.allocatable
         )
         self.kubelet_api = KubeletApi(KubeletApiDataSources(self.node, self._pods, options))
-        self._collector = NodeGarbageCollector(runtime, config, clock, self._images_exempt_from_gc)
+        self._collector = ImageAndLogGarbageCollector(
+            runtime, config, clock, self._images_exempt_from_gc
+        )
 
     def _create_network_components(
         self, runtime: ContainerRuntime, networks: ClusterNetworks
@@ -289,7 +291,7 @@ class _NodeAgent:
                 self._pods,
                 self._collector.remove_images_under_disk_pressure,
             ),
-            "storage-limits": partial(enforce_storage_limits, node, self._pods),
+            "storage-limits": partial(evict_pods_over_storage_limits, node, self._pods),
             "volumes": node.volumes.run,
             "local-volumes": partial(self._local_volumes.run, self._nodes),
             "csi": self._csi.run,
@@ -338,7 +340,7 @@ def _create_own_node_informer(api: KubernetesClient, name: str) -> SharedInforme
     return SharedInformer(Informer(api, NODES, selector))
 
 
-def _optional_background_tasks(
+def _containerd_and_mube_heartbeat_tasks(
     options: AgentOptions,
     health_status: dict[str, Any],
     containerd: ManagedContainerd,
@@ -360,7 +362,7 @@ def _optional_background_tasks(
     return loops
 
 
-async def _register_node(
+async def _try_initial_node_registration(
     node_status: NodeStatusUpdater,
     manifests: StaticPodManifestReader,
     certificates: ClientCertificateManager,
@@ -401,7 +403,7 @@ async def _run_tasks_with_restart(loops: Mapping[str, Loop]) -> None:
         raise failures.exceptions[0] from None
 
 
-def _build_health_status_body(
+def _build_legacy_status_endpoint_body(
     options: AgentOptions, version: str, client_config: ClientConfig
 ) -> dict[str, Any]:
     """Return the body of the health endpoint `/status`, in the legacy (Mube) agent's format."""

@@ -37,7 +37,7 @@ _NANO: Final = 10**9
 _log = structlog.get_logger("decube.agent")
 
 
-class ContainerSample(NamedTuple):
+class ContainerUsageSample(NamedTuple):
     """The usage of a container at one time."""
 
     labels: Mapping[str, str]
@@ -49,7 +49,7 @@ async def report_resource_usage_periodically(
     api: KubernetesClient, runtime: ContainerRuntime, name: str, clock: Clock
 ) -> None:
     """Post CPU and memory usage to the API server every 10 seconds, if it accepts such reports."""
-    previous: dict[str, ContainerSample] = {}
+    previous: dict[str, ContainerUsageSample] = {}
     busy_ns, since_s = read_host_cpu_times().busy_ns, clock.monotonic_s()
     while True:
         await clock.sleep(_INTERVAL_S)
@@ -66,8 +66,8 @@ async def report_resource_usage_periodically(
         )
         busy_ns, since_s = now_ns, now_s
         try:
-            samples = await sample_containers(runtime, clock)
-            node = replace(node, pods=_measure_pod_usage(samples, previous))
+            samples = await sample_container_usage(runtime, clock)
+            node = replace(node, pods=_pod_usage_between_samples(samples, previous))
             await api.call("POST", NODE_REPORTS.path(), {"nodes": [node]})
         except NotFound:
             return
@@ -77,7 +77,9 @@ async def report_resource_usage_periodically(
             previous = samples
 
 
-async def sample_containers(runtime: ContainerRuntime, clock: Clock) -> dict[str, ContainerSample]:
+async def sample_container_usage(
+    runtime: ContainerRuntime, clock: Clock
+) -> dict[str, ContainerUsageSample]:
     """Return the usage of the running containers of pods, by id. Raises `DecubeError`.
 
     The runtime reports on those without a cgroup here, as in a virtual machine or a simulation.
@@ -88,12 +90,12 @@ async def sample_containers(runtime: ContainerRuntime, clock: Clock) -> dict[str
         if instance.state == "running" and POD_NAME_LABEL in instance.labels
     }
 
-    def sample_cgroups() -> dict[str, ContainerSample]:
+    def sample_cgroups() -> dict[str, ContainerUsageSample]:
         samples = {}
         for instance in running.values():
             if usage := _read_cgroup_usage(instance):
                 time_ns = int(clock.now().timestamp() * _NANO)
-                samples[instance.id] = ContainerSample(instance.labels, time_ns, usage)
+                samples[instance.id] = ContainerUsageSample(instance.labels, time_ns, usage)
         return samples
 
     samples = await asyncio.to_thread(sample_cgroups)
@@ -101,7 +103,7 @@ async def sample_containers(runtime: ContainerRuntime, clock: Clock) -> dict[str
         for stats in await runtime.list_stats():
             if stats.id in missing:
                 usage = CgroupUsage(stats.cpu_ns, stats.memory_bytes)
-                samples[stats.id] = ContainerSample(stats.labels, stats.time_ns, usage)
+                samples[stats.id] = ContainerUsageSample(stats.labels, stats.time_ns, usage)
     return samples
 
 
@@ -112,8 +114,8 @@ def _read_cgroup_usage(instance: ContainerInstance) -> CgroupUsage | None:
     return usage if usage and usage.cpu_ns else None
 
 
-def _measure_pod_usage(
-    samples: Mapping[str, ContainerSample], previous: Mapping[str, ContainerSample]
+def _pod_usage_between_samples(
+    samples: Mapping[str, ContainerUsageSample], previous: Mapping[str, ContainerUsageSample]
 ) -> tuple[PodUsage, ...]:
     """Return the CPU and memory usage of pods, for containers measured at least twice."""
     by_pod: dict[tuple[str, str], list[ContainerUsage]] = {}

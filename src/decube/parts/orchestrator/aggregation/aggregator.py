@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from decube.kit.supervision import run_supervised
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.orchestrator.identity.front_proxy import request_header_settings
+from decube.parts.orchestrator.identity.front_proxy import requestheader_config_map_data
 from decube.parts.orchestrator.model.kinds import API_SERVICES, built_in_kinds
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.usage.kinds import METRICS_GROUP, NODE_REPORTS
@@ -104,9 +104,9 @@ class Aggregator:
         """Return the last known OpenAPI v2 documents of all extension servers, as JSON."""
         return tuple(filter(None, (server.openapi_v2 for server in self.servers.values())))
 
-    async def request_header_settings(self) -> dict[str, str]:
+    async def requestheader_config_map_data(self) -> dict[str, str]:
         """Return the front-proxy authentication settings that extension API servers need."""
-        return await asyncio.to_thread(request_header_settings, self._secret)
+        return await asyncio.to_thread(requestheader_config_map_data, self._secret)
 
     async def wait_for_first_extension_server(self) -> None:
         """Wait until an extension API server has been registered for the first time."""

@@ -34,7 +34,7 @@ from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     EndpointDialer,
     ServiceResolverBackend,
-    resolve_service,
+    resolve_service_to_endpoint,
 )
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ class ExtensionServerClient:
         message, target = self._encode_request(request), self.target
         with _network_errors_as_unavailable():
             async with asyncio.timeout(timeout_s):
-                endpoint = await resolve_service(
+                endpoint = await resolve_service_to_endpoint(
                     self._backend, target.namespace, target.name, target.port
                 )
                 address = endpoint.address, endpoint.port

@@ -177,14 +177,14 @@ class ExtensionServer:
         headers = [("accept", accept), ("content-type", media_type)]
         content = b"" if body is None else msgspec.json.encode(body)
         request = ExtensionServerRequest(_CONTROLLERS, method, path, headers, content)
-        async with self._request_as_controller_manager(request) as response:
+        async with self._open_successful_response(request) as response:
             document = await read_body(response, _BODY_BYTES_MAX, _REQUEST_S_MAX)
             return msgspec.json.decode(document, type=result)
 
     def watch(self, path: str, accept: str) -> AbstractAsyncContextManager[Connection]:
         """Open a watch as `system:kube-controller-manager`. Failures raise `StatusError`."""
         headers = [("accept", accept)]
-        return self._request_as_controller_manager(
+        return self._open_successful_response(
             ExtensionServerRequest(_CONTROLLERS, "GET", path, headers, is_long_running=True)
         )
 
@@ -261,7 +261,7 @@ class ExtensionServer:
             self.client.release(response)
 
     @asynccontextmanager
-    async def _request_as_controller_manager(
+    async def _open_successful_response(
         self, request: ExtensionServerRequest
     ) -> AsyncGenerator[Connection]:
         if not self.is_available:

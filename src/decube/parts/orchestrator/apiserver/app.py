@@ -94,17 +94,17 @@ class KubernetesApi:
             try:
                 response = await self._router.route(request)
             except Exception as error:  # noqa: BLE001 - the root of all requests
-                response = _failure_response(request, error)
+                response = _exception_to_status_response(request, error)
             if warnings := request.warnings:
                 response = with_warnings(response, warnings)
             if not isinstance(response, Response):
-                await self._stream_response(request, response, audit, send, started_s)
+                await self._stream_with_audit_and_metrics(request, response, audit, send, started_s)
                 if is_disconnected(cast("RestScope", scope)):
                     await wait_for_disconnect(receive)
                 return
             added_headers = request.flow_control_headers
             if audit is not None:
-                audit.record_response(response)
+                audit.remember_response_for_audit(response)
                 added_headers = (audit.header, *added_headers)
             if request.responds_in_protobuf:
                 weight = len(response.body) // _PROTOBUF_BYTES_PER_UNIT
@@ -123,7 +123,7 @@ class KubernetesApi:
             if audit is not None:
                 audit.log_response_complete()
 
-    async def _stream_response(
+    async def _stream_with_audit_and_metrics(
         self,
         request: ApiRequest,
         response: ChunkedResponse | HijackedResponse,
@@ -146,7 +146,7 @@ class KubernetesApi:
             send = watch_over_websocket_sender(request, send)
             await self._stream_watch_response(request, response, revocation, send)
         else:
-            await _send_streamed_response(response, revocation, request, send)
+            await _send_chunked_or_hijacked_response(response, revocation, request, send)
         if revocation.done():
             request.failure_reason = revocation.result().message
 
@@ -173,7 +173,7 @@ class KubernetesApi:
         await send({"type": _BODY, "body": last})
 
 
-def _failure_response(request: ApiRequest, error: Exception) -> Response:
+def _exception_to_status_response(request: ApiRequest, error: Exception) -> Response:
     """Return the response for the exception that is being handled, and log an unexpected one."""
     if isinstance(error, StatusError):
         failure = error
@@ -196,7 +196,7 @@ async def _send_body_with_backpressure(
     await send({"type": _BODY, "body": b""})
 
 
-async def _send_streamed_response(
+async def _send_chunked_or_hijacked_response(
     response: ChunkedResponse | HijackedResponse,
     revocation: Revocation,
     request: ApiRequest,

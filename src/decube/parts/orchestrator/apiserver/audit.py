@@ -64,7 +64,7 @@ class RequestAuditContext:
         self._status, self._body = _INTERNAL, b""
         self.header = b"audit-id", self._id.encode()
 
-    def record_response(self, response: Response) -> None:
+    def remember_response_for_audit(self, response: Response) -> None:
         """Keep a response's status and JSON body for the audit event, before protobuf encoding."""
         self._status, self._body = response.status, response.body
 

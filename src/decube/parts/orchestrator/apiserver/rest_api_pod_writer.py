@@ -67,7 +67,7 @@ class RestApiPodWriter:
 
     async def update(self, user: User, pod: PodReference, patch: PodPatch) -> None:
         """Apply a pod patch from DeCube's REST API, as Kubernetes requests of the given user."""
-        with _status_errors_as_rest_errors():
+        with _status_errors_as_decube_errors():
             self._access.authorize(user, ResourceRequest(PODS, "update", pod.namespace, pod.name))
             current = await self._registry.get(PODS, pod.namespace, pod.name)
             check_preconditions(
@@ -90,7 +90,7 @@ class RestApiPodWriter:
         """Delete a pod gracefully, respecting its finalizers. Return whether it existed."""
         target = ResourceRequest(PODS, "delete", pod.namespace, pod.name)
         try:
-            with _status_errors_as_rest_errors():
+            with _status_errors_as_decube_errors():
                 self._access.authorize(user, target)
                 options = _build_write_options(user, target)
                 await self._registry.delete(
@@ -177,7 +177,7 @@ def _build_write_options(
 
 
 @contextmanager
-def _status_errors_as_rest_errors() -> Iterator[None]:
+def _status_errors_as_decube_errors() -> Iterator[None]:
     """Convert a Kubernetes `StatusError` to the matching error of DeCube's own REST API."""
     try:
         yield

@@ -57,7 +57,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     json_response,
     path_not_found_error,
 )
-from decube.parts.orchestrator.apiserver.http.websockets import process_websocket_handshake
+from decube.parts.orchestrator.apiserver.http.websockets import validate_handshake_and_extract_token
 from decube.parts.orchestrator.apiserver.openapi.handler import openapi_v3_response
 from decube.parts.orchestrator.apiserver.streaming.handler import (
     AGENTS_PATH,
@@ -190,7 +190,7 @@ class Router:
     ) -> Response | ChunkedResponse | HijackedResponse:
         """Authenticate, authorize and handle a request. Raises `StatusError`."""
         if request.is_websocket:
-            process_websocket_handshake(request)
+            validate_handshake_and_extract_token(request)
         if request.query.get("timeout"):
             _validate_timeout(request)
         if request.path.startswith(_OWN_PATHS) or request.path.rstrip("/") == "/version":

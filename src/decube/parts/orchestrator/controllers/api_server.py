@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.controllers.api_services import (
     APIServiceAvailabilityController,
-    APIServiceRegistrationController,
     ClusterAuthenticationTrustController,
+    CrdAPIServiceRegistrationController,
 )
 from decube.parts.orchestrator.controllers.custom_resource_definition import (
     CustomResourceDefinitionController,
@@ -17,7 +17,7 @@ from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import (
 )
 from decube.parts.orchestrator.controllers.flow_control import (
     FlowControlDefaultsController,
-    FlowSchemaController,
+    FlowSchemaStatusController,
 )
 
 if TYPE_CHECKING:
@@ -32,12 +32,12 @@ def new_api_server_controllers(
     """Return a new instance of each controller that kube-apiserver runs itself."""
     return [
         APIServiceAvailabilityController(config.aggregator),
-        APIServiceRegistrationController(),
+        CrdAPIServiceRegistrationController(),
         ClusterAuthenticationTrustController(
             config.client_ca_certificate or config.ca_certificate, config.aggregator
         ),
         CustomResourceDefinitionController(caches.owner_graph),
         FlowControlDefaultsController(),
-        FlowSchemaController(),
+        FlowSchemaStatusController(),
         KubernetesServiceController(config.api_servers, config.networks),
     ]

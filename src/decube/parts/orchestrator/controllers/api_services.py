@@ -51,7 +51,7 @@ from decube.parts.orchestrator.registry.strategies.apiregistration import (
 )
 from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     name_of_service_port,
-    ready_endpoints,
+    ready_endpoints_for_port,
 )
 from decube.reconcile.informer import list_and_watch
 from decube.store.types import Revision
@@ -108,7 +108,7 @@ class APIServiceAvailabilityController(ObjectController[APIService]):
         if server := self._aggregator.servers_by_api_service_name.get(name_of(api_service)):
             failure = _service_unavailable_reason(
                 server.client.target, snapshot
-            ) or await _probe_discovery_endpoint(server)
+            ) or await _probe_for_discovery_failure(server)
             reason, message = failure or ("Passed", "all checks passed")
             condition |= {"status": str(not failure), "reason": reason, "message": message}
             requeue_after_s = _RECHECK_S if reason == "FailedDiscoveryCheck" else _CHECK_S
@@ -140,13 +140,13 @@ def _service_unavailable_reason(
     ]
     if not slices:
         return "EndpointsNotFound", f"cannot find endpointslices for {subject}"
-    if not any(ready_endpoints(slices, port_name)):
+    if not any(ready_endpoints_for_port(slices, port_name)):
         message = f'endpointslices for {subject} have no addresses with port name "{port_name}"'
         return "MissingEndpoints", message
     return None
 
 
-async def _probe_discovery_endpoint(server: ExtensionServer) -> tuple[str, str] | None:
+async def _probe_for_discovery_failure(server: ExtensionServer) -> tuple[str, str] | None:
     """Probe an extension API server's discovery. Return (reason, message) on failure, or None."""
     cause = ""
     for _ in range(_ATTEMPTS):
@@ -172,7 +172,7 @@ def _plan_available_condition_update(
     )
 
 
-class APIServiceRegistrationController(CustomQueueController[str]):
+class CrdAPIServiceRegistrationController(CustomQueueController[str]):
     """Registers an APIService for each served version of a CRD, like `autoRegisterController`."""
 
     name = "apiservice-registration-controller"
@@ -246,7 +246,7 @@ class ClusterAuthenticationTrustController(ObjectController[Namespace]):
     ) -> ReconcilePlan:
         if name_of(namespace) != _AUTHENTICATION[0]:
             return ReconcilePlan()
-        settings = await self._aggregator.request_header_settings()
+        settings = await self._aggregator.requestheader_config_map_data()
         data = {"client-ca-file": self._ca_certificate, **settings}
         config_map = snapshot.get(CONFIG_MAPS, *_AUTHENTICATION)
         if config_map is None:

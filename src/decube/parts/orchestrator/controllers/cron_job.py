@@ -101,7 +101,7 @@ def _jobs_created_by_schedule(jobs: list[Job]) -> list[Job]:
     return [job for job in jobs if SCHEDULED_TIMESTAMP in annotations_of(job)]
 
 
-def _active_jobs(jobs: list[Job]) -> list[Job]:
+def _active_scheduled_jobs(jobs: list[Job]) -> list[Job]:
     return [job for job in _jobs_created_by_schedule(jobs) if not job_finished_condition(job)]
 
 
@@ -118,7 +118,8 @@ def _new_cron_job_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
     ]
     status: CronJobStatus = {
         "active": [
-            {**object_reference(job), "apiVersion": job["apiVersion"]} for job in _active_jobs(jobs)
+            {**object_reference(job), "apiVersion": job["apiVersion"]}
+            for job in _active_scheduled_jobs(jobs)
         ],
         "lastScheduleTime": max([*schedule_times, old.get("lastScheduleTime", "")]),
         "lastSuccessfulTime": max([*success_times, old.get("lastSuccessfulTime", "")]),
@@ -164,7 +165,7 @@ def _plan_scheduled_job_create(
     cron_job: CronJob, jobs: list[Job], scheduled_time: datetime, snapshot: CacheSnapshot
 ) -> list[Step]:
     """Plan creating a CronJob's Job for a scheduled time, subject to `concurrencyPolicy`."""
-    active, policy = _active_jobs(jobs), cron_job["spec"].get("concurrencyPolicy")
+    active, policy = _active_scheduled_jobs(jobs), cron_job["spec"].get("concurrencyPolicy")
     if active and policy == "Forbid":
         return []
     job = _job_from_template(cron_job, scheduled_time)

@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Final, NotRequired, TypedDict, cast
 
 from typing_extensions import override
 
-from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan_cascading_delete
+from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
+    plan_delete_as_part_of_cascade,
+)
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     ReconcilePlan,
@@ -68,7 +70,7 @@ class _PartialCrd(TypedDict):
 _decode_status: Final = new_partial_object_decoder(_PartialCrd)
 
 
-def _map_to_affected_crds(
+def _map_to_self_and_conflicting_crds(
     changed: CachedObject[CustomResourceDefinition], snapshot: CacheSnapshot
 ) -> Iterator[ObjectKey]:
     """Yield the keys of a changed CRD and of the CRDs in its API group with name conflicts.
@@ -102,7 +104,7 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
 
     name = "customresourcedefinition-controller"
     kind = CUSTOM_RESOURCE_DEFINITIONS
-    watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _map_to_affected_crds),)
+    watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _map_to_self_and_conflicting_crds),)
     runs_on_full_store = True
     field_manager = "kube-apiserver"
 
@@ -140,7 +142,7 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
         )
         live = (entry for entry in instances if not entry.view.is_terminating)
         deletions = [
-            plan_cascading_delete(entry, self._graph)
+            plan_delete_as_part_of_cascade(entry, self._graph)
             for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
         return ReconcilePlan(

@@ -117,7 +117,9 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         scale = _sum_workload_replicas(pods, snapshot) + sum(filter(None, custom_scales))
         if None in custom_scales:
             scale = 0  # unknown, so no disruption is allowed
-        expected, desired_healthy = _expected_pod_counts(budget["spec"], len(pods), scale)
+        expected, desired_healthy = _expected_and_desired_healthy_counts(
+            budget["spec"], len(pods), scale
+        )
         disrupted, expiry_s = _prune_expired_disrupted_pods(budget, pods, snapshot.now)
         healthy = sum(
             is_ready(pod) and not is_terminating(pod) and name_of(pod) not in disrupted
@@ -162,7 +164,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
                 yield None if obj is None else scale_of(obj, kind.custom)["spec"]["replicas"]
 
 
-def _expected_pod_counts(
+def _expected_and_desired_healthy_counts(
     spec: PodDisruptionBudgetSpec, pod_count: int, scale: int
 ) -> tuple[int, int]:
     """Return a PDB's `expectedPods` and `desiredHealthy`, like `getExpectedPodCount`."""

@@ -47,7 +47,7 @@ if TYPE_CHECKING:
 _ConfigT = TypeVar("_ConfigT", "FlowSchema", "PriorityLevelConfiguration")
 
 
-class FlowSchemaController(Controller[FlowSchema]):
+class FlowSchemaStatusController(Controller[FlowSchema]):
     """Sets the condition `Dangling`, which says whether a FlowSchema's priority level exists."""
 
     name = "flowschema-controller"

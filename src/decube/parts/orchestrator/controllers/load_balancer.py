@@ -83,7 +83,7 @@ def _map_to_load_balancer_services(
     )
 
 
-class LoadBalancerController(Controller[Service]):
+class NodeIpLoadBalancerController(Controller[Service]):
     """Publishes node addresses in `status.loadBalancer.ingress` of LoadBalancer Services."""
 
     name = "service-lb-controller"
@@ -96,7 +96,7 @@ class LoadBalancerController(Controller[Service]):
 
     @override
     def plan(self, service: Service, snapshot: CacheSnapshot) -> ReconcilePlan:
-        if not _is_managed_load_balancer(service) or service["spec"].get("loadBalancerClass"):
+        if not _may_write_load_balancer_status(service) or service["spec"].get("loadBalancerClass"):
             return ReconcilePlan()
         addresses = _load_balancer_ingress_ips(service, snapshot)
         stored = service["status"]["loadBalancer"].get("ingress") or ()
@@ -105,7 +105,7 @@ class LoadBalancerController(Controller[Service]):
         load_balancer: LoadBalancerStatus = {"ingress": [{"ip": address} for address in addresses]}
 
         def mutate(current: Service) -> Service:
-            if not _is_managed_load_balancer(current):
+            if not _may_write_load_balancer_status(current):
                 return current
             status: ServiceStatus = {
                 **current["status"],
@@ -116,7 +116,7 @@ class LoadBalancerController(Controller[Service]):
         return ReconcilePlan([plan_update(service, mutate, "status")])
 
 
-def _is_managed_load_balancer(service: Service) -> bool:
+def _may_write_load_balancer_status(service: Service) -> bool:
     """Return whether a Service is a LoadBalancer whose status no other field manager owns."""
     return service["spec"]["type"] == "LoadBalancer" and not any(
         entry["manager"] != FIELD_MANAGER

@@ -30,7 +30,7 @@ from decube.parts.orchestrator.controllers.job.controller import (
     JobController,
     JobPodFinalizerController,
 )
-from decube.parts.orchestrator.controllers.load_balancer import LoadBalancerController
+from decube.parts.orchestrator.controllers.load_balancer import NodeIpLoadBalancerController
 from decube.parts.orchestrator.controllers.namespace.controller import NamespaceController
 from decube.parts.orchestrator.controllers.node_ipam import NodeIpamController
 from decube.parts.orchestrator.controllers.node_lifecycle.controller import NodeLifecycleController
@@ -48,8 +48,8 @@ from decube.parts.orchestrator.controllers.replica_set import (
 from decube.parts.orchestrator.controllers.resource_quota import ResourceQuotaController
 from decube.parts.orchestrator.controllers.runtime.controller import BaseController
 from decube.parts.orchestrator.controllers.service_account import (
+    DefaultServiceAccountController,
     RootCaPublisherController,
-    ServiceAccountController,
     ServiceAccountTokenController,
 )
 from decube.parts.orchestrator.controllers.service_cidr import ServiceCIDRController
@@ -62,7 +62,7 @@ from decube.parts.orchestrator.controllers.volumes.binding import (
 from decube.parts.orchestrator.controllers.volumes.ephemeral import EphemeralVolumeController
 from decube.parts.orchestrator.controllers.volumes.local import (
     LocalProvisionerController,
-    LocalStorageClassController,
+    LocalStorageClassBootstrapController,
     LocalVolumeCleanupController,
 )
 from decube.parts.orchestrator.controllers.volumes.protection import (
@@ -98,9 +98,9 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         ),
         JobController(),
         JobPodFinalizerController(),
-        LoadBalancerController(),
+        NodeIpLoadBalancerController(),
         LocalProvisionerController(),
-        LocalStorageClassController(),
+        LocalStorageClassBootstrapController(),
         LocalVolumeCleanupController(),
         NamespaceController(caches.owner_graph, config.aggregator),
         NodeIpamController(config.networks),
@@ -112,7 +112,7 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         ReplicationControllerController(),
         ResourceQuotaController(caches),
         RootCaPublisherController(config.service_account_ca_bundle),
-        ServiceAccountController(),
+        DefaultServiceAccountController(),
         ServiceAccountTokenController(config.token_key, config.ca_certificate),
         ServiceCIDRController(),
         StatefulSetController(),

@@ -118,7 +118,7 @@ def _plan_replica_set_sync(
 
     ready = [pod for pod in active if is_ready(pod)]
     if len(ready) == len(active):
-        summaries.drop_pods_of_replica_set(replica_set)
+        summaries.forget_pods_of_replica_set(replica_set)
     delays_s: list[float | None] = [0.0] * len(ready)
     if min_ready_s := spec.get("minReadySeconds", 0):
         delays_s = [seconds_until_pod_available(pod, min_ready_s, snapshot.now) for pod in ready]
@@ -258,6 +258,6 @@ class _DecodedPodCache:
         self._pods_by_owner[uid] = current
         return [current[key][1] for key in sorted(current)]
 
-    def drop_pods_of_replica_set(self, replica_set: ReplicaSet) -> None:
+    def forget_pods_of_replica_set(self, replica_set: ReplicaSet) -> None:
         """Drop the cached pods of a ReplicaSet."""
         del self._pods_by_owner[uid_of(replica_set)]

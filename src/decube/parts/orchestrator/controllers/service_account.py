@@ -67,7 +67,7 @@ def _map_to_namespace_if_name_matches(name: str) -> MapFunc:
     return lambda changed, _: [("", changed.namespace)] if changed.name == name else []
 
 
-class ServiceAccountController(Controller[Namespace]):
+class DefaultServiceAccountController(Controller[Namespace]):
     """Creates the ServiceAccount `default` in every namespace."""
 
     name = "serviceaccount-controller"

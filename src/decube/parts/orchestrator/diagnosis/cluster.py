@@ -61,7 +61,7 @@ def _diagnose_pending_claim(
     if not name and not claim["spec"].get("volumeName"):
         step = "create it again with a class of `decube get storageclasses`, or create a volume"
         return Finding(subject, "NoStorageClass", "has no StorageClass and no volume", step)
-    warning = view.last_warning_message(
+    warning = view.last_warning_event_message(
         claim, "ProvisioningFailed", "FailedBinding", "VolumeMismatch"
     )
     message = f"is not bound: {warning or 'no volume was provided'}"

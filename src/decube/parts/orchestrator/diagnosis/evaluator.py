@@ -46,7 +46,7 @@ _WORKLOADS: Final[dict[str, ResourceKind]] = {
 _log = structlog.get_logger("decube.diagnosis")
 
 
-class HealthEvaluator:
+class ObjectDiagnoser:
     """Diagnoses Kubernetes objects, using only objects that the requesting user may read."""
 
     def __init__(self, watch_caches: WatchCacheManager, clock: Clock) -> None:
@@ -84,7 +84,7 @@ class HealthEvaluator:
         await self._wait_for_cache_sync(listed)
         async with self._listing:
             view = await self._new_user_scoped_lister(listed, may_read)
-            is_listed = cache(partial(self._is_workload_readable_by_user, view.may_read))
+            is_listed = cache(partial(self._is_owner_visible_to_user, view.may_read))
             problems: list[Problem] = []
             slice_start_s = self._clock.monotonic_s()
             for listed_kind in listed:
@@ -108,7 +108,7 @@ class HealthEvaluator:
         preferred = (kind for kind in custom if self._kind_in_preferred_version(kind) is kind)
         return [*RULES, kinds.NAMESPACES, *preferred]
 
-    def _is_workload_readable_by_user(
+    def _is_owner_visible_to_user(
         self, may_read: MayRead, namespace: str, owner: PartialOwnerReference
     ) -> bool:
         """Return whether an owner is an existing built-in workload that the user may list.

@@ -73,7 +73,7 @@ class DiagnosisIndexes:
                     WarningEvent(entry.row.mod_revision, reason, message, field_path)
                 )
 
-    def keys_matching_selector(
+    def storage_keys_matching_labels(
         self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]
     ) -> set[bytes]:
         """Return the storage keys of the objects that match a non-empty label selector."""

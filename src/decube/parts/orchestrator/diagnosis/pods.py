@@ -164,7 +164,7 @@ def _diagnose_container_exit(
         message = f"cannot start its {container}: {said.rpartition('container process: ')[2]}"
         return Finding(subject, "StartError", message, "correct its `command`, or its mounts")
     step = f"read `decube logs {subject} -c {status['name']}{' --previous' * is_looping}`"
-    probe = _liveness_or_startup_probe_failure(view, pod, status["name"])
+    probe = _last_fatal_probe_failure_message(view, pod, status["name"])
     if probe and ended["exitCode"] in _EXIT_CODES_OF_STOPS:
         return Finding(subject, "ProbeFailed", f"is restarted: {probe}", f"check the probe; {step}")
     exited = f"fails: its {container} exits with code {ended['exitCode']}"
@@ -172,7 +172,7 @@ def _diagnose_container_exit(
     return Finding(subject, "CrashLoopBackOff" if is_looping else "ContainerFailed", message, step)
 
 
-def _liveness_or_startup_probe_failure(view: UserScopedLister, pod: Pod, container: str) -> str:
+def _last_fatal_probe_failure_message(view: UserScopedLister, pod: Pod, container: str) -> str:
     """Return the message of a container's last failed liveness or startup probe, or ""."""
     for event in view.warning_events(pod, "Unhealthy"):
         is_restarting = event.message.startswith(("Liveness", "Startup"))
@@ -196,7 +196,7 @@ def _diagnose_missing_secret_or_config_map(
 def _diagnose_pending_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     subject = DiagnosedObjectRef.from_object(kinds.PODS, pod)
     step = f"run `decube describe {subject}`"
-    error = view.last_warning_message(
+    error = view.last_warning_event_message(
         pod, "FailedMount", "FailedAttachVolume", "FailedCreatePodSandBox"
     )
     finding = Finding(subject, "NotStarted", f"has not started{error and ': '}{error}", step)
@@ -209,7 +209,7 @@ def _diagnose_unready_pod(view: UserScopedLister, pod: Pod) -> Finding | None:
     since = ready.get("lastTransitionTime") or ""
     if view.seconds_since(since) < STARTUP_S + _startup_time_allowed_by_probes_s(pod):
         return None
-    probe = view.last_warning_message(pod, "Unhealthy")
+    probe = view.last_warning_event_message(pod, "Unhealthy")
     message = f"is not ready: {probe or ready.get('message', 'its node reports no reason')}"
     step = f"check its probes, and read `decube logs {subject}`"
     return Finding(subject, "ProbeFailed" if probe else "NotReady", message, step, since=since)

@@ -91,7 +91,7 @@ def _diagnose_custom_resource(
         return (
             found
             if found or failing
-            else pods.diagnose_first_failing_pod(view, view.unready_pods(obj))
+            else pods.diagnose_first_failing_pod(view, view.unready_pods_of_owner(obj))
         )
 
     if failing is None:

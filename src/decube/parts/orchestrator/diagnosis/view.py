@@ -110,15 +110,15 @@ class UserScopedLister:
         """Return the objects of a kind that `owner` owns."""
         return (decode_cache_entry(kind, entry) for entry in self._owned_cache_entries(kind, owner))
 
-    def unready_pods(self, owner: AnyObject) -> Iterator[Pod]:
+    def unready_pods_of_owner(self, owner: AnyObject) -> Iterator[Pod]:
         """Return an owner's active pods that are not ready."""
-        return _active_pods(self._owned_cache_entries(PODS, owner), is_ready=False)
+        return _active_pods_with_readiness(self._owned_cache_entries(PODS, owner), is_ready=False)
 
-    def pods_matching_selector(
+    def pods_by_selector_and_readiness(
         self, namespace: str, selector: Mapping[str, str], *, is_ready: bool
     ) -> Iterator[Pod]:
         """Return the active pods that match a label selector and whose readiness is `is_ready`."""
-        return _active_pods(
+        return _active_pods_with_readiness(
             self._cache_entries_by_selector(PODS, namespace, selector), is_ready=is_ready
         )
 
@@ -139,7 +139,7 @@ class UserScopedLister:
         events = self.indexes.warning_events(namespace, uid_of(obj))
         return [event for event in events if event.reason in reasons]
 
-    def last_warning_message(self, obj: AnyObject, *reasons: str) -> str:
+    def last_warning_event_message(self, obj: AnyObject, *reasons: str) -> str:
         """Return the message of an object's latest Warning Event with these reasons, or ""."""
         return next((event.message for event in self.warning_events(obj, *reasons)), "")
 
@@ -157,7 +157,7 @@ class UserScopedLister:
         self, kind: ResourceKind, namespace: str, selector: Mapping[str, str]
     ) -> Iterator[Entry[IndexedObjectFields]]:
         self._require_read_permission(kind, namespace)
-        keys = sorted(self.indexes.keys_matching_selector(kind, namespace, selector))
+        keys = sorted(self.indexes.storage_keys_matching_labels(kind, namespace, selector))
         return filter(None, map(self._cache_of(kind).get, keys))
 
     def _require_read_permission(self, kind: ResourceKind, namespace: str, name: str = "") -> None:
@@ -174,7 +174,9 @@ def decode_cache_entry(
     return decode_stored_object(kind, entry.row.value, entry.row.mod_revision)
 
 
-def _active_pods(entries: Iterable[Entry[IndexedObjectFields]], *, is_ready: bool) -> Iterator[Pod]:
+def _active_pods_with_readiness(
+    entries: Iterable[Entry[IndexedObjectFields]], *, is_ready: bool
+) -> Iterator[Pod]:
     for entry in entries:
         status = _POD_STATE.decode(entry.row.value).status
         if status.phase not in TERMINAL_PHASES and is_ready == (

@@ -48,7 +48,7 @@ def diagnose_deployment(view: UserScopedLister, deployment: api.Deployment) -> F
     def failing_replica_set() -> Finding | None:
         owned = sorted(
             view.list_owned_objects(kinds.REPLICA_SETS, deployment),
-            key=_deployment_revision,
+            key=_revision_of_replica_set,
             reverse=True,
         )
         return next(
@@ -125,7 +125,7 @@ def diagnose_job(view: UserScopedLister, job: api.Job) -> Finding | None:
     if not status.get("active"):
         return _diagnose_failed_create_event(view, subject, job)
     finding = Finding(subject, "Stuck", "makes no progress").with_cause(
-        lambda: diagnose_first_failing_pod(view, view.unready_pods(job))
+        lambda: diagnose_first_failing_pod(view, view.unready_pods_of_owner(job))
     )
     return finding if finding.cause else None
 
@@ -153,12 +153,12 @@ def diagnose_cron_job(view: UserScopedLister, cron_job: api.CronJob) -> Finding 
     step = "check `startingDeadlineSeconds`"
     if status.get("active") and spec.get("concurrencyPolicy") == "Forbid":
         message, step = f"{message}: its last Job still runs", "wait for that Job, or delete it"
-    elif rejection := view.last_warning_message(cron_job, "FailedCreate"):
+    elif rejection := view.last_warning_event_message(cron_job, "FailedCreate"):
         message, step = f"{message}: {rejection}", "correct its Job template"
     return Finding(subject, "MissedSchedule", message, step, "warning").with_cause(failing_job)
 
 
-def _deployment_revision(replica_set: api.ReplicaSet) -> int:
+def _revision_of_replica_set(replica_set: api.ReplicaSet) -> int:
     text = annotations_of(replica_set).get(REVISION_ANNOTATION, "")
     return int(text) if text.isdecimal() else 0
 
@@ -174,7 +174,7 @@ def _diagnose_unready_replicas(
     if ready >= desired:
         return None
     finding = _unavailable_replicas_finding(subject, ready, desired).with_cause(
-        lambda: diagnose_first_failing_pod(view, view.unready_pods(owner))
+        lambda: diagnose_first_failing_pod(view, view.unready_pods_of_owner(owner))
     )
     return (
         finding
@@ -186,7 +186,7 @@ def _diagnose_unready_replicas(
 def _diagnose_failed_create_event(
     view: UserScopedLister, subject: DiagnosedObjectRef, owner: AnyObject
 ) -> Finding | None:
-    error = view.last_warning_message(owner, "FailedCreate")
+    error = view.last_warning_event_message(owner, "FailedCreate")
     return _failed_create_finding(subject, error) if error else None
 
 

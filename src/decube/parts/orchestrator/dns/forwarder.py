@@ -154,11 +154,11 @@ async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | 
     if query.is_dnssec_checking_disabled:
         message.flags |= dns.flags.CD
     try:
-        response = await _send_dns_query(message, server)
+        response = await _query_udp_with_tcp_fallback(message, server)
         if response.rcode() in (FORMERR, NOTIMP):
             # Some routers reject EDNS.
             message.use_edns(edns=False)
-            response = await _send_dns_query(message, server)
+            response = await _query_udp_with_tcp_fallback(message, server)
     except (dns.exception.DNSException, OSError, EOFError):
         return None
     if response.rcode() not in (NOERROR, NXDOMAIN):
@@ -170,7 +170,7 @@ async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | 
     )
 
 
-async def _send_dns_query(message: Message, server: NameServer) -> Message:
+async def _query_udp_with_tcp_fallback(message: Message, server: NameServer) -> Message:
     """Send a query over UDP, and again over TCP if the response is truncated."""
     import dns.asyncquery  # noqa: PLC0415 - see above
 

@@ -23,7 +23,7 @@ class NameServer(NamedTuple):
     port: int = _PORT
 
 
-class ResolvConf:
+class ResolvConfReloader:
     """A resolv.conf file that is reloaded every two seconds."""
 
     def __init__(self, path: Path, clock: Clock) -> None:

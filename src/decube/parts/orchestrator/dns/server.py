@@ -30,8 +30,8 @@ from decube.parts.orchestrator.dns.zone import (
 )
 from decube.parts.orchestrator.node_state.problems import (
     DNS_DEGRADED,
-    NodeProblem,
     NodeProblemTracker,
+    NodeProblemType,
 )
 from decube.parts.orchestrator.node_state.services import (
     EndpointSliceIndex,
@@ -53,17 +53,17 @@ _BIND_RETRY_S: Final = 2.0
 _SAVE_RETRY_S: Final = 10.0
 _BATCH_SIZE: Final = 50
 """The number of changes to process before yielding to queries."""
-_NOT_LISTENING: Final = NodeProblem(DNS_DEGRADED, "DNSNotListening")
-_INVALID_SERVICE: Final = NodeProblem(DNS_DEGRADED, "ServiceWithoutNames")
-_ZONE_NOT_SAVED: Final = NodeProblem(DNS_DEGRADED, "ZoneNotSaved")
+_NOT_LISTENING: Final = NodeProblemType(DNS_DEGRADED, "DNSNotListening")
+_INVALID_SERVICE: Final = NodeProblemType(DNS_DEGRADED, "ServiceWithoutNames")
+_ZONE_NOT_SAVED: Final = NodeProblemType(DNS_DEGRADED, "ZoneNotSaved")
 _log = structlog.get_logger("decube.dns")
 
 
 class ClusterDnsServer:
     """Serves cluster DNS on an IP, which need not be assigned to the host yet.
 
-    `upstreams` returns the servers to forward to, like `ResolvConf.name_servers`. With port 0
-    the kernel chooses a port, which is in `port` once the server is ready. With a
+    `upstreams` returns the servers to forward to, like `ResolvConfReloader.name_servers`. With
+    port 0 the kernel chooses a port, which is in `port` once the server is ready. With a
     `zone_file`, it answers from the last saved records until the informers have synced.
     """
 
@@ -158,15 +158,16 @@ class _ZoneUpdater:
         services, slices = self._informers.services, self._informers.slices
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(
-                self._mark_services_dirty(services, lambda key, _: (key,)), name="dns-services"
+                self._watch_and_mark_services_dirty(services, lambda key, _: (key,)),
+                name="dns-services",
             )
             tasks.create_task(
-                self._mark_services_dirty(slices, self._slices.update_or_delete_slice),
+                self._watch_and_mark_services_dirty(slices, self._slices.update_or_delete_slice),
                 name="dns-endpoints",
             )
             tasks.create_task(self._run_record_update_loop(), name="dns-records")
 
-    async def _mark_services_dirty(
+    async def _watch_and_mark_services_dirty(
         self,
         informer: SharedInformer[ObjectT],
         affected_services: Callable[[ObjectKey, ObjectT | None], Iterable[ObjectKey]],
@@ -188,13 +189,13 @@ class _ZoneUpdater:
             changed: list[ObjectKey] = []
             async for batch in cooperative_batches(dirty, _BATCH_SIZE):
                 changed += filter(self._update_service_records, batch)
-            self._problems.report_per_object_errors(_INVALID_SERVICE, self._errors)
+            self._problems.report_or_clear_object_errors(_INVALID_SERVICE, self._errors)
             if changed or not (is_saved and self.has_synced.is_set()):
                 self._zone.has_synced = True
-                is_saved = await self._save_zone_to_file(changed)
+                is_saved = await self._try_save_zone_to_file(changed)
             self.has_synced.set()
 
-    async def _save_zone_to_file(self, changed: list[ObjectKey]) -> bool:
+    async def _try_save_zone_to_file(self, changed: list[ObjectKey]) -> bool:
         try:
             if self._journal is not None:
                 await self._journal.save(changed)

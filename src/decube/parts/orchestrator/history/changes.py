@@ -96,12 +96,13 @@ def field_changes(
     """
     differences = list(_diff_values("", before, after, 0))
     changes = [
-        _to_redacted_field_change(kind, *difference) for difference in differences[:CHANGES_MAX]
+        _field_change_hiding_secret_values(kind, *difference)
+        for difference in differences[:CHANGES_MAX]
     ]
     return changes, len(differences) - len(changes)
 
 
-def _to_redacted_field_change(
+def _field_change_hiding_secret_values(
     kind: ResourceKind, path: str, before: JsonValue, after: JsonValue
 ) -> FieldChange:
     if kind is SECRETS and not path.startswith(_PUBLIC_IN_SECRETS):

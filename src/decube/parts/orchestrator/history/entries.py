@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.history.attribution import infer_write_attribution
+from decube.parts.orchestrator.history.attribution import infer_write_manager_and_time
 from decube.parts.orchestrator.history.changes import field_changes, normalize_for_diff
 from decube.parts.orchestrator.history.types import TimelineEntry
 from decube.parts.orchestrator.model import kinds
@@ -60,11 +60,11 @@ def watch_event_to_timeline_entry(
     if old == new and not error:
         return None
     changes, omitted_changes = field_changes(kind, old, new)
-    manager, time = infer_write_attribution(kind, before, after)
+    manager, time = infer_write_manager_and_time(kind, before, after)
     namespace, name = kind.parse_key(event.kv.key)
     return TimelineEntry(
         revision=event.kv.mod_revision,
-        type=_classify_change(kind, event, before, after),
+        type=_change_type_of_watch_event(kind, event, before, after),
         api_version=kind.api_version,
         kind=kind.kind,
         resource=kind.resource,
@@ -79,7 +79,7 @@ def watch_event_to_timeline_entry(
     )
 
 
-def _classify_change(
+def _change_type_of_watch_event(
     kind: ResourceKind, event: Event, before: Object | None, after: Object | None
 ) -> EntryType:
     if event.deleted:

@@ -98,7 +98,9 @@ class WatchHistoryReader:
         window = StoreRevisionRange(window.last, min(window.span, window.last - oldest))
         self._events, self._cost = [], 0
         for start in range(0, len(self._watched), _WATCHES_MAX):
-            await self._replay_concurrently(self._watched[start : start + _WATCHES_MAX], window)
+            await self._replay_key_ranges_concurrently(
+                self._watched[start : start + _WATCHES_MAX], window
+            )
         if self._exceeds_read_budget(window):
             return ReplayedWatchEvents(
                 [], self._cost, StoreRevisionRange(window.last, max(1, window.span // _SPAN_FACTOR))
@@ -113,7 +115,7 @@ class WatchHistoryReader:
     def _exceeds_read_budget(self, window: StoreRevisionRange) -> bool:
         return self._cost > COST_MAX and window.span > 1
 
-    async def _replay_concurrently(
+    async def _replay_key_ranges_concurrently(
         self, ranges: Sequence[KeyRange], window: StoreRevisionRange
     ) -> None:
         """Watch several key ranges at once, so that etcd scans its history once for all."""

@@ -111,7 +111,7 @@ class _TimelinePageReader:
         reader = WatchHistoryReader(
             self._store,
             [source.storage_key_range for source in self._sources],
-            self._passes_status_filter,
+            self._passes_status_only_update_filter,
             reports_progress=(await self._store.status()).reports_progress,
         )
         spent = 0
@@ -127,7 +127,7 @@ class _TimelinePageReader:
             window, spent = next_window, spent + cost
         return window
 
-    def _passes_status_filter(self, event: Event) -> bool:
+    def _passes_status_only_update_filter(self, event: Event) -> bool:
         if self._query.shown.with_status or event.deleted or event.previous is None:
             return True
         return not differ_only_in_status(event.previous.value, event.kv.value)

@@ -162,7 +162,7 @@ class ServiceAccountAuthenticator:
             return TokenUserAndAudiences(await self._user_of_legacy_token(claims, encoded), matched)
         token.jwt.end_s(self._clock.now().timestamp(), _LEEWAY_S)  # raises unless it is valid now
         for bound in token.bound_objects:
-            await self._validate_bound_object(bound, claims["iat"])
+            await self._reject_if_object_gone_or_revoked(bound, claims["iat"])
         return TokenUserAndAudiences(token.user, matched)
 
     def _verify_service_account_jwt(self, encoded: str) -> _VerifiedToken | None:
@@ -194,16 +194,20 @@ class ServiceAccountAuthenticator:
         # A legacy token has no `iat` claim.
         metadata = secret["metadata"]
         issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
-        await self._validate_bound_object(_TokenBoundObject(SECRETS, namespace, metadata), issued_s)
+        await self._reject_if_object_gone_or_revoked(
+            _TokenBoundObject(SECRETS, namespace, metadata), issued_s
+        )
         uid = claims[f"{_LEGACY_PREFIX}service-account.uid"]
         account = {"name": claims[f"{_LEGACY_PREFIX}service-account.name"], "uid": uid}
-        await self._validate_bound_object(
+        await self._reject_if_object_gone_or_revoked(
             _TokenBoundObject(SERVICE_ACCOUNTS, namespace, account), issued_s
         )
         groups = service_account_groups(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 
-    async def _validate_bound_object(self, bound: _TokenBoundObject, issued_s: float) -> None:
+    async def _reject_if_object_gone_or_revoked(
+        self, bound: _TokenBoundObject, issued_s: float
+    ) -> None:
         """Reject a token if its ServiceAccount or bound object is gone, or it was revoked."""
         kind = bound.kind
         row = await self._listers.get_raw_from_cache_or_store(kind, bound.namespace, bound.name)

@@ -75,7 +75,7 @@ class CredentialFileWriter:
         """Return the cluster's CA certificate and the secret from which its keys are derived."""
         return ClusterSecretAndCa(
             self.secret,
-            derive_ca(self.secret).certificate.decode(),
+            derive_cluster_ca(self.secret).certificate.decode(),
             derive_kubelet_ca(self.secret).certificate.decode(),
         )
 
@@ -84,7 +84,7 @@ class CredentialFileWriter:
 
         The listener accepts client certificates that the CA has signed.
         """
-        replace_file(self.ca, derive_ca(self.secret).certificate, mode=0o644)
+        replace_file(self.ca, derive_cluster_ca(self.secret).certificate, mode=0o644)
         certificate, key = (self._directory / f"server.{suffix}" for suffix in ("crt", "key"))
         issued = self._issue_certificate(
             LeafRequest(SERVER_NAME, hosts, server=True, client=True), now
@@ -98,7 +98,7 @@ class CredentialFileWriter:
             client_auth="request",
         )
 
-    def write_etcd_client_ca(self) -> ConfiguredFile:
+    def set_up_etcd_client_ca(self) -> ConfiguredFile:
         """Write the certificate of the CA that authenticates clients of the server's etcd API.
 
         This CA is separate from the cluster CA, so that node certificates grant no access to etcd.
@@ -114,7 +114,10 @@ class CredentialFileWriter:
         request = LeafRequest(
             _ADMINISTRATOR, (), server=False, client=True, groups=(ADMINISTRATORS,)
         )
-        issued, ca_pem = self._issue_certificate(request, now), derive_ca(self.secret).certificate
+        issued, ca_pem = (
+            self._issue_certificate(request, now),
+            derive_cluster_ca(self.secret).certificate,
+        )
         if self._etcd_ca is not None:
             for_etcd = self._issue_certificate(request, now, self._etcd_ca)
             replace_file(self.admin_key, for_etcd.private_key)
@@ -127,12 +130,12 @@ class CredentialFileWriter:
     def _issue_certificate(
         self, request: LeafRequest, now: datetime, ca: PemKeyPair | None = None
     ) -> PemKeyPair:
-        signer = (ca or derive_ca(self.secret)).signer()
+        signer = (ca or derive_cluster_ca(self.secret)).signer()
         return issue_certificate(signer, request, Validity(now, _VALIDITY, WRONG_TIME_ZONE))
 
 
 @cache
-def derive_ca(secret: str) -> PemKeyPair:
+def derive_cluster_ca(secret: str) -> PemKeyPair:
     """Derive the cluster's CA from the secret that its servers share. The result is cached."""
     return derive_root_ca(_CA_NAME, secret)
 

@@ -37,7 +37,7 @@ def issue_front_proxy_certificate(secret: str, now: datetime) -> PemKeyPair:
     return issue_certificate(_derive_front_proxy_ca(secret).signer(), request, validity)
 
 
-def request_header_settings(secret: str) -> dict[str, str]:
+def requestheader_config_map_data(secret: str) -> dict[str, str]:
     """Return the `requestheader-*` data of `extension-apiserver-authentication`. May block."""
     return {
         "requestheader-client-ca-file": _derive_front_proxy_ca(secret).certificate.decode(),

@@ -149,7 +149,7 @@ def is_join_token_secret(secret: Secret | Object) -> bool:
     return secret.get("type") == _SECRET_TYPE
 
 
-def user_of_join_token(token: str) -> User:
+def audit_user_of_join_token(token: str) -> User:
     """Return the user that a join token represents in the audit log, as for bootstrap tokens."""
     token_id = token.partition(".")[0]
     name, groups = f"system:bootstrap:{token_id}", ("system:bootstrappers",)

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from decube.parts.orchestrator.identity.files import derive_ca
+from decube.parts.orchestrator.identity.files import derive_cluster_ca
 from decube.parts.orchestrator.identity.token_key import derive_token_signing_key
 
 
 def precompute_ca_and_token_keys(secret: str) -> None:
     """Derive and cache the CA key and the token signing key. Can run in a background thread."""
-    derive_ca(secret)
+    derive_cluster_ca(secret)
     derive_token_signing_key(secret)

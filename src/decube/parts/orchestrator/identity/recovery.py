@@ -110,15 +110,15 @@ def plan_post_restore_auth_cleanup(rollback: Rollback, plan: RecoveryPlan) -> No
     is_related = SYSTEM_NAMESPACE in later and later[SYSTEM_NAMESPACE] == restored.get(
         SYSTEM_NAMESPACE
     )
-    _keep_earlier_token_revocations(rollback, plan)
+    _plan_keeping_token_revocations(rollback, plan)
     for key in rows_with_prefix(_JOIN_TOKENS, restored):
         if not (is_related and rollback.is_complete and key in later):
             plan.writes[key] = None
             message = "is deleted: `decube nodes token create` creates a new one"
             plan.report("join-token", key_suffix(key, _JOIN_TOKENS), "revoked", message)
     if is_related:
-        _remove_nodes_deleted_since_backup(restored, later, plan)
-        _revoke_tokens_revived_by_restore(rollback, later, plan)
+        _plan_keeping_nodes_deleted(restored, later, plan)
+        _plan_revoking_revived_tokens(rollback, later, plan)
     if rollback.is_complete:
         _plan_orphaned_rbac_removal(restored, later, plan)
         return
@@ -145,7 +145,7 @@ def plan_revoking_all_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
     ]
 
 
-def _keep_earlier_token_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
+def _plan_keeping_token_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Keep the token revocations of earlier backup restores for objects that still exist."""
     records = rows_with_prefix(REVOCATIONS, rollback.restored) | rows_with_prefix(
         REVOCATIONS, rollback.later
@@ -155,7 +155,7 @@ def _keep_earlier_token_revocations(rollback: Rollback, plan: RecoveryPlan) -> N
         plan.writes[key] = value if exists else None
 
 
-def _remove_nodes_deleted_since_backup(
+def _plan_keeping_nodes_deleted(
     restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
 ) -> None:
     deleted = {
@@ -175,7 +175,7 @@ def _remove_nodes_deleted_since_backup(
         plan.report("node", key_suffix(key, _NODES), "removed", message)
 
 
-def _revoke_tokens_revived_by_restore(
+def _plan_revoking_revived_tokens(
     rollback: Rollback, later: Mapping[bytes, bytes], plan: RecoveryPlan
 ) -> None:
     for prefix in (_ACCOUNTS, _SECRETS, PODS, _NODES):

@@ -16,7 +16,7 @@ from cryptography.x509.oid import NameOID
 from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, sign_public_key
 from decube.kit.crypto.certificates import fingerprint_of, read_certificates, read_csr
 from decube.kit.errors import Invalid
-from decube.parts.orchestrator.identity.files import derive_ca, derive_kubelet_ca
+from decube.parts.orchestrator.identity.files import derive_cluster_ca, derive_kubelet_ca
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX, NODES_GROUP
 from decube.parts.orchestrator.validation.certificate_requests import (
@@ -106,7 +106,7 @@ class NodeCertificateSigner:
 
     @cached_property
     def _certificate_authority(self) -> CertificateAuthority:
-        return derive_ca(self._secret).signer()
+        return derive_cluster_ca(self._secret).signer()
 
 
 def _is_in_any_cidr(address: IPv4Address | IPv6Address, cidrs: Sequence[str]) -> bool:
@@ -138,7 +138,7 @@ class UserCertificateSigner:
 
     def sign(self, spec: CertificateSigningRequestSpec, now: datetime) -> str:
         """Sign a CSR, and return the value for `status.certificate`. Raises `Invalid`."""
-        _validate_key_usages(spec.get("usages") or ())
+        _validate_client_key_usages(spec.get("usages") or ())
         csr = parse_and_validate_client_csr(spec["request"])
         names = csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         if not names:
@@ -153,7 +153,7 @@ class UserCertificateSigner:
         return base64.b64encode(signed).decode()
 
 
-def _validate_key_usages(usages: Sequence[str]) -> None:
+def _validate_client_key_usages(usages: Sequence[str]) -> None:
     for usage in usages:
         if usage not in _USAGES:
             raise Invalid(f"invalid usage for client certificate: {usage}")

@@ -53,7 +53,7 @@ async def apply_manifest_unless_outdated(
     if not isinstance(namespace, str) or not isinstance(annotations or {}, dict):
         raise bad_request("metadata.namespace must be a string, and metadata.annotations a map")
     key = (namespace if kind.is_namespaced else "", metadata["name"])
-    stored = await _read_stored_manifest_origin(registry, kind, key)
+    stored = await _source_file_info_of_live_object(registry, kind, key)
     origin = choose_newer_manifest_source(manifest.origin, stored)
     if origin is None:
         return stored.source
@@ -92,7 +92,7 @@ def _resolve_manifest_kind(kinds: Iterable[ResourceKind], item: Object) -> Resou
     )
 
 
-async def _read_stored_manifest_origin(
+async def _source_file_info_of_live_object(
     registry: Registry, kind: ResourceKind, key: ObjectKey
 ) -> ManifestSourceFileInfo:
     try:

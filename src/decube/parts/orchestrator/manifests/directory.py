@@ -121,14 +121,14 @@ class ManifestDirectoryApplier:
         for file, pending in due.items():
             pending.errors = []
             if pending.manifests is None:
-                await self._load_pending_manifests(file, pending)
+                await self._read_pending_manifest_file(file, pending)
         work = [(file, manifest) for file in sorted(due) for manifest in due[file].manifests or ()]
         for file, manifest in sorted(work, key=lambda entry: entry[1].apply_order):
             await self._apply_manifest_object(file, due[file], manifest)
         for file, pending in due.items():
             self._finish_or_retry_file(file, pending)
 
-    async def _load_pending_manifests(self, file: Path, pending: _PendingManifestFile) -> None:
+    async def _read_pending_manifest_file(self, file: Path, pending: _PendingManifestFile) -> None:
         name = self._directory.name_of(file)
         try:
             pending.manifests = await asyncio.to_thread(

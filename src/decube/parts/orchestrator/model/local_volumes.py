@@ -75,7 +75,7 @@ def is_local_path_volume(volume: PersistentVolume) -> bool:
     return annotations_of(volume).get(PROVISIONED_BY) == LOCAL_PROVISIONER
 
 
-def node_name_of_volume(volume: PersistentVolume) -> str:
+def node_name_of_local_volume(volume: PersistentVolume) -> str:
     """Return the hostname in a local volume's `nodeAffinity`, "" if it has none."""
     required = volume["spec"].get("nodeAffinity", {}).get("required", {})
     for term in required.get("nodeSelectorTerms") or ():
@@ -90,7 +90,7 @@ def volume_directory_state(volume: PersistentVolume) -> str:
     return annotations_of(volume).get(STATE, "")
 
 
-def generation_annotation_of(volume: PersistentVolume) -> int:
+def local_pv_generation_annotation(volume: PersistentVolume) -> int:
     """Return a local PV's generation annotation as an integer, or 0 if it is missing or invalid.
 
     The node agent uses this counter to detect stale requests to delete the volume's files.
@@ -104,7 +104,7 @@ def to_on_disk_volume_record(volume: PersistentVolume) -> OnDiskVolumeRecord:
     spec = volume["spec"]
     reference = spec.get("claimRef") or {}
     return OnDiskVolumeRecord(
-        generation=generation_annotation_of(volume),
+        generation=local_pv_generation_annotation(volume),
         policy=spec["persistentVolumeReclaimPolicy"],
         claim=f"{reference.get('namespace')}/{reference.get('name')}" if reference else "",
         claim_uid=reference.get("uid", ""),

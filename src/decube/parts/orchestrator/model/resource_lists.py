@@ -89,7 +89,7 @@ def pod_requests(
     earlier releases lack.
     """
     defaults = non_missing or {}
-    requests = _aggregate_container_resources(
+    requests = _peak_total_container_resources(
         spec, lambda container: defaults | _defaulted_container_requests(container)
     )
     requests |= pod_level_requests(spec)
@@ -114,12 +114,12 @@ def pod_level_requests(spec: PodSpec) -> ResourceList:
 
 def aggregate_container_requests(spec: PodSpec) -> ResourceList:
     """Return the containers' effective total requests, like `AggregateContainerRequests`."""
-    return _aggregate_container_resources(spec, _defaulted_container_requests)
+    return _peak_total_container_resources(spec, _defaulted_container_requests)
 
 
 def aggregate_container_limits(spec: PodSpec) -> ResourceList:
     """Return the containers' effective total limits, like `AggregateContainerLimits`."""
-    return _aggregate_container_resources(spec, _parse_limits)
+    return _peak_total_container_resources(spec, _parse_limits)
 
 
 def pod_limits(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList:
@@ -147,7 +147,7 @@ def pod_cgroup_limits(spec: PodSpec) -> ResourceList:
     return limits
 
 
-def _aggregate_container_resources(
+def _peak_total_container_resources(
     spec: PodSpec, resources_of: Callable[[Container], ResourceList]
 ) -> ResourceList:
     """Return a pod's peak container requests or limits.

@@ -134,7 +134,7 @@ def new_provisioned_volume(
     }
 
 
-def should_delete_volume(volume: PersistentVolume, provisioner: str) -> bool:
+def should_provisioner_delete_pv(volume: PersistentVolume, provisioner: str) -> bool:
     """Return whether a provisioner must delete its volume: `Released`, with the policy `Delete`."""
     return (
         annotations_of(volume).get(PROVISIONED_BY) == provisioner

@@ -53,14 +53,14 @@ def read_node_inventory(environment: Mapping[str, str]) -> NodeInventory | None:
     if not config.nodes:
         raise Invalid(f"{path} has no nodes")
     for index, node in enumerate(config.nodes):
-        if problem := _validate_configured_node(node):
+        if problem := _invalid_node_entry_reason(node):
             raise Invalid(f"{path}: nodes[{index}].{problem}")
     return NodeInventory(
         {node.name: node for node in config.nodes}, _heartbeat_timeout_s(environment)
     )
 
 
-def _validate_configured_node(node: ConfiguredNode) -> str:
+def _invalid_node_entry_reason(node: ConfiguredNode) -> str:
     """Validate a node in the configuration file. Return the error message, or "" if valid."""
     if problem := formats.subdomain(node.name):
         return f"name: {problem}"

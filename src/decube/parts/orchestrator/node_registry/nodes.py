@@ -66,7 +66,7 @@ def last_heartbeat_timestamp(node: Node) -> str:
     return ready.get("lastHeartbeatTime") or ""
 
 
-def to_node_status_response(
+def to_legacy_node_status_response(
     node: Node, registered: ConfiguredNode, state: str
 ) -> NodeStatusResponse:
     """Convert a Node and its configured address to a response of the legacy node registry API."""
@@ -85,7 +85,7 @@ def to_node_status_response(
     )
 
 
-def new_node(registered: ConfiguredNode) -> Object:
+def new_heartbeat_only_node(registered: ConfiguredNode) -> Object:
     """Build the initial, tainted Node object for a node listed in the configuration file."""
     labels = {LABEL_HOSTNAME: registered.name}
     return {

@@ -15,10 +15,10 @@ from decube.parts.orchestrator.node_registry.nodes import (
     Heartbeat,
     NodeStatusResponse,
     last_heartbeat_timestamp,
-    new_node,
+    new_heartbeat_only_node,
     node_with_heartbeat_status,
     readiness_from_last_heartbeat,
-    to_node_status_response,
+    to_legacy_node_status_response,
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.serving.rest.access import set_object, user_of
@@ -42,7 +42,7 @@ ObjectT = TypeVar("ObjectT")
 _MANAGER: Final = "heartbeat"
 
 
-class NodeRegistryRoutes:
+class LegacyNodeHeartbeatRoutes:
     """Serves the API of Mube, the node registry that DeCube replaces: health, nodes, heartbeats."""
 
     def __init__(self, inventory: NodeInventory, registry: Registry, clock: Clock) -> None:
@@ -61,7 +61,7 @@ class NodeRegistryRoutes:
         """Return all registered nodes, sorted by name."""
         nodes = [self._inventory.nodes[name] for name in sorted(self._inventory.nodes)]
         items = [
-            self._build_node_status_response(
+            self._build_legacy_status_response(
                 await self._get_object_or_empty(NODES, "", node.name), node
             )
             for node in nodes
@@ -89,7 +89,7 @@ class NodeRegistryRoutes:
             node = await self._write_heartbeat_to_node_status(user_of(scope), registered, sent)
         except StatusError as error:
             return _json_response(error.code, {"error": error.message})
-        return _json_response(_ACCEPTED, self._build_node_status_response(node, registered))
+        return _json_response(_ACCEPTED, self._build_legacy_status_response(node, registered))
 
     async def _write_heartbeat_to_node_status(
         self, user: User, registered: ConfiguredNode, sent: Heartbeat
@@ -110,7 +110,7 @@ class NodeRegistryRoutes:
     async def _create_node_if_missing(self, user: User, registered: ConfiguredNode) -> None:
         try:
             options = WriteOptions(user=user, manager=_MANAGER)
-            await self._registry.create(NODES, new_node(registered), options)
+            await self._registry.create(NODES, new_heartbeat_only_node(registered), options)
         except StatusError as error:
             if error.reason != "AlreadyExists":
                 raise
@@ -126,13 +126,13 @@ class NodeRegistryRoutes:
                 raise
             return cast(ObjectT, {})
 
-    def _build_node_status_response(
+    def _build_legacy_status_response(
         self, node: Node, registered: ConfiguredNode
     ) -> NodeStatusResponse:
         timestamp = last_heartbeat_timestamp(node)
         last_heartbeat = datetime.fromisoformat(timestamp) if timestamp else None
         now, timeout_s = self._clock.now(), self._inventory.timeout_s
-        return to_node_status_response(
+        return to_legacy_node_status_response(
             node,
             registered,
             readiness_from_last_heartbeat(last_heartbeat, self._started, now, timeout_s),

@@ -77,7 +77,7 @@ class ResourceShortage(NamedTuple):
         return _INSUFFICIENT_RESOURCE.format(*self)
 
 
-def admit_pod(
+def check_kubelet_admission(
     pod: Pod,
     active_pods: Collection[Pod],
     node: Node | None,

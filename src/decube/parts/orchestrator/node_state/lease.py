@@ -20,7 +20,7 @@ RENEW_INTERVAL_S: Final = 10.0
 LEASE_DURATION_S: Final = 40
 
 
-def lease_path(node: str = "") -> str:
+def node_lease_url_path(node: str = "") -> str:
     """Return the URL path of a node's Lease, or of the collection of node Leases."""
     return LEASES.path(NODE_LEASE_NAMESPACE, node)
 

@@ -60,7 +60,7 @@ _COMMON_CONDITIONS: Final = (
 )
 
 
-class NodeProblem(NamedTuple):
+class NodeProblemType(NamedTuple):
     """A kind of node failure: the node condition to set, and the `reason` for it and its Events."""
 
     condition: NodeConditionDefinition
@@ -78,23 +78,23 @@ class NodeProblemTracker:
             if owns_network
             else _COMMON_CONDITIONS
         )
-        self.messages: dict[NodeProblem, str] = {}
+        self.messages: dict[NodeProblemType, str] = {}
         self.changed = asyncio.Event()
         """Set on each change, and for other reasons to update the Node. The updater clears it."""
 
-    def report(self, problem: NodeProblem, message: str) -> None:
+    def report(self, problem: NodeProblemType, message: str) -> None:
         """Record a problem of the node, or update the problem's message."""
         if self.messages.get(problem) != message:
             self.messages[problem] = message
             self.changed.set()
 
-    def clear(self, problem: NodeProblem) -> None:
+    def clear(self, problem: NodeProblemType) -> None:
         """Mark a problem as resolved, so that it no longer sets its node condition."""
         if self.messages.pop(problem, None) is not None:
             self.changed.set()
 
-    def report_per_object_errors(
-        self, problem: NodeProblem, details: Mapping[str, str], remedy: str = ""
+    def report_or_clear_object_errors(
+        self, problem: NodeProblemType, details: Mapping[str, str], remedy: str = ""
     ) -> None:
         """Report a problem with one message per affected object; clear it if `details` is empty."""
         if not details:

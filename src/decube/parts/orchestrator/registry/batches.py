@@ -71,11 +71,11 @@ async def update_many(
     revisions: list[int] = []
     for start in range(0, len(updates), BATCH_SIZE_MAX):
         batch = updates[start : start + BATCH_SIZE_MAX]
-        revisions += await _update_batch(store, kind, batch, atomic=atomic)
+        revisions += await _update_batch_in_one_transaction(store, kind, batch, atomic=atomic)
     return revisions
 
 
-async def _update_batch(
+async def _update_batch_in_one_transaction(
     store: Store, kind: ResourceKind, updates: Sequence[BatchUpdateItem], *, atomic: bool
 ) -> list[int]:
     """Update several objects in one store transaction, retrying after conflicts."""

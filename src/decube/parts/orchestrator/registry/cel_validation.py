@@ -51,7 +51,7 @@ async def validate_cel_and_raise_errors(
         if old is None or old["spec"]["versions"] != new["spec"]["versions"]:
             errors += await _validate_with_ratcheting(_find_crd_cel_rule_errors, attributes)
     elif kind.group == _ADMISSION_GROUP and attributes.options.subresource != "status":
-        errors += await _validate_with_ratcheting(_find_admission_cel_errors, attributes)
+        errors += await _validate_with_ratcheting(_find_policy_or_webhook_cel_errors, attributes)
     if errors:
         raise invalid(kind, new["metadata"].get("name", ""), errors)
 
@@ -144,7 +144,7 @@ def _crd_schemas_with_cel_rules(crd: Object) -> dict[str, StructuralSchema]:
     }
 
 
-async def _find_admission_cel_errors(item: Object) -> FieldErrorList:
+async def _find_policy_or_webhook_cel_errors(item: Object) -> FieldErrorList:
     has_conditions = any(webhook.get("matchConditions") for webhook in item.get("webhooks") or ())
     if not has_conditions and not item["kind"].endswith("Policy"):
         return FieldErrorList()

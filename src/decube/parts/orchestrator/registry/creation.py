@@ -96,7 +96,7 @@ class ObjectCreator:
 
     async def create(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
-        item = await self._run_admission_and_validation(kind, body, options)
+        item = await self._default_admit_and_validate(kind, body, options)
         metadata = item["metadata"]
         is_generated = bool(metadata.get("generateName")) and not body["metadata"].get("name")
         store = store_with_version_conversion(self._store, kind, self._converter)
@@ -124,7 +124,7 @@ class ObjectCreator:
                 return with_crd_status_defaults(kind, unwritten)
             conditions = ExtraTxnOperations((is_absent(key), *namespace_conditions))
             value = require_size_within_limit(encode_for_storage(kind, allocated))
-            put = Put(key, value, await self._event_leases.ttl_lease_for_kind(kind))
+            put = Put(key, value, await self._event_leases.get_or_grant_lease_if_event(kind))
             result = await self._commit_new_object(
                 store, kind, allocated, put, conditions.combined_with(extra)
             )
@@ -134,7 +134,7 @@ class ObjectCreator:
                 written = await convert_written_object_for_response(store, allocated)
                 return with_crd_status_defaults(kind, written)
             if not (existing := stored_object_after_conflict(result.results)):
-                self._handle_create_txn_conflict(kind, allocated)
+                self._prepare_retry_or_raise_conflict(kind, allocated)
                 is_taken = False
             elif is_generated:
                 metadata["name"] = generate_name(metadata["generateName"])
@@ -148,7 +148,7 @@ class ObjectCreator:
             raise StatusError("ServiceUnavailable", message)
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
-    def _handle_create_txn_conflict(self, kind: ResourceKind, item: Object) -> None:
+    def _prepare_retry_or_raise_conflict(self, kind: ResourceKind, item: Object) -> None:
         """Prepare to retry a failed create transaction, by dropping the cached namespace.
 
         For a Node, raises a 409 `StatusError` instead, because its pod CIDR is already taken.
@@ -165,7 +165,7 @@ class ObjectCreator:
             RESOURCE_QUOTAS, namespace
         ):
             return False
-        return not await self._admission.has_dynamic_admission(kind)
+        return not await self._admission.intercepts_controller_writes(kind)
 
     async def create_many_from_template(
         self, kind: ResourceKind, body: Object, options: WriteOptions, count: int
@@ -175,7 +175,7 @@ class ObjectCreator:
         Returns the last revision and the names, fewer than `count` if a later batch fails. Raises
         `StatusError` if none could be created.
         """
-        item = await self._run_admission_and_validation(kind, body, options)
+        item = await self._default_admit_and_validate(kind, body, options)
         size = len(require_size_within_limit(encode_for_storage(kind, item)))
         batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
         revision, names = 0, list[str]()
@@ -227,10 +227,10 @@ class ObjectCreator:
         now = rfc3339(self._clock.now())
         for item in items:
             init_system_metadata(item["metadata"], self._ids.uid(), now)
-        lease = await self._event_leases.ttl_lease_for_kind(kind)
+        lease = await self._event_leases.get_or_grant_lease_if_event(kind)
         return await create_many(self._store, self._namespaces, kind, items, lease)
 
-    async def _run_admission_and_validation(
+    async def _default_admit_and_validate(
         self, kind: ResourceKind, body: Object, options: WriteOptions
     ) -> Object:
         """Default, admit and validate a new object. Raises `StatusError`."""
@@ -324,7 +324,7 @@ def _prepare_and_validate_new_object(
     errors = strategy.init_ip_families(item, None, networks)
     if not errors:
         strategy.validate_create(item, errors)
-    if not (errors := strategy.prepend_metadata_errors(kind, item, errors)):
+    if not (errors := strategy.validate_metadata_and_merge_errors(kind, item, errors)):
         options.add_warnings(strategy.warnings_on_create(item))
     return errors
 

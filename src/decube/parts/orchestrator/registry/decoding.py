@@ -8,7 +8,7 @@ from decube.parts.orchestrator.model.errors import StatusError, invalid
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.validation.decoding import (
-    decode_with_unknown_fields,
+    decode_and_list_unknown_fields,
     strict_decoding_error,
 )
 
@@ -25,8 +25,8 @@ def decode_request_object(
     custom = kind.custom
     decode_custom = None if custom is None else get_compiled_schema(custom).prune_and_default
     try:
-        decoded, problems = decode_with_unknown_fields(kind, sent, stored, decode_custom)
-        apply_field_validation(kind, [*problems, *options.strict_errors], options)
+        decoded, problems = decode_and_list_unknown_fields(kind, sent, stored, decode_custom)
+        reject_or_warn_on_unknown_fields(kind, [*problems, *options.strict_errors], options)
     except StatusError as error:
         if not options.is_patch or error.reason != "BadRequest":
             raise
@@ -37,7 +37,9 @@ def decode_request_object(
     return decoded
 
 
-def apply_field_validation(kind: ResourceKind, problems: list[str], options: WriteOptions) -> None:
+def reject_or_warn_on_unknown_fields(
+    kind: ResourceKind, problems: list[str], options: WriteOptions
+) -> None:
     """Reject, warn about or ignore unknown and duplicate fields, as `fieldValidation` says."""
     if not problems or options.validation == "Ignore":
         return

@@ -26,18 +26,18 @@ from decube.parts.orchestrator.registry.full_store import is_store_full_error
 from decube.parts.orchestrator.registry.options import DeleteOptions
 from decube.parts.orchestrator.registry.reservations import (
     operations_to_release_ips_and_ports,
-    plan_ip_and_port_release_by_owner,
+    plan_release_for_unreadable_object,
 )
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     encode_update_for_storage,
-    read_raw_stored_object,
+    read_possibly_unreadable_object,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
     compare_and_swap,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import (
-    describe_object_at_key,
+    resource_and_name_from_key,
     unreadable_object_message,
     unreadable_reason,
 )
@@ -113,7 +113,7 @@ class ObjectDeleter:
                     row = outcome
                 elif outcome.is_gone or outcome.stored_json:
                     return outcome
-        row = row or await read_raw_stored_object(store, kind, *request.key)
+        row = row or await read_possibly_unreadable_object(store, kind, *request.key)
         for _ in range(_ATTEMPTS_MAX):
             if reason := unreadable_reason(row):
                 outcome = await self._remove_unreadable_object(store, request, row, reason)
@@ -137,7 +137,7 @@ class ObjectDeleter:
         item = decode_stored_object(kind, row.value, row.mod_revision)
         check_preconditions(kind, item, options)
         await request.admit(item)
-        write = self._build_deletion_operation(kind, row, item, options)
+        write = self._plan_removal_or_mark_terminating(kind, row, item, options)
         if write is None or options.dry_run:
             return DeleteOutcome(item, is_gone=isinstance(write, Delete))
         if not isinstance(write, Put):
@@ -172,7 +172,7 @@ class ObjectDeleter:
     ) -> DeleteOutcome | KeyValue | None:
         item = _stub_for_undecodable_object(request.kind, row, reason, request.options)
         await request.admit(item, is_readable=False)
-        extra = await plan_ip_and_port_release_by_owner(self._store, request.kind, request.key)
+        extra = await plan_release_for_unreadable_object(self._store, request.kind, request.key)
         if request.options.dry_run:
             return DeleteOutcome(item, is_gone=True)
         write = Delete(KeyRange(row.key))
@@ -198,7 +198,7 @@ class ObjectDeleter:
             return None
         return msgspec.structs.replace(row, value=write.value, mod_revision=Revision(outcome))
 
-    def _build_deletion_operation(
+    def _plan_removal_or_mark_terminating(
         self, kind: ResourceKind, row: KeyValue, item: Object, options: DeleteOptions
     ) -> Operation | None:
         """Return the write that removes the object or marks it as terminating; None for a no-op."""
@@ -249,8 +249,8 @@ def _stub_for_undecodable_object(
         raise StatusError("InternalError", unreadable_object_message(kind, row.key, reason))
     if options.propagation_policy == "Orphan" or options.orphan_dependents:
         raise bad_request(
-            f"{describe_object_at_key(kind, row.key)} is unreadable, so its dependents cannot be "
-            "orphaned: remove their ownerReferences, then delete it without --cascade=orphan"
+            f"{resource_and_name_from_key(kind, row.key)} is unreadable, so its dependents cannot "
+            "be orphaned: remove their ownerReferences, then delete it without --cascade=orphan"
         )
     namespace, name = kind.parse_key(row.key)
     metadata = {"name": name, "uid": "", "resourceVersion": str(row.mod_revision)}

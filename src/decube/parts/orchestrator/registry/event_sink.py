@@ -31,7 +31,7 @@ class RegistryEventSink:
 
     async def create(self, events: Sequence[Event]) -> list[str]:
         """Create Events and return their names. Events in a missing namespace are dropped."""
-        completed = [self._with_event_defaults(event) for event in events]
+        completed = [self._with_generated_name_and_source(event) for event in events]
         await self._registry.create_many(EVENTS, completed)
         return [name_of(event) for event in completed]
 
@@ -49,7 +49,7 @@ class RegistryEventSink:
             return False
         return True
 
-    def _with_event_defaults(self, event: Event) -> Event:
+    def _with_generated_name_and_source(self, event: Event) -> Event:
         """Return an Event with its name, source and default values filled in."""
         self._name_suffix += 1
         name = f"{event['involvedObject']['name']}.{self._name_suffix:x}"

@@ -120,7 +120,7 @@ def operations_to_release_ips_and_ports(kind: ResourceKind, item: Object) -> Ext
     return NO_EXTRA_OPERATIONS
 
 
-async def plan_ip_and_port_release_by_owner(
+async def plan_release_for_unreadable_object(
     store: Store, kind: ResourceKind, key: ObjectKey
 ) -> ExtraTxnOperations:
     """Return the writes that free the IPs, ports or pod CIDR of an undecodable Service or node."""

@@ -20,7 +20,7 @@ _METADATA_FIELDS: Final = ("name", "namespace", "uid", "resourceVersion", "creat
 def scale_of(item: Object, custom: CustomResourceVersion | None = None) -> Object:
     """Return the `autoscaling/v1` Scale of a built-in workload or of a custom resource."""
     if custom is None or custom.scale is None:
-        replicas, status = _workload_replicas_and_status(item)
+        replicas, status = _workload_replicas_and_scale_status(item)
     else:
         replicas, status = _custom_resource_replicas_and_status(item, custom.scale)
     metadata = item["metadata"]
@@ -33,7 +33,7 @@ def scale_of(item: Object, custom: CustomResourceVersion | None = None) -> Objec
     }
 
 
-def _workload_replicas_and_status(item: Object) -> tuple[int, Object]:
+def _workload_replicas_and_scale_status(item: Object) -> tuple[int, Object]:
     """Return `spec.replicas` and the Scale's `status` for a built-in workload."""
     spec, status = item["spec"], item.get("status", {})
     scale_status: dict[str, Any] = {"replicas": status.get("replicas", 0)}

@@ -79,7 +79,7 @@ from decube.parts.orchestrator.registry.storage.unreadable import require_readab
 from decube.parts.orchestrator.registry.storage.versioned_store import (
     convert_dry_run_object_for_response,
     convert_written_object_for_response,
-    needs_storage_migration,
+    has_read_outdated_storage_version,
     store_with_version_conversion,
 )
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
@@ -214,7 +214,7 @@ class Registry:
         After a concurrent write, `change` is called again with the latest object. The object that
         `change` returns must have the current `resourceVersion`, or none. Raises `StatusError`.
         """
-        cached = self._cached_object(kind, key) if options.replaced_version else None
+        cached = self._get_raw_from_watch_cache(kind, key) if options.replaced_version else None
         if cached is not None and str(cached.mod_revision) == options.replaced_version:
             return cast(
                 "ObjectT", await self._update_from_cached_object(kind, cached, change, options)
@@ -223,7 +223,7 @@ class Registry:
         row = await read_stored_object(store, kind, *key)
         return cast("ObjectT", await self._update_with_retries(store, kind, row, change, options))
 
-    def _cached_object(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
+    def _get_raw_from_watch_cache(self, kind: ResourceKind, key: ObjectKey) -> KeyValue | None:
         """Return an object from the watch cache, to save a store read before a write.
 
         Returns None on a cache miss, and always for custom resources and Leases.
@@ -291,7 +291,7 @@ class Registry:
             now = self.current_timestamp
             new = await self._mutate_and_validate_update(attributes, now, weight)
             await self._admission.validate(attributes)
-            if is_noop_update(new, old) and not needs_storage_migration(store):
+            if is_noop_update(new, old) and not has_read_outdated_storage_version(store):
                 return old
             read_all = attempt > 0 or options.is_dry_run
             new, extra = await plan_ip_and_port_reservations(
@@ -308,7 +308,7 @@ class Registry:
                     pass
                 new["metadata"]["resourceVersion"] = str(row.mod_revision)
                 return await convert_dry_run_object_for_response(store, new)
-            lease = await self._event_leases.ttl_lease_for_kind(kind) or row.lease
+            lease = await self._event_leases.get_or_grant_lease_if_event(kind) or row.lease
             write: Operation = Put(row.key, value, lease)
             if should_delete_during_update(new):
                 write, extra = (
@@ -391,7 +391,7 @@ class Registry:
         async def prepare_removal(item: Object) -> None:
             require_no_blocking_finalizer(kind, item)
             if kind is NAMESPACES:
-                await self._delete_namespace_contents(name)
+                await self._empty_namespace_in_full_store(name)
 
         # Other controllers replace pods, which is only safe after their agents have stopped them.
         can_skip_grace = client.user is not None or client.is_cleanup
@@ -400,11 +400,11 @@ class Registry:
         )
         # Webhooks and policies must not see a stale object, or the same request twice.
         is_observed = self._admission.may_have_dynamic_admission(kind, client.user)
-        cached = None if is_observed else self._cached_object(kind, request.key)
+        cached = None if is_observed else self._get_raw_from_watch_cache(kind, request.key)
         deleted, is_gone, client.stored_json = await self._deleter.delete(request, cached)
         return cast("ObjectT", deleted), is_gone
 
-    async def _delete_namespace_contents(self, namespace: str) -> None:
+    async def _empty_namespace_in_full_store(self, namespace: str) -> None:
         """Delete a namespace's objects directly, when etcd is too full to mark it terminating."""
 
         def delete(kind: ResourceKind, name: str) -> Awaitable[object]:

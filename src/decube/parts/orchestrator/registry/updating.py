@@ -78,7 +78,7 @@ def _validate_update(attributes: AdmissionAttributes, new: Object, old: Object) 
         strategy.validate_subresource_update(new, old, subresource, errors)
     else:
         strategy.validate_update(new, old, errors)
-    return strategy.prepend_metadata_errors(attributes.kind, new, errors)
+    return strategy.validate_metadata_and_merge_errors(attributes.kind, new, errors)
 
 
 def _drop_preexisting_errors(

@@ -121,9 +121,9 @@ class SchedulingAlgorithm:
                 cache.remove_pod(pod.key)
             cache.removals = removals  # Nothing was freed.
             return all_pods_unschedulable_plan(pods, plan.failures[0].message)
-        claims_to_bind = self._framework.volume_binding.claims_to_bind
+        choose_claim_bindings = self._framework.volume_binding.choose_claim_bindings
         delayed = [
-            PodAwaitingVolumeBinding(pod, node, claims_to_bind(pod.info, node))
+            PodAwaitingVolumeBinding(pod, node, choose_claim_bindings(pod.info, node))
             for pod, node in plan.bindings
         ]
         if any(binding.claims for binding in delayed):
@@ -136,15 +136,15 @@ class SchedulingAlgorithm:
         node, diagnosis = self._framework.find_best_node(pod.info)
         if node:
             self._assume_pod_on_node(pod, node)
-            if claims := self._framework.volume_binding.claims_to_bind(pod.info, node):
+            if claims := self._framework.volume_binding.choose_claim_bindings(pod.info, node):
                 self._framework.volume_binding.assume_bindings(pod.info, claims)
                 return SchedulingPlan(delayed=[PodAwaitingVolumeBinding(pod, node, claims)])
             return SchedulingPlan(bindings=[PodBinding(pod, node)])
         if not self._cache.nodes.node_count:
             return all_pods_unschedulable_plan([pod], NO_NODES)
-        return SchedulingPlan(failures=[self._try_preemption(pod, diagnosis, reservation)])
+        return SchedulingPlan(failures=[self._plan_preemption(pod, diagnosis, reservation)])
 
-    def _try_preemption(
+    def _plan_preemption(
         self, pod: QueuedPod, diagnosis: FilterDiagnosis, reservation: AssignedPod | None
     ) -> SchedulingFailure:
         """Try preemption for a pod, unless pods that it preempted earlier are still terminating."""

@@ -84,7 +84,7 @@ class Binder:
                     if volume:
                         await self._prebind_volume(volume, claim_key)
                     else:
-                        await self._request_provisioning(claim_key, node)
+                        await self._set_selected_node_on_claim(claim_key, node)
                 except (StatusError, DecubeError) as error:
                     _log.warning(
                         "failed to bind a claim", claim=claim, volume=volume, error=str(error)
@@ -111,7 +111,7 @@ class Binder:
         except (StatusError, DecubeError) as error:
             _log.warning("failed to update the status of unschedulable pods", error=str(error))
 
-    async def _request_provisioning(self, claim_key: ObjectKey, node: str) -> None:
+    async def _set_selected_node_on_claim(self, claim_key: ObjectKey, node: str) -> None:
         """Annotate a claim with the selected node, for its provisioner."""
 
         def annotate(claim: PersistentVolumeClaim) -> PersistentVolumeClaim:

@@ -159,7 +159,7 @@ class PodInfoCache:
                 metadata.labels,
                 bool(metadata.deletion_timestamp),
                 _is_replica_set_pod(pod),
-                _pod_claims(pod),
+                _pod_volume_claim_names(pod),
                 spec,
             )
         )
@@ -198,8 +198,8 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
         for sign, terms in ((1, affinity.preferred), (-1, anti_affinity.preferred))
         for term in terms
     )
-    claims, ephemeral_claims = _pod_claims(pod)
-    constraints = _spread_constraints(pod)
+    claims, ephemeral_claims = _pod_volume_claim_names(pod)
+    constraints = _spread_constraints_or_defaults(pod)
     return PodInfo(
         namespace=pod.metadata.namespace,
         labels=pod.metadata.labels,
@@ -236,7 +236,7 @@ def _pod_host_ports(spec: PodSpec) -> tuple[ContainerPort, ...]:
     return tuple(port for container in containers for port in container.ports if port.host_port)
 
 
-def _pod_claims(pod: Pod) -> tuple[list[str], list[tuple[str, str]]]:
+def _pod_volume_claim_names(pod: Pod) -> tuple[list[str], list[tuple[str, str]]]:
     """Return the names of a pod's PVCs, and (PVC name, pod UID) for each ephemeral volume."""
     names, ephemeral = [], []
     for volume in pod.spec.volumes:
@@ -259,7 +259,7 @@ def _is_replica_set_pod(pod: Pod) -> bool:
 
 
 def _parse_affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> AffinityTerm:
-    labels = _parse_selector(
+    labels = _parse_selector_with_label_keys(
         term.label_selector, pod, term.match_label_keys, term.mismatch_label_keys
     )
     if term.namespace_selector is None:
@@ -270,7 +270,7 @@ def _parse_affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> Af
     return AffinityTerm(selector, term.topology_key, weight)
 
 
-def _spread_constraints(pod: Pod) -> list[SpreadConstraint]:
+def _spread_constraints_or_defaults(pod: Pod) -> list[SpreadConstraint]:
     """Return a pod's topology spread constraints, or the defaults for a ReplicaSet's pod."""
 
     def constraint(labels: Selector, spec: TopologySpreadConstraint) -> SpreadConstraint:
@@ -282,7 +282,9 @@ def _spread_constraints(pod: Pod) -> list[SpreadConstraint]:
         labels = Selector.equal_to(pod.metadata.labels)
         return [constraint(labels, spec) for spec in _DEFAULT_SPREAD_CONSTRAINTS]
     return [
-        constraint(_parse_selector(spec.label_selector, pod, spec.match_label_keys), spec)
+        constraint(
+            _parse_selector_with_label_keys(spec.label_selector, pod, spec.match_label_keys), spec
+        )
         for spec in pod.spec.topology_spread_constraints
     ]
 
@@ -291,7 +293,7 @@ def _is_hard_spread_constraint(constraint: SpreadConstraint) -> bool:
     return constraint.spec.when_unsatisfiable == "DoNotSchedule"
 
 
-def _parse_selector(
+def _parse_selector_with_label_keys(
     selector: LabelSelector | None,
     pod: Pod,
     match_keys: tuple[str, ...],

@@ -128,16 +128,18 @@ class Scheduler:
             if not self._queue.is_queued_and_unchanged(pod):
                 continue
             if not pod.info.pod_group_name:
-                plan.extend(self._choose_nodes_for_pods([pod], is_group=False))
+                plan.extend(self._choose_nodes_and_assume_pods([pod], is_group=False))
             elif (group := (pod.info.namespace, pod.info.pod_group_name)) not in scheduled_groups:
                 scheduled_groups.add(group)
                 members = self._queue.pop_pod_group_members(*group)
                 await self._run_binding_cycle(
-                    self._choose_nodes_for_pods(members, is_group=True), atomic=True
+                    self._choose_nodes_and_assume_pods(members, is_group=True), atomic=True
                 )
         await self._run_binding_cycle(plan)
 
-    def _choose_nodes_for_pods(self, pods: list[QueuedPod], *, is_group: bool) -> SchedulingPlan:
+    def _choose_nodes_and_assume_pods(
+        self, pods: list[QueuedPod], *, is_group: bool
+    ) -> SchedulingPlan:
         """Choose nodes for one pod or one gang of pods. An exception fails only these pods."""
         algorithm = self._algorithm
         try:

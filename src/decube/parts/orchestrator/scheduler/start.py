@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from decube.reconcile.supervisor import ControllerStatus
 
 
-async def run_scheduler(
+async def run_scheduler_lazily(
     registry: Registry,
     caches: WatchCacheManager,
     clock: Clock,

@@ -54,12 +54,14 @@ class NftablesChangeSet:
         self, address: str, old: ServiceFrontend | None, new: ServiceFrontend | None
     ) -> None:
         """Record the nftables changes for an added, changed or removed Service address."""
-        self._update_verdict_map("services", address, _nft_verdict(old), _nft_verdict(new))
+        self._update_verdict_map(
+            "services", address, _nft_verdict_for_frontend(old), _nft_verdict_for_frontend(new)
+        )
         old, new = old or _NO_FRONTEND, new or _NO_FRONTEND
         self._update_endpoint_maps(address, 0, old, new)
         if old.external_endpoints is not None or new.external_endpoints is not None:
             views = _frontend_for_external_traffic(old), _frontend_for_external_traffic(new)
-            verdicts = (_nft_verdict(view, is_external=True) for view in views)
+            verdicts = (_nft_verdict_for_frontend(view, is_external=True) for view in views)
             self._update_verdict_map("services_for_others", address, *verdicts)
             self._update_endpoint_maps(
                 address, EXTERNAL_OFFSET, *(view or _NO_FRONTEND for view in views)
@@ -118,7 +120,9 @@ class NftablesChangeSet:
         self, address: str, first_index: int, old: ServiceFrontend, new: ServiceFrontend
     ) -> None:
         if not (old.affinity_timeout_s or new.affinity_timeout_s):
-            self._diff_endpoints_by_index(address, first_index, old.endpoints, new.endpoints)
+            self._update_endpoints_without_affinity(
+                address, first_index, old.endpoints, new.endpoints
+            )
             return
         old_slots, old_ids = _nft_elements_for_endpoints(address, first_index, old)
         new_slots, new_ids = _nft_elements_for_endpoints(address, first_index, new)
@@ -126,7 +130,7 @@ class NftablesChangeSet:
         self.added_slots += sorted(new_slots - old_slots)
         self.update_set("endpoint_ids", old_ids, new_ids)
 
-    def _diff_endpoints_by_index(
+    def _update_endpoints_without_affinity(
         self, address: str, first_index: int, old: tuple[str, ...], new: tuple[str, ...]
     ) -> None:
         if old == new:
@@ -177,7 +181,9 @@ def _frontend_for_external_traffic(frontend: ServiceFrontend) -> ServiceFrontend
     return frontend._replace(endpoints=frontend.external_endpoints)
 
 
-def _nft_verdict(frontend: ServiceFrontend | None, *, is_external: bool = False) -> str:
+def _nft_verdict_for_frontend(
+    frontend: ServiceFrontend | None, *, is_external: bool = False
+) -> str:
     if frontend is None:
         return ""
     if slots := len(frontend.endpoints):

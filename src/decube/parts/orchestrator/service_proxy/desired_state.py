@@ -139,11 +139,11 @@ class DesiredProxyState:
         changed: dict[str, None] = {}
         for key in list(islice(self._dirty, _BATCH_SIZE)):
             del self._dirty[key]
-            self._recompute_service(key, changed)
+            self._recompute_service_frontends(key, changed)
         return changed.keys()
 
-    def _recompute_service(self, key: ObjectKey, changed: dict[str, None]) -> None:
-        frontends, local_ips = self._try_build_frontends(key)
+    def _recompute_service_frontends(self, key: ObjectKey, changed: dict[str, None]) -> None:
+        frontends, local_ips = self._build_frontends_or_mark_invalid(key)
         if local_ips or key in self._local_ips_by_service:
             self._set_local_endpoint_ips(key, local_ips)
         for address in self._claimed_addresses.pop(key, ()):
@@ -171,7 +171,9 @@ class DesiredProxyState:
                 self.frontends[address] = frontend
                 changed[address] = None
 
-    def _try_build_frontends(self, key: ObjectKey) -> tuple[dict[str, ServiceFrontend], set[str]]:
+    def _build_frontends_or_mark_invalid(
+        self, key: ObjectKey
+    ) -> tuple[dict[str, ServiceFrontend], set[str]]:
         """Return the endpoints for each address of a Service, and its endpoint IPs on this node.
 
         If the Service is invalid, records the error and returns empty results.

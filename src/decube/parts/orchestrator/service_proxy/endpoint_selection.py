@@ -34,7 +34,7 @@ def select_endpoints(
     terminating: dict[str, bool] = {}
     hints: dict[str, EndpointHints] = {}
     for endpoint_slice in slices:
-        if not (target_port := _target_port(port, endpoint_slice)):
+        if not (target_port := _target_port_in_slice(port, endpoint_slice)):
             continue
         suffix = f" . {target_port}"
         for endpoint in endpoint_slice.get("endpoints") or ():
@@ -87,7 +87,7 @@ def _local_endpoints(endpoints: dict[str, bool]) -> tuple[str, ...]:
     return tuple([endpoint for endpoint, is_local in endpoints.items() if is_local])
 
 
-def _target_port(port: ServicePort, endpoint_slice: EndpointSlice) -> int:
+def _target_port_in_slice(port: ServicePort, endpoint_slice: EndpointSlice) -> int:
     """Return the port number that an EndpointSlice lists for a Service port, 0 if it has none."""
     name, protocol = port.get("name") or "", port.get("protocol", "TCP")
     for candidate in endpoint_slice.get("ports") or ():

@@ -79,7 +79,9 @@ def build_service_frontends(
     if service is None or not (cluster_ip := proxied_cluster_ip(service["spec"], node.family)):
         return frontends, local_ips
     spec = service["spec"]
-    timeout_s = _affinity_timeout_s(spec) if spec.get("sessionAffinity") == "ClientIP" else 0
+    timeout_s = (
+        _session_affinity_timeout_s(spec) if spec.get("sessionAffinity") == "ClientIP" else 0
+    )
     is_internal_local = spec.get("internalTrafficPolicy") == "Local"
     is_exposed = spec.get("type", "ClusterIP") != "ClusterIP" or "externalIPs" in spec
     for port in spec.get("ports") or ():
@@ -124,7 +126,7 @@ def proxied_cluster_ip(spec: ServiceSpec, family: IpFamily) -> str:
     return canonical_ip(first_of_family(spec.get("clusterIPs") or (primary,), family))
 
 
-def _affinity_timeout_s(spec: ServiceSpec) -> int:
+def _session_affinity_timeout_s(spec: ServiceSpec) -> int:
     client_ip = (spec.get("sessionAffinityConfig") or {}).get("clientIP") or {}
     return int(client_ip.get("timeoutSeconds") or _AFFINITY_TIMEOUT_S_DEFAULT)
 

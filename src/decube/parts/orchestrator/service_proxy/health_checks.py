@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
 
 
-class HealthCheckServer:
+class HealthCheckNodePortServer:
     """Listens on the `healthCheckNodePort` of every Service, in one IP family."""
 
     def __init__(self, desired: DesiredProxyState) -> None:

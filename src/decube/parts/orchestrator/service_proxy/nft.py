@@ -117,7 +117,7 @@ async def find_unsupported_nftables_features(
     return {feature: error for feature, error in errors.items() if error}
 
 
-async def bisect_failing_transaction(
+async def find_rejected_items_by_bisection(
     items: Sequence[ItemT], script_of: Callable[[Sequence[ItemT]], str]
 ) -> dict[ItemT, str]:
     """Find the items (such as Service addresses) whose rules `nft` rejects, by bisection.

@@ -28,8 +28,8 @@ from decube.parts.orchestrator.service_proxy.netlink import (
     service_table_exists,
 )
 from decube.parts.orchestrator.service_proxy.nft import (
-    bisect_failing_transaction,
     commit_transaction,
+    find_rejected_items_by_bisection,
     find_unsupported_nftables_features,
 )
 from decube.parts.orchestrator.service_proxy.nftables_monitor import (
@@ -83,18 +83,18 @@ class NftablesProxier:
         except Unavailable:
             while desired.is_dirty:
                 desired.process_next_dirty_services()
-            await self._diagnose_rejected_rules(desired, desired.frontends)
+            await self._find_and_exclude_rejected_rules(desired, desired.frontends)
             await self._sync_rules_once(desired)
         if self._stale_udp:
             await self._clean_conntrack(desired.family)
 
-    async def retry_rejected_rules(self, desired: DesiredProxyState) -> None:
+    async def recheck_rejected_rules(self, desired: DesiredProxyState) -> None:
         """Test by dry run whether `nft` now accepts the rules that it rejected earlier.
 
         If the set of rejected rules has changed, the table is resynced. Raises `Unavailable`.
         """
         if (self._missing_features or self._rejected) and self.errors_by_service_address(desired):
-            await self._diagnose_rejected_rules(desired, self._rejected)
+            await self._find_and_exclude_rejected_rules(desired, self._rejected)
 
     def errors_by_service_address(self, desired: DesiredProxyState) -> dict[str, str]:
         """Return an error message for each Service address whose nftables rules are incomplete."""
@@ -129,7 +129,7 @@ class NftablesProxier:
     async def _sync_rules_once(self, desired: DesiredProxyState) -> None:
         """Try once to sync the rules. Raises `Unavailable`; the next sync is then a full one."""
         is_full_sync, self.is_synced = not self.is_synced, False
-        deltas = self._pending_nftables_changes(desired, is_full_sync=is_full_sync)
+        deltas = self._drain_pending_nftables_changes(desired, is_full_sync=is_full_sync)
         family = desired.family
         if not is_full_sync:
             await _commit_nftables_change_sets([*deltas])
@@ -162,7 +162,7 @@ class NftablesProxier:
                 if elements := ", ".join(clients[name][:REMEMBERED_CLIENTS_MAX]):
                     yield f"add element {service_table_name(family)} {name} {{ {elements} }}\n"
 
-    def _pending_nftables_changes(
+    def _drain_pending_nftables_changes(
         self, desired: DesiredProxyState, *, is_full_sync: bool
     ) -> Iterator[NftablesChangeSet]:
         """Yield the pending changes to the nftables table, one batch of Services at a time."""
@@ -170,15 +170,15 @@ class NftablesProxier:
             addresses = {*self._frontends, *desired.frontends}
             self._stale_udp.update(address for address in addresses if _UDP in address)
             self._frontends, self._sets, self._chains = {}, {}, set(INITIAL_CHAINS)
-        yield self._diff_nft_set_elements(desired.family, "pod_ranges", desired.node.pod_cidrs)
+        yield self._diff_and_cache_nft_set(desired.family, "pod_ranges", desired.node.pod_cidrs)
         if is_full_sync:
-            yield self._diff_service_frontends(desired.frontends, desired)
+            yield self._diff_and_cache_frontends(desired.frontends, desired)
         while desired.is_dirty:
-            yield self._diff_service_frontends(desired.process_next_dirty_services(), desired)
+            yield self._diff_and_cache_frontends(desired.process_next_dirty_services(), desired)
         hairpins = (f"{ip} . {ip}" for ip in +desired.local_ips)
-        yield self._diff_nft_set_elements(desired.family, "local_endpoints", hairpins)
+        yield self._diff_and_cache_nft_set(desired.family, "local_endpoints", hairpins)
 
-    def _diff_nft_set_elements(
+    def _diff_and_cache_nft_set(
         self, family: IpFamily, name: str, elements: Iterable[str]
     ) -> NftablesChangeSet:
         """Diff an nftables set against its last synced elements, and remember the new ones."""
@@ -187,7 +187,7 @@ class NftablesProxier:
         delta.update_set(name, old, self._sets[name])
         return delta
 
-    def _diff_service_frontends(
+    def _diff_and_cache_frontends(
         self, addresses: Iterable[str], desired: DesiredProxyState
     ) -> NftablesChangeSet:
         """Return the nftables changes that bring the given Service addresses up to date.
@@ -213,7 +213,7 @@ class NftablesProxier:
                 self._frontends[address] = new
         return delta
 
-    async def _diagnose_rejected_rules(
+    async def _find_and_exclude_rejected_rules(
         self, desired: DesiredProxyState, addresses: Iterable[str]
     ) -> None:
         """Find out by dry runs which features, and which Service addresses, `nft` rejects."""
@@ -230,7 +230,7 @@ class NftablesProxier:
                 delta.update_service_frontend(address, None, frontends[address])
             return nft_script_for_empty_table(desired.family, missing) + delta.to_nft_script()
 
-        rejected = await bisect_failing_transaction(list(frontends), nft_script_for_addresses)
+        rejected = await find_rejected_items_by_bisection(list(frontends), nft_script_for_addresses)
         if (
             missing.keys() != self._missing_features.keys()
             or rejected.keys() != self._rejected.keys()

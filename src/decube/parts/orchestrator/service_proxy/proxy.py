@@ -20,11 +20,11 @@ from decube.kit.net.ip_families import IPV4
 from decube.parts.orchestrator.model.metadata import KubernetesObject, ObjectKey, labels_of
 from decube.parts.orchestrator.node_state.problems import (
     PROXY_DEGRADED,
-    NodeProblem,
     NodeProblemTracker,
+    NodeProblemType,
 )
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredProxyState
-from decube.parts.orchestrator.service_proxy.health_checks import HealthCheckServer
+from decube.parts.orchestrator.service_proxy.health_checks import HealthCheckNodePortServer
 from decube.parts.orchestrator.service_proxy.nft import is_nft_installed
 from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
@@ -48,9 +48,9 @@ _SERVICE_PROXY_NAME: Final = "service.kubernetes.io/service-proxy-name"
 _RETRY_PERIOD_S: Final = 10.0
 _FULL_SYNC_PERIOD_S: Final = 1800.0
 _BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
-_RULES_FAILED: Final = NodeProblem(PROXY_DEGRADED, "ServiceRulesFailed")
-_NOT_SERVED: Final = NodeProblem(PROXY_DEGRADED, "ServiceNotServed")
-_HEALTH_PORT_BUSY: Final = NodeProblem(PROXY_DEGRADED, "HealthPortUnavailable")
+_RULES_FAILED: Final = NodeProblemType(PROXY_DEGRADED, "ServiceRulesFailed")
+_NOT_SERVED: Final = NodeProblemType(PROXY_DEGRADED, "ServiceNotServed")
+_HEALTH_PORT_BUSY: Final = NodeProblemType(PROXY_DEGRADED, "HealthPortUnavailable")
 _log = structlog.get_logger("decube.service_proxy")
 
 
@@ -107,7 +107,7 @@ class ServiceProxy:
                     ),
                 ):
                     tasks.create_task(watch, name="proxy-watch")
-                tasks.create_task(self._resync_loop(), name="proxy-resync")
+                tasks.create_task(self._retry_and_resync_loop(), name="proxy-resync")
                 tasks.create_task(self._saved.run_save_loop(), name="proxy-save")
                 await self._saved.restore_rules_until_synced(self._has_synced.wait())
                 for proxy in self._proxies:
@@ -126,7 +126,7 @@ class ServiceProxy:
 
     async def _listen_on_proxy_health_ports(self) -> None:
         await self._health.listen()
-        self._problems.report_per_object_errors(
+        self._problems.report_or_clear_object_errors(
             _HEALTH_PORT_BUSY,
             self._health.errors_by_port,
             "Services work, but load balancers cannot check this proxy until the port is free",
@@ -169,7 +169,7 @@ class ServiceProxy:
     def _render_nft_restore_script(self) -> Iterable[str]:
         return chain.from_iterable([proxy.render_table_script() for proxy in self._proxies])
 
-    async def _resync_loop(self) -> None:
+    async def _retry_and_resync_loop(self) -> None:
         """Periodically retry Services that failed to sync and health ports that failed to open.
 
         At a longer interval, also requests a full sync of all proxy rules.
@@ -196,7 +196,7 @@ class ServiceProxy:
             for proxy in self._proxies
             for (namespace, name), message in proxy.errors_by_service.items()
         }
-        self._problems.report_per_object_errors(_NOT_SERVED, errors)
+        self._problems.report_or_clear_object_errors(_NOT_SERVED, errors)
 
 
 class _SingleStackProxy:
@@ -211,7 +211,7 @@ class _SingleStackProxy:
         self.errors_by_service: dict[ObjectKey, str] = {}
         """An error message for each Service that is not fully proxied."""
         self._proxier = NftablesProxier() if is_nft_installed() else UserspaceProxier()
-        self._health_checks = HealthCheckServer(self.desired)
+        self._health_checks = HealthCheckNodePortServer(self.desired)
 
     async def sync(self) -> None:
         """Sync the proxy rules and health check ports with the Services, and record errors."""
@@ -220,7 +220,7 @@ class _SingleStackProxy:
         try:
             if self.needs_retry:
                 self.needs_retry = False
-                await self._proxier.retry_rejected_rules(self.desired)
+                await self._proxier.recheck_rejected_rules(self.desired)
             await self._proxier.sync(self.desired)
         except Unavailable as error:
             self.sync_error = error.message

@@ -22,7 +22,7 @@ from decube.kit.files import replace_file
 from decube.kit.process.boot import read_boot_id
 from decube.kit.process.subprocesses import run_program
 from decube.kit.tasks import cancel_and_wait
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
 
@@ -53,7 +53,7 @@ class NftablesRulesFile:
         self._table = table
         self._problems = problems
         self._clock = clock
-        self._not_saved = NodeProblem(
+        self._not_saved = NodeProblemType(
             NETWORK_DEGRADED,
             table.removeprefix("decube_").title().replace("_", "") + "NotSaved",
         )

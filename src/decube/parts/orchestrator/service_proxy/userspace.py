@@ -70,7 +70,7 @@ class UserspaceProxier:
                 reason = system_reason(error)
                 self._errors[address] = f"cannot listen at {Address(ip, int(port))}: {reason}"
 
-    async def retry_rejected_rules(self, desired: DesiredProxyState) -> None:
+    async def recheck_rejected_rules(self, desired: DesiredProxyState) -> None:
         """Do nothing: each `sync` retries the addresses that could not be bound."""
 
     def errors_by_service_address(self, desired: DesiredProxyState) -> dict[str, str]:  # noqa: ARG002 - shared interface
@@ -91,11 +91,12 @@ class UserspaceProxier:
         if protocol == _TCP:
             self._listeners[address] = await asyncio.start_server(
                 partial(self._tcp_relay.accept, partial(connect_to_endpoint, select)),
-                sock=_bind_socket(socket.SOCK_STREAM, bind_address),
+                sock=_bind_socket_to_service_address(socket.SOCK_STREAM, bind_address),
             )
         elif protocol == _UDP:
             _, self._listeners[address] = await asyncio.get_running_loop().create_datagram_endpoint(
-                lambda: UdpRelay(select), sock=_bind_socket(socket.SOCK_DGRAM, bind_address)
+                lambda: UdpRelay(select),
+                sock=_bind_socket_to_service_address(socket.SOCK_DGRAM, bind_address),
             )
 
     def _select_endpoint(self, desired: DesiredProxyState, address: str, client_ip: str) -> str:
@@ -114,7 +115,9 @@ class UserspaceProxier:
         return endpoint
 
 
-def _bind_socket(kind: socket.SocketKind, address: tuple[str, int]) -> socket.socket:
+def _bind_socket_to_service_address(
+    kind: socket.SocketKind, address: tuple[str, int]
+) -> socket.socket:
     """Bind a socket to a Service address, even if no interface has that IP. Raises `OSError`."""
     bound = socket.socket(socket.AF_INET6 if ":" in address[0] else socket.AF_INET, kind)
     try:

@@ -21,8 +21,8 @@ from decube.parts.orchestrator.node_state.lease import (
     LEASE_DURATION_S,
     RENEW_INTERVAL_S,
     ensure_lease,
-    lease_path,
     new_lease,
+    node_lease_url_path,
     renew_lease,
 )
 from decube.parts.orchestrator.simulation.kubelet import SimulatedKubelet
@@ -30,9 +30,9 @@ from decube.parts.orchestrator.simulation.metrics import report_usage_periodical
 from decube.parts.orchestrator.simulation.nodes import (
     SimulatedNodeTemplate,
     allocate_pod_cidr_indexes,
+    healthy_node_status,
     new_node,
     node_name,
-    node_status,
 )
 from decube.parts.orchestrator.simulation.provisioner import run_provisioner
 
@@ -84,7 +84,9 @@ class SimulatedNodePool:
 
         `progress` is called with the number of registered nodes.
         """
-        self._shape = msgspec.structs.replace(self._shape, ip_families=await self._ip_families())
+        self._shape = msgspec.structs.replace(
+            self._shape, ip_families=await self._fetch_cluster_ip_families()
+        )
         existing, _ = await self._api.list(NODES, {})
         self._indexes = allocate_pod_cidr_indexes(self._names, existing)
         names = iter(self._names)
@@ -108,7 +110,7 @@ class SimulatedNodePool:
             tasks.create_task(reports, name="simulated-usage")
             tasks.create_task(run_provisioner(self._api), name="simulated-storage")
 
-    async def _ip_families(self) -> tuple[str, ...]:
+    async def _fetch_cluster_ip_families(self) -> tuple[str, ...]:
         """Return the IP families of the cluster, always including IPv4."""
         try:
             networks = ClusterNetworks.from_fields(await self._api.call("GET", NETWORKS_PATH))
@@ -121,15 +123,17 @@ class SimulatedNodePool:
         try:
             node = await self._api.create(NODES, "", new_node(self._shape, name, index, now))
         except AlreadyExists:
-            node = await self._update_node_status(name)
+            node = await self._post_ready_node_status(name)
         owner = node_owner_reference(node)
         self._leases[name] = await ensure_lease(self._api, new_lease(name, now, owner))
         self._renewed_s[name] = self._clock.monotonic_s()
 
-    async def _update_node_status(self, name: str) -> Node:
+    async def _post_ready_node_status(self, name: str) -> Node:
         """Write a healthy status to an existing Node, and return the Node."""
         node = await self._api.get(NODES, "", name)
-        node["status"] |= node_status(self._shape, name, self._indexes[name], self._clock.now())
+        node["status"] |= healthy_node_status(
+            self._shape, name, self._indexes[name], self._clock.now()
+        )
         return await self._api.update(NODES, "", name, node, subresource="status")
 
     async def _renew_leases(self) -> None:
@@ -148,13 +152,13 @@ class SimulatedNodePool:
         """Renew a node's Lease. A deleted Lease is not recreated, because its Node is gone too."""
         try:
             if name in self._stale_leases:
-                self._leases[name] = await self._api.call("GET", lease_path(name))
+                self._leases[name] = await self._api.call("GET", node_lease_url_path(name))
             self._leases[name] = await renew_lease(self._api, self._leases[name], self._clock.now())
             self._stale_leases.discard(name)
             now_s = self._clock.monotonic_s()
             if now_s - self._renewed_s[name] > LEASE_DURATION_S:
                 # The node lifecycle controller has marked the node as not ready.
-                await self._update_node_status(name)
+                await self._post_ready_node_status(name)
             self._renewed_s[name] = now_s
         except NotFound:
             return

@@ -24,13 +24,13 @@ from decube.parts.orchestrator.model.pods import (
     is_scheduled,
     is_terminal,
 )
-from decube.parts.orchestrator.node_state.admission import PodRejection, admit_pod
+from decube.parts.orchestrator.node_state.admission import PodRejection, check_kubelet_admission
 from decube.parts.orchestrator.node_state.pod_status import (
     force_delete_terminated_pod,
     patch_pod_status,
 )
 from decube.parts.orchestrator.node_state.resize import resize_deferral_reason
-from decube.parts.orchestrator.simulation.nodes import host_ip
+from decube.parts.orchestrator.simulation.nodes import node_ip_for_index
 from decube.parts.orchestrator.simulation.pod_lifecycle import simulate_pod_sync
 from decube.parts.orchestrator.simulation.pod_network import PodIPAllocator
 from decube.parts.orchestrator.simulation.pod_resize import (
@@ -171,7 +171,7 @@ class SimulatedKubelet:
         api_node = None if is_scheduled(pod) else await self._api.get(NODES, "", name)
         if self._informer.objects.get(key) is not pod or self._is_pod_admitted(node, pod):
             return None  # It has changed meanwhile, and is synced again.
-        rejection = admit_pod(pod, self._admitted[node].values(), api_node)
+        rejection = check_kubelet_admission(pod, self._admitted[node].values(), api_node)
         if rejection is None:
             self._admitted[node][key] = pod
         return rejection
@@ -185,7 +185,9 @@ class SimulatedKubelet:
         key, deferral = key_of(pod), await self._resize_deferral_reason(node, pod)
         if self._informer.objects.get(key) is not pod:
             return  # It has changed meanwhile, and is synced again.
-        addresses = PodAddresses(host_ip(node), self._pod_ips.allocate(node, key), self._families)
+        addresses = PodAddresses(
+            node_ip_for_index(node), self._pod_ips.allocate(node, key), self._families
+        )
         transition = simulate_pod_sync(pod, addresses, self._clock.now(), deferral)
         if deferral:
             self._requeue_pod(key, _RETRY_S)

@@ -68,7 +68,7 @@ def allocate_pod_cidr_indexes(names: Iterable[str], existing: Iterable[Node]) ->
     return {name: taken[name] if name in taken else next(free) for name in names}
 
 
-def host_ip(index: int) -> str:
+def node_ip_for_index(index: int) -> str:
     """Return the `InternalIP` of a simulated node."""
     return f"172.{16 + index // 62_500}.{index // 250 % 250}.{index % 250 + 1}"
 
@@ -110,17 +110,19 @@ def new_node(shape: SimulatedNodeTemplate, name: str, index: int, now: datetime)
             "podCIDRs": pod_cidrs,
             "providerID": f"{SIMULATED_PROVIDER}{name}",
         },
-        "status": node_status(shape, name, index, now),
+        "status": healthy_node_status(shape, name, index, now),
     }
 
 
-def node_status(shape: SimulatedNodeTemplate, name: str, index: int, now: datetime) -> NodeStatus:
+def healthy_node_status(
+    shape: SimulatedNodeTemplate, name: str, index: int, now: datetime
+) -> NodeStatus:
     """Return the status of a healthy node, with 100 MiB of memory reserved for the system."""
     timestamp = rfc3339(now)
     ready = ("Ready", "True", "KubeletReady", "is posting ready status")
     internal_ips: list[NodeAddress] = [
         {"type": "InternalIP", "address": address}
-        for address in ipv4_to_dual_stack_ips(host_ip(index), shape.ip_families)
+        for address in ipv4_to_dual_stack_ips(node_ip_for_index(index), shape.ip_families)
     ]
     memory_ki = shape.memory_gib * 1024 * 1024
     capacity = {

@@ -30,7 +30,7 @@ from decube.parts.orchestrator.model.restart_policies import (
     should_restart_container,
 )
 from decube.parts.orchestrator.simulation.exit_prediction import SHORT_RUN_S, predict_pod_exit
-from decube.parts.orchestrator.simulation.pod_resize import resized_pod_status
+from decube.parts.orchestrator.simulation.pod_resize import pod_status_after_resize_attempt
 from decube.parts.orchestrator.simulation.pod_status import (
     SimulatedPodState,
     pod_status,
@@ -78,7 +78,9 @@ def simulate_pod_sync(
         changed, requeue_after_s = _sync_pending_pod(pod, addresses, now)
         if changed is None:
             return PodSyncResult(None, requeue_after_s)
-    status = resized_pod_status(pod, (changed or pod)["status"], resize_deferral, rfc3339(now))
+    status = pod_status_after_resize_attempt(
+        pod, (changed or pod)["status"], resize_deferral, rfc3339(now)
+    )
     is_unchanged = status == pod.get("status")
     return PodSyncResult(None if is_unchanged else {**pod, "status": status}, requeue_after_s)
 
@@ -117,7 +119,7 @@ def _sync_pending_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodSy
 
 def _sync_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodSyncResult:
     """Keep a started pod's status current, and end its containers after their run duration."""
-    container, run_s = _first_unfinished_container(pod), _container_run_duration_s(pod)
+    container, run_s = _first_unfinished_container_status(pod), _simulated_run_duration_s(pod)
     running, restarts = container["state"].get("running"), container.get("restartCount", 0)
     if running is None:
         return _sync_crash_looping_pod(pod, addresses, now)
@@ -141,7 +143,7 @@ def _sync_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodSy
 
 def _sync_crash_looping_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodSyncResult:
     """Restart exited containers after the `CrashLoopBackOff` delay."""
-    container = _first_unfinished_container(pod)
+    container = _first_unfinished_container_status(pod)
     terminated = container.get("lastState", {}).get("terminated")
     if terminated is None:
         return PodSyncResult()
@@ -151,11 +153,11 @@ def _sync_crash_looping_pod(pod: Pod, addresses: PodAddresses, now: datetime) ->
         return PodSyncResult(requeue_after_s=remaining_s)
     state = SimulatedPodState("Running", restarts + 1)
     return PodSyncResult(
-        _pod_with_simulated_status(pod, addresses, state, now), _container_run_duration_s(pod)
+        _pod_with_simulated_status(pod, addresses, state, now), _simulated_run_duration_s(pod)
     )
 
 
-def _first_unfinished_container(pod: Pod) -> ContainerStatus:
+def _first_unfinished_container_status(pod: Pod) -> ContainerStatus:
     """Return the status of a pod's first non-terminated container, or else of its first one."""
     statuses = pod["status"]["containerStatuses"]
     return next((status for status in statuses if "terminated" not in status["state"]), statuses[0])
@@ -163,7 +165,7 @@ def _first_unfinished_container(pod: Pod) -> ContainerStatus:
 
 def _pod_state_after_container_exit(pod: Pod, restarts: int, started_at: str) -> SimulatedPodState:
     """Return a pod's state after its containers exit, by their restart policies and rules."""
-    exit_code, containers = _container_exit_code(pod), pod["spec"]["containers"]
+    exit_code, containers = _simulated_exit_code(pod), pod["spec"]["containers"]
     policy = pod["spec"].get("restartPolicy", "Always")
     restarts_all = any(
         restart_action_for_exit_code(container, exit_code) == RESTART_ALL_CONTAINERS
@@ -187,7 +189,7 @@ def _pod_with_simulated_status(
     return {**pod, "status": pod_status(pod, addresses, state, now)}
 
 
-def _container_run_duration_s(pod: Pod) -> float | None:
+def _simulated_run_duration_s(pod: Pod) -> float | None:
     """Return how long the containers run, None if they run until the pod is deleted."""
     annotations = annotations_of(pod)
     if _OUTCOME in annotations or _RUN_SECONDS in annotations:
@@ -198,7 +200,7 @@ def _container_run_duration_s(pod: Pod) -> float | None:
     return SHORT_RUN_S if any(owner["kind"] == "Job" for owner in owners) else None
 
 
-def _container_exit_code(pod: Pod) -> int:
+def _simulated_exit_code(pod: Pod) -> int:
     outcome = annotations_of(pod).get(_OUTCOME)
     if outcome is not None:
         return int(outcome == "fail")
@@ -218,7 +220,7 @@ def _parse_seconds_annotation(pod: Pod, annotation: str, default_s: float) -> fl
 
 def _restart_backoff_s(pod: Pod, restarts: int) -> float:
     # All runs of a simulated pod are equally long, so every one resets the backoff or none does.
-    is_reset = (_container_run_duration_s(pod) or 0) >= BACKOFF_RESET_S
+    is_reset = (_simulated_run_duration_s(pod) or 0) >= BACKOFF_RESET_S
     return crash_loop_backoff_s(1 if is_reset else restarts + 1)
 
 

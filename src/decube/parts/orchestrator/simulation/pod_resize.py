@@ -51,7 +51,9 @@ def does_resize_increase_requests(pod: Pod) -> bool:
     return any(desired.get(name, 0) > allocated.get(name, 0) for name in RESIZABLE_RESOURCES)
 
 
-def resized_pod_status(pod: Pod, status: PodStatus, deferral: str, now: str) -> PodStatus:
+def pod_status_after_resize_attempt(
+    pod: Pod, status: PodStatus, deferral: str, now: str
+) -> PodStatus:
     """Return a pod's status with the resized resources, or the old ones if resize is deferred."""
     if not _may_have_pending_resize(pod):
         return pod_status_with_resize_state(status, PodResizeState(pod, pod), now)

@@ -80,14 +80,14 @@ def pod_status(
         _container_status(container, state, timestamp, previous.get(container["name"], {}))
         for container in spec["containers"]
     ]
-    status["conditions"] = _pod_conditions(pod, status, now)
+    status["conditions"] = _updated_pod_conditions(pod, status, now)
     return status
 
 
 def refresh_running_pod_status(pod: Pod, now: datetime) -> PodStatus:
     """Return a running pod's status, updated for readiness gates and new ephemeral containers."""
     timestamp, status = rfc3339(now), pod["status"] | _status_observed_generation(pod)
-    status["conditions"] = _pod_conditions(pod, status, now)
+    status["conditions"] = _updated_pod_conditions(pod, status, now)
     if containers := pod["spec"].get("ephemeralContainers"):
         started = {old["name"]: old for old in status.get("ephemeralContainerStatuses", ())}
         status["ephemeralContainerStatuses"] = [
@@ -102,7 +102,7 @@ def _status_observed_generation(pod: Pod) -> PodStatus:
     return {} if generation is None else {"observedGeneration": generation}
 
 
-def _pod_conditions(pod: Pod, status: PodStatus, now: datetime) -> list[PodCondition]:
+def _updated_pod_conditions(pod: Pod, status: PodStatus, now: datetime) -> list[PodCondition]:
     """Return a pod's conditions, with those that a kubelet owns updated for its new status."""
     has_started = status["phase"] != "Pending"
     incomplete = (

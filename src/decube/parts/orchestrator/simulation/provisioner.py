@@ -24,7 +24,7 @@ from decube.parts.orchestrator.model.volumes import (
     claim_awaits_provisioner,
     new_provisioned_volume,
     provisioned_volume_name,
-    should_delete_volume,
+    should_provisioner_delete_pv,
 )
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ async def _provision_volumes(api: KubernetesClient) -> None:
 async def _delete_released_volumes(api: KubernetesClient) -> None:
     async for changes in Informer(api, PERSISTENT_VOLUMES).changes():
         for key, volume in changes:
-            if volume and should_delete_volume(volume, _PROVISIONER):
+            if volume and should_provisioner_delete_pv(volume, _PROVISIONER):
                 with _log_and_suppress_api_errors():
                     await api.delete(PERSISTENT_VOLUMES, *key)
 

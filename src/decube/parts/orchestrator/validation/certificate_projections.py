@@ -9,8 +9,8 @@ from decube.parts.orchestrator.validation.signers import (
     POD_CERTIFICATE_LIFETIME_S_MIN,
     pod_certificate_lifetime_s_max,
     trust_bundle_name_error,
+    validate_pod_certificate_annotations,
     validate_signer_name,
-    validate_user_annotations,
 )
 from decube.parts.orchestrator.validation.values import validate_volume_file_path
 
@@ -75,7 +75,9 @@ def _validate_pod_certificate_projection(
 ) -> None:
     signer, key_type = source.get("signerName", ""), source.get("keyType", "")
     validate_signer_name(signer, f"{path}.signerName", errors)
-    validate_user_annotations(source.get("userAnnotations", {}), f"{path}.userAnnotations", errors)
+    validate_pod_certificate_annotations(
+        source.get("userAnnotations", {}), f"{path}.userAnnotations", errors
+    )
     if key_type not in _KEY_TYPES:
         errors.unsupported(f"{path}.keyType", key_type, _KEY_TYPES)
     lowest_s, highest_s = POD_CERTIFICATE_LIFETIME_S_MIN, pod_certificate_lifetime_s_max(signer)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
-from decube.parts.orchestrator.validation.resources import set_resource_requirements_defaults
+from decube.parts.orchestrator.validation.resources import round_up_requests_and_limits
 from decube.parts.orchestrator.validation.values import validate_string_format
 
 if TYPE_CHECKING:
@@ -27,7 +27,7 @@ VOLUME_MODES: Final = frozenset({"Block", "Filesystem"})
 def set_claim_spec_defaults(spec: PersistentVolumeClaimSpec) -> None:
     """Set the defaults of the spec of a claim or claim template."""
     spec.setdefault("volumeMode", "Filesystem")
-    set_resource_requirements_defaults(spec.get("resources", {}))
+    round_up_requests_and_limits(spec.get("resources", {}))
 
 
 def validate_access_modes(modes: list[str], path: str, errors: FieldErrorList) -> None:

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.validation.probes import (
     validate_probes_and_hooks,
 )
 from decube.parts.orchestrator.validation.resources import (
-    set_resource_requirements_defaults,
+    round_up_requests_and_limits,
     validate_resource_requirements,
 )
 from decube.parts.orchestrator.validation.security_contexts import (
@@ -69,7 +69,7 @@ def set_container_defaults(container: Container | EphemeralContainer) -> None:
         set_env_defaults(container)
     set_probe_and_hook_defaults(container)
     if resources := container.get("resources"):
-        set_resource_requirements_defaults(resources)
+        round_up_requests_and_limits(resources)
 
 
 def validate_containers(pod: ContainerValidationContext, path: str, errors: FieldErrorList) -> None:
@@ -81,7 +81,7 @@ def validate_containers(pod: ContainerValidationContext, path: str, errors: Fiel
     for index, container in enumerate(spec.get("containers") or ()):
         container_path = f"{path}.containers[{index}]"
         _validate_container(container, pod, container_path, errors)
-        _validate_unique_container_name(container["name"], names, container_path, errors)
+        _validate_unique_name(container["name"], names, container_path, errors)
         validate_probes_and_hooks(
             container, spec["terminationGracePeriodSeconds"], container_path, errors
         )
@@ -91,7 +91,7 @@ def validate_containers(pod: ContainerValidationContext, path: str, errors: Fiel
         container_path = f"{path}.initContainers[{index}]"
         _validate_container(container, pod, container_path, errors)
         _validate_restart_policy(container, container_path, errors)
-        _validate_unique_container_name(container["name"], names, container_path, errors)
+        _validate_unique_name(container["name"], names, container_path, errors)
         _validate_no_host_port_conflicts([container], f"{path}.initContainers", errors)
         if is_sidecar(container):
             validate_probes_and_hooks(
@@ -106,9 +106,7 @@ def validate_containers(pod: ContainerValidationContext, path: str, errors: Fiel
         _validate_ephemeral_containers(pod, names, f"{path}.ephemeralContainers", errors)
 
 
-def _validate_unique_container_name(
-    name: str, names: set[str], path: str, errors: FieldErrorList
-) -> None:
+def _validate_unique_name(name: str, names: set[str], path: str, errors: FieldErrorList) -> None:
     if name in names:
         errors.duplicate(f"{path}.name", name)
     elif name:
@@ -140,7 +138,9 @@ def _validate_container(
     if resources := container.get("resources"):
         validate_resource_requirements(resources, f"{path}.resources", errors)
         if "claims" in resources:
-            _validate_resource_claims(resources, pod.claims, f"{path}.resources.claims", errors)
+            _validate_resource_claim_references(
+                resources, pod.claims, f"{path}.resources.claims", errors
+            )
     if "resizePolicy" in container:
         _validate_resize_policy(container, pod.spec, f"{path}.resizePolicy", errors)
     if context := container.get("securityContext"):
@@ -157,7 +157,7 @@ def _validate_ports(ports: list[ContainerPort], path: str, errors: FieldErrorLis
         port_path = f"{path}[{index}]"
         if name := port.get("name"):
             validate_port_name(name, f"{port_path}.name", errors)
-            _validate_unique_container_name(name, names, port_path, errors)
+            _validate_unique_name(name, names, port_path, errors)
         if port["containerPort"]:
             validate_port(port["containerPort"], f"{port_path}.containerPort", errors)
         else:
@@ -182,7 +182,7 @@ def _validate_no_host_port_conflicts(
             used.add(key)
 
 
-def _validate_resource_claims(
+def _validate_resource_claim_references(
     resources: ResourceRequirements, pod_claims: AbstractSet[str], path: str, errors: FieldErrorList
 ) -> None:
     """Validate that `resources.claims` refers to entries of the pod's `resourceClaims`."""
@@ -236,7 +236,7 @@ def _validate_ephemeral_containers(
     for index, container in enumerate(pod.spec.get("ephemeralContainers", ())):
         container_path = f"{path}[{index}]"
         _validate_container(container, pod, container_path, errors)
-        _validate_unique_container_name(container["name"], names, container_path, errors)
+        _validate_unique_name(container["name"], names, container_path, errors)
         target = container.get("targetContainerName")
         if target and target not in targets:
             errors.not_found(f"{container_path}.targetContainerName", target)

@@ -8,8 +8,8 @@ from decube.kit.documents.limits import TooLarge
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
-    fields_unchanged_by_update,
     normalize_json_as_go_struct,
+    unchanged_top_level_fields,
 )
 from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
 from decube.parts.orchestrator.model.schema.values import JsonUnmarshalError
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
 
 
-def decode_with_unknown_fields(
+def decode_and_list_unknown_fields(
     kind: ResourceKind,
     sent: Object,
     stored: Object | None = None,
@@ -43,7 +43,7 @@ def decode_with_unknown_fields(
     same = (
         {}
         if stored is None or kind.custom is not None
-        else fields_unchanged_by_update(sent, stored)
+        else unchanged_top_level_fields(sent, stored)
     )
     changed = {name: value for name, value in sent.items() if name not in same} if same else sent
     try:

@@ -19,8 +19,8 @@ from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.pod_annotations import validate_pod_annotations
 from decube.parts.orchestrator.validation.pod_level_resources import validate_pod_level_resources
 from decube.parts.orchestrator.validation.resources import (
-    set_resource_list_defaults,
-    set_resource_requirements_defaults,
+    round_up_quantities_to_milli,
+    round_up_requests_and_limits,
     validate_pod_level_resource_name,
     validate_resource_requirements,
 )
@@ -77,9 +77,9 @@ def set_pod_spec_defaults(spec: PodSpec) -> None:
     for container in all_containers(spec):
         set_container_defaults(container)
     if overhead := spec.get("overhead"):
-        set_resource_list_defaults(overhead)
+        round_up_quantities_to_milli(overhead)
     if resources := spec.get("resources"):
-        set_resource_requirements_defaults(resources)
+        round_up_requests_and_limits(resources)
 
 
 def validate_pod_template(template: PodTemplateSpec, path: str, errors: FieldErrorList) -> None:

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.decoding import (
-    decode_with_unknown_fields,
+    decode_and_list_unknown_fields,
     strict_decoding_error,
 )
 from decube.parts.orchestrator.validation.metadata import validate_object_meta
@@ -59,7 +59,7 @@ _MUTABLE_FIELDS: Final = ("activeDeadlineSeconds", "tolerations", "schedulingGat
 
 def decode_static_pod(manifest: Object) -> Pod:
     """Decode the manifest of a static pod, rejecting unknown fields. Raises `StatusError`."""
-    pod, field_problems = decode_with_unknown_fields(PODS, manifest)
+    pod, field_problems = decode_and_list_unknown_fields(PODS, manifest)
     if field_problems:
         raise strict_decoding_error(PODS, field_problems)
     return cast("Pod", pod)
@@ -91,7 +91,7 @@ def set_pod_defaults(pod: Pod) -> None:
     spec.setdefault("enableServiceLinks", True)
     set_pod_spec_defaults(spec)
     if status := pod.get("status"):
-        _set_default_pod_ips(status)
+        _sync_pod_ip_with_pod_ips(status)
 
 
 def prepare_pod_for_create(pod: Pod) -> None:
@@ -159,7 +159,7 @@ def add_default_tolerations(spec: PodSpec) -> None:
         spec["tolerations"] = [*tolerations, *missing]
 
 
-def _set_default_pod_ips(status: PodStatus) -> None:
+def _sync_pod_ip_with_pod_ips(status: PodStatus) -> None:
     """Make `status.podIP` and `status.podIPs[0]` agree. If they differ, `podIP` wins."""
     addresses = status.get("podIPs", [])
     if first := status.get("podIP"):

@@ -39,7 +39,7 @@ QUOTA_RESOURCES: Final = (
 _STANDARD_RESOURCES: Final = QUOTA_RESOURCES | {"storage"}
 
 
-def set_resource_list_defaults(quantities: dict[str, str] | None) -> None:
+def round_up_quantities_to_milli(quantities: dict[str, str] | None) -> None:
     """Round quantities up to thousandths, like `SetDefaults_ResourceList`."""
     for name, value in (quantities or {}).items():
         quantity = parse_quantity(value)
@@ -49,14 +49,14 @@ def set_resource_list_defaults(quantities: dict[str, str] | None) -> None:
             )
 
 
-def set_resource_requirements_defaults(
+def round_up_requests_and_limits(
     resources: ResourceRequirements | VolumeResourceRequirements,
 ) -> None:
     """Round all requests and limits up to thousandths."""
     if limits := resources.get("limits"):
-        set_resource_list_defaults(limits)
+        round_up_quantities_to_milli(limits)
     if requests := resources.get("requests"):
-        set_resource_list_defaults(requests)
+        round_up_quantities_to_milli(requests)
 
 
 def is_native_resource(name: str) -> bool:
@@ -137,7 +137,7 @@ def validate_resource_requirements(
             validate_quantity(name, quantity, field_path, errors)
             if name.startswith(HUGE_PAGES_PREFIX):
                 has_huge_pages = True
-                _validate_huge_pages(name, quantity, field_path, errors)
+                _validate_huge_page_size_multiple(name, quantity, field_path, errors)
     for name, quantity in requests.items():
         if name in limits:
             _validate_request_against_limit(name, quantity, limits[name], path, errors)
@@ -159,7 +159,9 @@ def _validate_request_against_limit(
         errors.invalid(f"{path}.requests", request, detail)
 
 
-def _validate_huge_pages(name: str, quantity: str, path: str, errors: FieldErrorList) -> None:
+def _validate_huge_page_size_multiple(
+    name: str, quantity: str, path: str, errors: FieldErrorList
+) -> None:
     try:
         size = parse_quantity(name.removeprefix(HUGE_PAGES_PREFIX)).value
     except ValueError:

@@ -55,7 +55,7 @@ def pod_certificate_lifetime_s_max(signer: str) -> int:
     return _DAY_S if f".{domain}".endswith(".kubernetes.io") else 91 * _DAY_S
 
 
-def validate_user_annotations(
+def validate_pod_certificate_annotations(
     annotations: Mapping[str, str], path: str, errors: FieldErrorList
 ) -> None:
     """Validate the annotations that a pod passes to its signer, like `ValidateUserAnnotations`."""

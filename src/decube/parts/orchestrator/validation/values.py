@@ -226,12 +226,12 @@ def validate_at_most_100_percent(value: IntOrPercent, path: str, errors: FieldEr
     if (
         isinstance(value, str)
         and _PERCENT.fullmatch(value)
-        and int_or_percent_value(value) > _PERCENT_MAX
+        and unscaled_int_or_percent(value) > _PERCENT_MAX
     ):
         errors.invalid(path, value, "must not be greater than 100%")
 
 
-def int_or_percent_value(value: IntOrPercent) -> int:
+def unscaled_int_or_percent(value: IntOrPercent) -> int:
     """Return the integer, or the number before `%`. An unset or malformed value counts as 0."""
     if isinstance(value, str):
         return int(value[:-1]) if _PERCENT.fullmatch(value) else 0

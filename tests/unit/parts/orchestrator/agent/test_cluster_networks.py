@@ -62,5 +62,5 @@ async def test_an_agent_that_assumed_other_networks_exits_and_then_knows_them(
         await tracker.fetch_config_or_use_saved()
         responses.append(CURRENT)
         with pytest.raises(StartFailure, match=r"the cluster has 10\.42\.0\.0/16"):
-            await tracker.verify_cidrs_match_api_server(SystemClock())
+            await tracker.verify_config_matches_api_server(SystemClock())
     assert read_saved_network_config(tmp_path) == OWN

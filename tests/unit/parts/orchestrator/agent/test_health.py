@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from decube.parts.orchestrator.agent.health import (
-    health_status_overrides_from_env,
     legacy_heartbeat_interval_s,
+    legacy_status_overrides_from_env,
 )
 
 
@@ -22,4 +22,4 @@ def test_an_interval_has_the_notation_of_go() -> None:
 
 @pytest.mark.parametrize("text", ["", "many", "0", "-3"])
 def test_a_wrong_capacity_is_ignored(text: str) -> None:
-    assert not health_status_overrides_from_env({"MUBELET_CAPACITY": text, "MUBELET_RUNTIME": ""})
+    assert not legacy_status_overrides_from_env({"MUBELET_CAPACITY": text, "MUBELET_RUNTIME": ""})

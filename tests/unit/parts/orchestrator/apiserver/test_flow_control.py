@@ -104,7 +104,9 @@ async def test_flows_take_turns_and_a_full_queue_rejects_only_its_flow() -> None
     fill(seats, "a")
 
     async def request(user: str) -> None:
-        served.append((user, await seats.queue_for_seat(level, ("schema", user))))
+        served.append(
+            (user, await seats.wait_for_seat_or_rejection_reason(level, ("schema", user)))
+        )
 
     users = ("busy", "busy", "busy", "busy", "gone", "quiet")
     tasks = [asyncio.create_task(request(user)) for user in users]
@@ -132,7 +134,9 @@ async def test_the_default_levels_delay_a_flood_but_reject_nothing() -> None:
     seats.configure(default_priority_levels())
     level = seats.levels["global-default"]
     fill(seats, "global-default")
-    flood = asyncio.gather(*(seats.queue_for_seat(level, ("schema", "a")) for _ in range(1000)))
+    flood = asyncio.gather(
+        *(seats.wait_for_seat_or_rejection_reason(level, ("schema", "a")) for _ in range(1000))
+    )
     await settle()
     assert level.waiting == 300
     await clock.advance(LENIENT_WAIT_S_MAX)

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 import pytest
 from tests.support.orchestrator.controllers import Json, snapshot_of
 
-from decube.parts.orchestrator.controllers.load_balancer import LoadBalancerController
+from decube.parts.orchestrator.controllers.load_balancer import NodeIpLoadBalancerController
 from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, UpdateStep
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -42,7 +42,7 @@ def node(name: str, address: str, *taints: str, **labels: str) -> Json:
 
 def addresses(item: Json, *others: Json) -> list[str]:
     """Return the addresses after the plan."""
-    for step in LoadBalancerController().plan(item, snapshot_of(NOW, item, *others)).steps:
+    for step in NodeIpLoadBalancerController().plan(item, snapshot_of(NOW, item, *others)).steps:
         assert isinstance(step, UpdateStep)
         item = step.mutate(item)
     return [address["ip"] for address in item["status"]["loadBalancer"].get("ingress", ())]

@@ -124,14 +124,16 @@ def test_a_node_is_unreachable_after_its_grace_period() -> None:
     renewed = {"n1": 0.0}
     health = NodeHealthTracker()
     snapshot = snapshot_of(NOW, node())
-    assert list(health.plan_node_updates_in_batches(snapshot, 1000, renewed.__getitem__)) == [[]]
+    assert list(health.check_heartbeats_and_plan_updates(snapshot, 1000, renewed.__getitem__)) == [
+        []
+    ]
     renewed["n1"] = 1030
     assert list(
-        health.plan_node_updates_in_batches(
+        health.check_heartbeats_and_plan_updates(
             snapshot, 1030 + NODE_MONITOR_GRACE_S, renewed.__getitem__
         )
     ) == [[]]
-    ((step,),) = health.plan_node_updates_in_batches(
+    ((step,),) = health.check_heartbeats_and_plan_updates(
         snapshot, 1031 + NODE_MONITOR_GRACE_S, renewed.__getitem__
     )
     assert isinstance(step, UpdateStep)
@@ -145,8 +147,11 @@ def test_a_pass_over_many_nodes_yields_in_batches() -> None:
     """With 10,000 nodes, all requests waited for 40 ms every five seconds."""
     health = NodeHealthTracker()
     snapshot = snapshot_of(NOW, *(node(f"n{number}", "") for number in range(1000)))
-    assert list(map(len, health.plan_node_updates_in_batches(snapshot, 0, lambda _: 0.0)))[-1] == 0
-    parts = list(map(len, health.plan_node_updates_in_batches(snapshot, 100, lambda _: 0.0)))
+    assert (
+        list(map(len, health.check_heartbeats_and_plan_updates(snapshot, 0, lambda _: 0.0)))[-1]
+        == 0
+    )
+    parts = list(map(len, health.check_heartbeats_and_plan_updates(snapshot, 100, lambda _: 0.0)))
     assert sum(parts) == 1000
     assert max(parts) <= 200
 

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import CreateStep, Delet
 from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
 from decube.parts.orchestrator.controllers.workloads.history import (
     REVISION_HASH_LABEL,
-    RevisionHistory,
+    ControllerRevisionHistory,
 )
 from decube.parts.orchestrator.model.metadata import new_controller_reference
 
@@ -176,6 +176,6 @@ def test_the_names_in_a_revision_are_sorted() -> None:
     """Clients in Go compare its text with that of a template, and never found the current one."""
     template = {"spec": {"containers": [{"name": "a", "image": "b"}]}, "metadata": {}}
     item = stateful_set(template=template)
-    data = RevisionHistory(item, snapshot_of(NOW, item)).latest["data"]
+    data = ControllerRevisionHistory(item, snapshot_of(NOW, item)).latest["data"]
     assert data["spec"]["template"] == {"$patch": "replace", **template}
     assert json.dumps(data) == json.dumps(data, sort_keys=True)

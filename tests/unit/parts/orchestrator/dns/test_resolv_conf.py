@@ -5,7 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.clock import ManualClock
-from decube.parts.orchestrator.dns.resolv_conf import NameServer, ResolvConf, parse_name_servers
+from decube.parts.orchestrator.dns.resolv_conf import (
+    NameServer,
+    ResolvConfReloader,
+    parse_name_servers,
+)
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -26,7 +30,7 @@ def test_lines_without_an_address_are_ignored() -> None:
 
 async def test_a_changed_file_is_reloaded(tmp_path: Path) -> None:
     clock, path = ManualClock(), tmp_path / "resolv.conf"
-    found = ResolvConf(path, clock)
+    found = ResolvConfReloader(path, clock)
     assert found.name_servers() == ()
     for host in ("192.0.2.1", "192.0.2.2"):
         path.write_text(f"nameserver {host}\n")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, cast
 
 import pytest
 
-from decube.parts.orchestrator.node_state.admission import admit_pod
+from decube.parts.orchestrator.node_state.admission import check_kubelet_admission
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node, Pod
@@ -27,7 +27,7 @@ def listening(**port: object) -> Pod:
 
 
 def reason(new: Pod, *others: Pod, node: Node | None = NODE) -> str:
-    rejection = admit_pod(new, others, node, ("kernel.msg*", "net/core/somaxconn"))
+    rejection = check_kubelet_admission(new, others, node, ("kernel.msg*", "net/core/somaxconn"))
     return "" if rejection is None else rejection.reason
 
 
@@ -53,7 +53,7 @@ def test_requests_must_fit_next_to_those_of_other_pods() -> None:
     assert reason(pod({"example.com/card": "1"}), other) == "OutOfexample.com/card"
     assert reason(pod(), pod(), pod(), pod()) == "OutOfpods"
     text = "Node didn't have enough resource: cpu, requested: 501, used: 1500, capacity: 2000"
-    assert admit_pod(pod({"cpu": "501m"}), [other], NODE) == ("OutOfcpu", text)
+    assert check_kubelet_admission(pod({"cpu": "501m"}), [other], NODE) == ("OutOfcpu", text)
 
 
 def test_init_containers_and_overhead_count() -> None:

@@ -30,7 +30,7 @@ from decube.parts.orchestrator.registry.storage.rows import (
     read_stored_object,
 )
 from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, GROUP_SIZE_LABEL
-from decube.parts.orchestrator.scheduler.start import run_scheduler
+from decube.parts.orchestrator.scheduler.start import run_scheduler_lazily
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
@@ -99,7 +99,7 @@ async def cluster() -> AsyncIterator[Cluster]:
         await registry.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
         tasks = [
             asyncio.create_task(caches.run()),
-            asyncio.create_task(run_scheduler(registry, caches, clock)),
+            asyncio.create_task(run_scheduler_lazily(registry, caches, clock)),
         ]
         yield Cluster(store, registry, caches)
         for task in tasks:

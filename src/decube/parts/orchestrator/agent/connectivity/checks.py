@@ -95,14 +95,16 @@ async def run_connectivity_checks(
         remedy = remedy or f"let the firewall accept the packets of decube0 in the hook {hooks[0]}"
         if is_live:
             yield name, result, f"start the agent if it is stopped; {remedy}; {_CONDITIONS_HINT}"
-        elif not is_node and name in ports and (reason := _find_port_conflict(*ports[name])):
+        elif not is_node and name in ports and (reason := _port_bind_error_message(*ports[name])):
             port_remedy = "let the program with this port listen only on its own addresses"
             yield name, ConnectivityResult(is_working=False, detail=reason), port_remedy
         else:
             yield name, result._replace(detail=f"in a trial network: {result.detail}"), remedy
 
 
-def _find_port_conflict(address: str, port: int, socket_types: Sequence[socket.SocketKind]) -> str:
+def _port_bind_error_message(
+    address: str, port: int, socket_types: Sequence[socket.SocketKind]
+) -> str:
     """Return the error that binding an address would cause, or "" if it is free."""
     for socket_type in socket_types:
         with socket.socket(socket_family_of(address), socket_type) as probe:

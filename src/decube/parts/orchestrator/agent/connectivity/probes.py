@@ -192,14 +192,16 @@ async def probe_service_cluster_ip(
     """Connect through a temporary Service IP of each IP family. Raises `Unavailable`."""
     # No real Service gets the network address.
     results = [
-        await _probe_test_service(client, cidr.partition("/")[0], pod_ip)
+        await _create_and_probe_test_service(client, cidr.partition("/")[0], pod_ip)
         for pod_ip in server.addresses
         if (cidr := networks.service_cidr_of(ip_family_of(pod_ip)))
     ]
     return ", ".join(results)
 
 
-async def _probe_test_service(client: ConnectivityTestPod, address: str, pod_ip: str) -> str:
+async def _create_and_probe_test_service(
+    client: ConnectivityTestPod, address: str, pod_ip: str
+) -> str:
     if not service_table_exists(ip_family_of(address)):
         raise Unavailable("the rules of Services are not loaded")
     frontend = ServiceFrontend((f"{pod_ip} . {PORT}",))

@@ -29,7 +29,7 @@ from decube.parts.orchestrator.agent.network import pod_network
 from decube.parts.orchestrator.agent.network.cni_config import CniPaths
 from decube.parts.orchestrator.agent.network.firewall.controller import (
     read_host_firewall_state,
-    sync_firewalls,
+    sync_pod_traffic_firewall_rules,
 )
 from decube.parts.orchestrator.agent.network.firewall.firewalld import FIREWALLD_TABLE
 from decube.parts.orchestrator.agent.network.firewall.iptables import find_iptables_programs
@@ -38,7 +38,7 @@ from decube.parts.orchestrator.agent.network.masquerade import load_masquerade_r
 from decube.parts.orchestrator.agent.network.policy_chains import (
     PodLabelsAndIps,
     parse_network_policy,
-    plan_policy_chains,
+    plan_chains_for_isolated_pods,
 )
 from decube.parts.orchestrator.agent.network.policy_table import (
     Ipv6BlockingTable,
@@ -84,7 +84,7 @@ async def check_nftables_support() -> str:
         rules, ipv6_block = NetworkPolicyNftablesTable(), Ipv6BlockingTable()
         pod = PodLabelsAndIps("default", {}, (_SAMPLE_ADDRESS,))
         await rules.sync(
-            plan_policy_chains([pod], [*filter(None, [parse_network_policy(_POLICY)])])
+            plan_chains_for_isolated_pods([pod], [*filter(None, [parse_network_policy(_POLICY)])])
         )
         await ipv6_block.sync()
         if reason := next(iter(rules.rejected.values()), ipv6_block.error):
@@ -106,7 +106,7 @@ async def probe_temporary_pod_network(
             with suppress(Unavailable):  # Rules can name devices that only the host has.
                 await run_program(*command.split(), text=rules)
         if opens_firewall:
-            await sync_firewalls(
+            await sync_pod_traffic_firewall_rules(
                 await read_host_firewall_state(), AllowedPodTraffic(networks.pod_cidrs)
             )
         with tempfile.TemporaryDirectory(prefix="decube-check-") as name:
@@ -119,9 +119,9 @@ async def probe_temporary_pod_network(
             ):
                 attempts = (
                     probes.probe_pod_to_pod_connection(client, server),
-                    _probe_service_proxy(client, server, networks),
-                    _check_pod_reaches_cluster_dns(client, networks),
-                    _check_pod_reaches_api_cluster_ip(client, networks),
+                    _set_up_and_probe_service_proxy(client, server, networks),
+                    _probe_temporary_dns_server(client, networks),
+                    _probe_stub_at_api_cluster_ip(client, networks),
                 )
                 return await asyncio.gather(*map(probes.run_connectivity_probe, attempts))
 
@@ -183,7 +183,7 @@ async def _dump_host_firewall_rules(*, has_firewalld: bool) -> list[tuple[str, s
     return rulesets
 
 
-async def _probe_service_proxy(
+async def _set_up_and_probe_service_proxy(
     client: ConnectivityTestPod, server: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
     for pod_cidr in _pod_cidrs_for_test_node(networks):
@@ -193,7 +193,7 @@ async def _probe_service_proxy(
     return await probe_service_cluster_ip(client, server, networks)
 
 
-async def _check_pod_reaches_cluster_dns(
+async def _probe_temporary_dns_server(
     client: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
     api_service: Service = {
@@ -215,7 +215,7 @@ async def _check_pod_reaches_cluster_dns(
             await asyncio.wait([serving])
 
 
-async def _check_pod_reaches_api_cluster_ip(
+async def _probe_stub_at_api_cluster_ip(
     client: ConnectivityTestPod, networks: ClusterNetworks
 ) -> str:
     address = networks.api_address

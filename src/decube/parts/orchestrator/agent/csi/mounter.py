@@ -28,7 +28,7 @@ from decube.parts.orchestrator.agent.csi.volume_spec import (
     csi_spec_from_pv,
     driver_token_requests,
     passes_tokens_in_csi_secrets,
-    pending_resize_capacity,
+    pending_node_expansion_size,
     pod_info_volume_attributes,
     requires_republish,
     supports_fs_group,
@@ -111,7 +111,7 @@ class CsiMounter:
         spec = csi_spec_from_pv(volume, driver, node, is_read_only=is_read_only)
         if not is_remount or requires_republish(driver):
             await self._stage_and_publish_volume(pod, spec, driver, is_remount=is_remount)
-        if not is_read_only and (size := pending_resize_capacity(bound)):
+        if not is_read_only and (size := pending_node_expansion_size(bound)):
             await self._expand_filesystem(uid_of(pod), spec, size)
             await self._references.mark_claim_resize_finished(bound.claim, size)
 
@@ -136,7 +136,7 @@ class CsiMounter:
                 return  # The pod has terminated.
             driver = self._drivers.get_client_or_raise(record.driver_name)
             self._paths.write_volume_data_file(uid, record)
-            context = await self._get_publish_context(record)
+            context = await self._mark_in_use_and_get_publish_context(record)
             capabilities = await driver.node_get_capabilities()
             security = pod["spec"].get("securityContext", {})
             fs_group = security.get("fsGroup")
@@ -185,7 +185,7 @@ class CsiMounter:
         entry = {_TOKENS_KEY: msgspec.json.encode(tokens).decode()}
         return ({}, entry) if passes_tokens_in_csi_secrets(driver) else (entry, {})
 
-    async def _get_publish_context(self, record: CsiVolumeData) -> dict[str, str]:
+    async def _mark_in_use_and_get_publish_context(self, record: CsiVolumeData) -> dict[str, str]:
         """Return a VolumeAttachment's `attachmentMetadata`. Raises `Unavailable` if unattached."""
         if not record.attachment_id:
             return {}

@@ -185,7 +185,7 @@ def _secret_namespace_and_name(reference: SecretReference | None) -> ObjectKey |
     return None if reference is None else (reference.get("namespace", ""), reference["name"])
 
 
-def pending_resize_capacity(bound: ClaimWithBoundVolume) -> str:
+def pending_node_expansion_size(bound: ClaimWithBoundVolume) -> str:
     """Return the size to which the node must expand a claim's volume, "" if none is pending."""
     status = bound.claim["status"]
     pending = conditions.find_condition(status.get("conditions"), "FileSystemResizePending")

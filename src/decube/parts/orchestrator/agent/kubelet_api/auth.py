@@ -74,7 +74,7 @@ class DelegatingAuthorizer:
         key = (hashlib.sha256(repr((token, user)).encode()).digest(), subresources)
         decision = self._decisions.get(key)
         if decision is None and token:
-            self._throttle_token_reviews(request.peer_address)
+            self._raise_if_too_many_invalid_tokens(request.peer_address)
         if decision is None or decision.expires_s <= self._clock.monotonic_s():
             if not (user := user or await self._review_token(token)):
                 self._decisions.pop(key, None)
@@ -88,7 +88,7 @@ class DelegatingAuthorizer:
             resources = " or ".join(f"nodes/{name}" for name in subresources)
             raise Denied(f'user "{decision.user}" cannot get {resources} of node "{self._node}"')
 
-    def _throttle_token_reviews(self, address: str) -> None:
+    def _raise_if_too_many_invalid_tokens(self, address: str) -> None:
         """Raise `Exhausted` for a client IP with many invalid tokens, to limit TokenReviews."""
         if wait_s := math.ceil(self._invalid_tokens.wait_s(address)):
             message = f"this address has sent too many invalid tokens: wait {wait_s} s"

@@ -36,7 +36,9 @@ def _read_log_or_directory(root: Path, name: str) -> Response:
     if not path.is_relative_to(root.resolve()):
         raise FileNotFoundError(path)
     if path.is_dir():
-        return Response(HTTPStatus.OK, _list_directory(path), "text/html; charset=utf-8")
+        return Response(
+            HTTPStatus.OK, _render_html_directory_listing(path), "text/html; charset=utf-8"
+        )
     if not path.is_file():
         raise FileNotFoundError(path)
     with open(os.open(path, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:  # noqa: PTH123 - no path
@@ -50,7 +52,7 @@ def _read_log_or_directory(root: Path, name: str) -> Response:
     return Response(HTTPStatus.PARTIAL_CONTENT, content, _TEXT, (content_range,))
 
 
-def _list_directory(directory: Path) -> bytes:
+def _render_html_directory_listing(directory: Path) -> bytes:
     names = sorted(path.name + "/" * path.is_dir() for path in directory.iterdir())
     links = (f'<a href="{quote(os.fsencode(name))}">{html.escape(name)}</a>\n' for name in names)
     return f"<pre>\n{''.join(links)}</pre>\n".encode(errors="replace")

@@ -78,13 +78,13 @@ class SummaryProvider:
     async def get(self, *, only_cpu_and_memory: bool) -> _Json:
         """Return the summary. Raises `DecubeError` if the runtime does not respond."""
         if not 0 <= self._node.now_ns() - self._baseline.time_ns <= _WINDOW_NS_MAX:
-            self._baseline = _sample_cpu_times(await self._usage.measure())
+            self._baseline = _extract_cpu_times_by_cgroup(await self._usage.measure())
         baseline = self._baseline
         wait_ns = baseline.time_ns + _WINDOW_NS_MIN - self._node.now_ns()
         await self._node.clock.sleep(max(0, min(wait_ns, _WINDOW_NS_MIN)) / _NANO)
         usage = await self._usage.measure()
         if usage.time_ns - baseline.time_ns >= _WINDOW_NS:
-            self._baseline = _sample_cpu_times(usage)
+            self._baseline = _extract_cpu_times_by_cgroup(usage)
         disks = None if only_cpu_and_memory else await self._measure_disk_usage(usage)
         builder = _SummaryBuilder(usage, baseline, disks)
         return {
@@ -245,7 +245,7 @@ def _ephemeral_storage_bytes(pod: MeasuredPodStats, disks: _DiskUsage) -> int:
     return layers + sum(stats.used_bytes for stats in (*logs, *volumes) if stats)
 
 
-def _sample_cpu_times(usage: MeasuredNodeStats) -> _CpuSample:
+def _extract_cpu_times_by_cgroup(usage: MeasuredNodeStats) -> _CpuSample:
     cpu_ns = {"/": usage.stats.cpu_ns}
     for pod in usage.pods:
         cpu_ns[pod.cgroup] = pod.stats.cpu_ns

@@ -97,7 +97,7 @@ class UsageCollector:
         instances = await self._list_running_containers_by_sandbox()
         reported = {stats.id: stats for stats in await runtime.list_stats()}
 
-        def read_kernel_counters() -> MeasuredNodeStats:
+        def read_node_and_pod_stats() -> MeasuredNodeStats:
             time_ns, node_stats = self._node.now_ns(), _read_node_stats()
             usage = [
                 _measure_pod_usage(
@@ -110,7 +110,7 @@ class UsageCollector:
                 time_ns, node_stats, _read_network_interface_stats("self"), usage
             )
 
-        return await asyncio.to_thread(read_kernel_counters)
+        return await asyncio.to_thread(read_node_and_pod_stats)
 
     async def _list_running_containers_by_sandbox(self) -> dict[str, list[ContainerInstance]]:
         runtime, running = self._node.runtime, {}

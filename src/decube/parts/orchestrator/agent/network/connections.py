@@ -19,7 +19,7 @@ from decube.parts.orchestrator.agent.network.paths.controller import (
 )
 from decube.parts.orchestrator.agent.network.paths.membership import PeerNodeTracker
 from decube.parts.orchestrator.agent.network.paths.plan import tunnel_port
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -62,18 +62,20 @@ class RouteAndFirewallManager:
             reconciler,
             problems,
             clock,
-            on_wireguard_key=self._membership.publish_public_key,
+            on_wireguard_key=self._membership.publish_own_wireguard_key,
             configured_mtu=options.pod_mtu,
         )
         self._update_routes_and_firewall()
 
-    def background_tasks(self) -> dict[NodeProblem, Callable[[], Awaitable[None]]]:
+    def background_tasks(self) -> dict[NodeProblemType, Callable[[], Awaitable[None]]]:
         """Return the background tasks, each keyed by the Node condition that reports its crash."""
         return {
-            NodeProblem(NETWORK_DEGRADED, "RoutesCrashed"): self._membership.run,
-            NodeProblem(NETWORK_DEGRADED, "AddressesCrashed"): self._watch_node_ips_and_pod_cidrs,
-            NodeProblem(NETWORK_DEGRADED, "ProbesCrashed"): self.paths.run,
-            NodeProblem(NETWORK_DEGRADED, "FirewallCrashed"): self._run_firewall_controller,
+            NodeProblemType(NETWORK_DEGRADED, "RoutesCrashed"): self._membership.run,
+            NodeProblemType(
+                NETWORK_DEGRADED, "AddressesCrashed"
+            ): self._watch_node_ips_and_pod_cidrs,
+            NodeProblemType(NETWORK_DEGRADED, "ProbesCrashed"): self.paths.run,
+            NodeProblemType(NETWORK_DEGRADED, "FirewallCrashed"): self._run_firewall_controller,
         }
 
     async def _watch_node_ips_and_pod_cidrs(self) -> None:

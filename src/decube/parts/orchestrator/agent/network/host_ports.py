@@ -23,7 +23,7 @@ from decube.parts.orchestrator.agent.network.reconciler import (
 )
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.metadata import uid_of
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 from decube.parts.orchestrator.service_proxy.conntrack import clean_stale_conntrack_entries
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
@@ -47,8 +47,8 @@ _RELISTS: Final = BackoffPolicy(initial_s=0.25, max_s=3.0)
 _RETRIES: Final = BackoffPolicy(initial_s=1.0, max_s=120.0)
 _ROUTE_LOCALNET: Final = f"net/ipv4/conf/{BRIDGE}/route_localnet"
 """Lets the node reach host ports at 127.0.0.1. Without the table, it opens loopback to pods."""
-_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "HostPortsFailed")
-_LOOPBACK_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "LoopbackHostPortsFailed")
+_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "HostPortsFailed")
+_LOOPBACK_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "LoopbackHostPortsFailed")
 
 
 class HostPortController:
@@ -97,7 +97,7 @@ class HostPortController:
 
     async def run(self) -> None:
         """Keep the `hostPort` rules loaded until cancelled, and leave them in place."""
-        await self._saved.restore_rules_until_synced(self._wait_for_initial_pod_sync())
+        await self._saved.restore_rules_until_synced(self._wait_until_running_pods_tracked())
         await run_all(self._watch_nftables_and_sync_rules(), self._saved.run_save_loop())
 
     async def _watch_nftables_and_sync_rules(self) -> None:
@@ -130,7 +130,7 @@ class HostPortController:
         else:
             self._problems.clear(_FAILED)
 
-    async def _wait_for_initial_pod_sync(self) -> None:
+    async def _wait_until_running_pods_tracked(self) -> None:
         """Wait until all running pods are tracked, so that a sync keeps their host ports."""
         backoff = Backoff(_RELISTS, clock=self._clock)
         while True:
@@ -161,10 +161,12 @@ class HostPortController:
             self._sysctls = sysctls
             self._reconciler.request_sync()
         if self._recent_udp:
-            await self._clean_conntrack(udp)
+            await self._delete_stale_udp_conntrack_entries(udp)
             self._recent_udp = udp
 
-    async def _clean_conntrack(self, current: Collection[HostPortMapping]) -> None:
+    async def _delete_stale_udp_conntrack_entries(
+        self, current: Collection[HostPortMapping]
+    ) -> None:
         """Delete the UDP conntrack entries of host ports that do not point to the current pod."""
         observed = await read_host_network_state()
         local_ips = {address.cidr.partition("/")[0] for address in observed.addresses}

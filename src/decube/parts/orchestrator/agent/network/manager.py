@@ -29,7 +29,7 @@ from decube.parts.orchestrator.node_state.problems import (
     NETWORK_UNAVAILABLE,
     POLICY_DEGRADED,
     PROXY_DEGRADED,
-    NodeProblem,
+    NodeProblemType,
 )
 
 if TYPE_CHECKING:
@@ -55,9 +55,9 @@ if TYPE_CHECKING:
 _MODPROBE_PERIOD_S: Final = 60.0
 _RECOVERY_S: Final = 5.0
 """A restarted component counts as healthy after running for this long."""
-_LOCAL_ADDRESSES_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "LocalAddressesFailed")
-_POD_NETWORK_FAILED: Final = NodeProblem(NETWORK_UNAVAILABLE, "PodNetworkFailed")
-_BRIDGE_FILTER_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "BridgeFilterFailed")
+_LOCAL_ADDRESSES_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "LocalAddressesFailed")
+_POD_NETWORK_FAILED: Final = NodeProblemType(NETWORK_UNAVAILABLE, "PodNetworkFailed")
+_BRIDGE_FILTER_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "BridgeFilterFailed")
 
 
 class _NetworkBackgroundTask(NamedTuple):
@@ -123,12 +123,12 @@ class NetworkManager:
 
         name, problems, clock = self._options.name, self._problems, self._clock
         await self._set_up_host_network(has_pod_network=policies is not None)
-        components: dict[NodeProblem, Runnable] = {
-            NodeProblem(NETWORK_DEGRADED, "NetworkSetupCrashed"): self._reconciler.run,
-            NodeProblem(NETWORK_DEGRADED, "APIRelayCrashed"): services.serve_api_proxy,
-            NodeProblem(DNS_DEGRADED, "DNSCrashed"): partial(services.serve_dns, informers),
-            NodeProblem(DNS_DEGRADED, "StandbyCrashed"): services.maintain_standby_process,
-            NodeProblem(PROXY_DEGRADED, "ServiceProxyCrashed"): (
+        components: dict[NodeProblemType, Runnable] = {
+            NodeProblemType(NETWORK_DEGRADED, "NetworkSetupCrashed"): self._reconciler.run,
+            NodeProblemType(NETWORK_DEGRADED, "APIRelayCrashed"): services.serve_api_proxy,
+            NodeProblemType(DNS_DEGRADED, "DNSCrashed"): partial(services.serve_dns, informers),
+            NodeProblemType(DNS_DEGRADED, "StandbyCrashed"): services.maintain_standby_process,
+            NodeProblemType(PROXY_DEGRADED, "ServiceProxyCrashed"): (
                 lambda: ServiceProxy(
                     nodes,
                     informers,
@@ -142,16 +142,16 @@ class NetworkManager:
         }
         if policies is not None:
             masquerade = MasqueradeController(self._pod_cidrs, self._networks, problems, clock)
-            components[NodeProblem(NETWORK_DEGRADED, "MasqueradeCrashed")] = masquerade.run
-            components[NodeProblem(NETWORK_DEGRADED, "HostPortsCrashed")] = self.host_ports.run
-            components[NodeProblem(NETWORK_DEGRADED, "PodCIDRsCrashed")] = (
+            components[NodeProblemType(NETWORK_DEGRADED, "MasqueradeCrashed")] = masquerade.run
+            components[NodeProblemType(NETWORK_DEGRADED, "HostPortsCrashed")] = self.host_ports.run
+            components[NodeProblemType(NETWORK_DEGRADED, "PodCIDRsCrashed")] = (
                 self._resync_on_pod_cidr_change
             )
-            components[NodeProblem(NETWORK_DEGRADED, "ModulesCrashed")] = (
+            components[NodeProblemType(NETWORK_DEGRADED, "ModulesCrashed")] = (
                 self._keep_br_netfilter_loaded
             )
             components |= self._connector.background_tasks()
-            components[NodeProblem(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
+            components[NodeProblemType(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
         async with asyncio.TaskGroup() as tasks:
             for crash, run in components.items():
                 task_name = "agent-" + crash.reason.removesuffix("Crashed").lower()
@@ -160,7 +160,7 @@ class NetworkManager:
                 )
                 tasks.create_task(run_supervised(component, clock), name=task_name)
 
-    async def _run_with_crash_reporting(self, crash: NodeProblem, run: Runnable) -> None:
+    async def _run_with_crash_reporting(self, crash: NodeProblemType, run: Runnable) -> None:
         """Run a network component. A crash sets a Node condition until it runs stably again."""
         recovery = asyncio.get_running_loop().call_later(_RECOVERY_S, self._problems.clear, crash)
         try:

@@ -10,7 +10,7 @@ from decube.kit.errors import Unavailable
 from decube.kit.net.ip_families import IPV4, IPV6, ip_family_of
 from decube.kit.tasks import wait_for_any
 from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX, nft_delete_table_script
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 from decube.parts.orchestrator.service_proxy.nft import commit_transaction
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
 
@@ -28,7 +28,7 @@ _LINK_SCOPED: Final = {IPV4: "224.0.0.0/4", IPV6: "fe80::/10, ff00::/8"}
 _PAUSE_S: Final = 0.5
 """Between two loads, so that a firewall's reload causes few."""
 _RETRIES: Final = BackoffPolicy(initial_s=1.0, max_s=120.0)
-_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "MasqueradeFailed")
+_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "MasqueradeFailed")
 
 
 class MasqueradeController:

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.agent.node_addresses import OWN_INTERFACE_PREFIX
 from decube.parts.orchestrator.node_state.problems import (
     NETWORK_DEGRADED,
     NETWORK_UNAVAILABLE,
-    NodeProblem,
+    NodeProblemType,
 )
 
 if TYPE_CHECKING:
@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 
 _PREFIX_LENGTH_MIN: Final = 8
 """Shorter prefixes are default routes, or the parts into which a VPN splits one."""
-_NETWORKS_OVERLAP: Final = NodeProblem(NETWORK_DEGRADED, "NetworksOverlap")
-_POD_CIDR_OVERLAPS: Final = NodeProblem(NETWORK_UNAVAILABLE, "PodCIDROverlaps")
+_NETWORKS_OVERLAP: Final = NodeProblemType(NETWORK_DEGRADED, "NetworksOverlap")
+_POD_CIDR_OVERLAPS: Final = NodeProblemType(NETWORK_UNAVAILABLE, "PodCIDROverlaps")
 
 
 class HostSubnet(NamedTuple):
@@ -58,13 +58,13 @@ def list_host_subnets(observed: ObservedNetwork) -> list[HostSubnet]:
     found = [
         HostSubnet(str(ip_network(address.cidr, strict=False)), address.link)
         for address in observed.addresses
-        if _is_preexisting_host_subnet(address.link, address.cidr)
+        if _is_ordinary_non_agent_subnet(address.link, address.cidr)
     ]
     attached = {network.cidr for network in found}
     found += [
         HostSubnet(route.destination, route.link, is_attached=False)
         for route in observed.routes
-        if _is_preexisting_host_subnet(route.link, route.destination)
+        if _is_ordinary_non_agent_subnet(route.link, route.destination)
         and route.protocol not in (PEER_ROUTE_PROTOCOL, BRIDGE_ROUTE_PROTOCOL)
         and route.destination not in attached
     ]
@@ -106,13 +106,13 @@ class NetworkOverlapDetector:
                 for local, overlap in overlaps.items()
                 if any(_cidr_contains(local.cidr, address) for address in node_addresses)
             }
-        self._problems.report_per_object_errors(
+        self._problems.report_or_clear_object_errors(
             _NETWORKS_OVERLAP,
             {str(local): f"it overlaps {overlap}" for local, overlap in overlaps.items()},
             "pods cannot reach the machines there: renumber it, or create the cluster with another "
             "orchestrator.pod_network or orchestrator.service_network",
         )
-        self._problems.report_per_object_errors(
+        self._problems.report_or_clear_object_errors(
             _POD_CIDR_OVERLAPS,
             {
                 str(local): f"it is in this node's podCIDR {', '.join(pod_cidrs)}"
@@ -123,7 +123,7 @@ class NetworkOverlapDetector:
         )
 
 
-def _is_preexisting_host_subnet(link: str, cidr: str) -> bool:
+def _is_ordinary_non_agent_subnet(link: str, cidr: str) -> bool:
     """Return False for the agent's interfaces, loopback, link-local and catch-all CIDRs."""
     return (
         link not in ("", "lo")

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.agent.network.cni_config import read_configured_p
 from decube.parts.orchestrator.node_state.problems import (
     NETWORK_DEGRADED,
     NETWORK_UNAVAILABLE,
-    NodeProblem,
+    NodeProblemType,
 )
 
 if TYPE_CHECKING:
@@ -27,8 +27,8 @@ _ASSIGNMENT_TIMEOUT_S: Final = 30.0
 _REASSIGNMENT_TIMEOUT_S: Final = 3.0
 """For a node that had pod CIDRs: other nodes have no route to its pods meanwhile."""
 _RELEASE_POLL_S: Final = 1.0
-_PODS_MOVING: Final = NodeProblem(NETWORK_DEGRADED, "PodCIDRChanged")
-_NO_POD_CIDR: Final = NodeProblem(NETWORK_UNAVAILABLE, "NoPodCIDR")
+_PODS_MOVING: Final = NodeProblemType(NETWORK_DEGRADED, "PodCIDRChanged")
+_NO_POD_CIDR: Final = NodeProblemType(NETWORK_UNAVAILABLE, "NoPodCIDR")
 _log = structlog.get_logger("decube.agent")
 
 

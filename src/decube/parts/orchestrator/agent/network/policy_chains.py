@@ -77,7 +77,7 @@ def parse_network_policy(
     return ParsedNetworkPolicy(namespace, selector, rules)
 
 
-def plan_policy_chains(
+def plan_chains_for_isolated_pods(
     pods: Iterable[PodLabelsAndIps],
     policies: Collection[ParsedNetworkPolicy],
     family: IpFamily = IPV4,

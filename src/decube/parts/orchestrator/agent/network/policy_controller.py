@@ -24,7 +24,7 @@ from decube.kit.net.ip_families import IPV6
 from decube.parts.orchestrator.agent.network.policy_chains import (
     PodLabelsAndIps,
     parse_network_policy,
-    plan_policy_chains,
+    plan_chains_for_isolated_pods,
 )
 from decube.parts.orchestrator.agent.network.policy_table import (
     TABLE_NAME,
@@ -36,8 +36,8 @@ from decube.parts.orchestrator.model.kinds import NETWORK_POLICIES
 from decube.parts.orchestrator.model.metadata import ObjectKey, labels_of, namespace_of, uid_of
 from decube.parts.orchestrator.node_state.problems import (
     POLICY_DEGRADED,
-    NodeProblem,
     NodeProblemTracker,
+    NodeProblemType,
 )
 from decube.parts.orchestrator.policies.protocol import PeerIpUpdate
 from decube.parts.orchestrator.service_proxy.nftables_monitor import watch_nftables_tables
@@ -59,9 +59,9 @@ _STREAM_IDLE_TIMEOUT_S: Final = 45.0
 _RETRY_PERIOD_S: Final = 10.0
 _INITIAL_SYNC_TIMEOUT_S: Final = 20.0
 _BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
-_RULES_FAILED: Final = NodeProblem(POLICY_DEGRADED, "PolicyRulesFailed")
-_RULE_SKIPPED: Final = NodeProblem(POLICY_DEGRADED, "PolicyRuleLeftOut")
-_ADDRESSES_UNAVAILABLE: Final = NodeProblem(POLICY_DEGRADED, "PolicyAddressesUnavailable")
+_RULES_FAILED: Final = NodeProblemType(POLICY_DEGRADED, "PolicyRulesFailed")
+_RULE_SKIPPED: Final = NodeProblemType(POLICY_DEGRADED, "PolicyRuleLeftOut")
+_ADDRESSES_UNAVAILABLE: Final = NodeProblemType(POLICY_DEGRADED, "PolicyAddressesUnavailable")
 _FAILURE_THRESHOLD: Final = 4
 """Stream failures before a problem is reported, so that a server restart is tolerated."""
 _log = structlog.get_logger("decube.agent")
@@ -126,7 +126,7 @@ class NetworkPolicyController:
         if uid not in self._pods:
             return  # it uses the host network
         if can_wait:
-            await self._wait_until_synced()
+            await self._wait_for_data_sources_synced()
         if not self._has_synced.is_set():
             return
         try:
@@ -135,7 +135,7 @@ class NetworkPolicyController:
             # A failed sync blocks only the pods that a policy selects.
             pods = [self._pods[uid]] if uid in self._pods else []
             plans = (
-                plan_policy_chains(pods, self._policies.values(), family)
+                plan_chains_for_isolated_pods(pods, self._policies.values(), family)
                 for family in self._families
             )
             if any(chains for plan in plans for chains in plan.values()):
@@ -164,7 +164,7 @@ class NetworkPolicyController:
                 await asyncio.Future()
             await self._clock.sleep(_RETRY_PERIOD_S)
 
-    async def _wait_until_synced(self) -> None:
+    async def _wait_for_data_sources_synced(self) -> None:
         try:
             async with asyncio.timeout(_INITIAL_SYNC_TIMEOUT_S):
                 await self._has_synced.wait()
@@ -186,7 +186,7 @@ class NetworkPolicyController:
                 _log.warning("the pods of this node are unknown", error=error.message)
                 await backoff.pause()
             else:
-                self._mark_watch_synced("pods")
+                self._mark_data_source_synced("pods")
                 self._invalidate_desired_chains()
                 return
 
@@ -196,7 +196,7 @@ class NetworkPolicyController:
                 self._policies.pop(key, None)
                 if policy is not None and (parsed := parse_network_policy(policy, self._families)):
                     self._policies[key] = parsed
-            self._mark_watch_synced("policies")
+            self._mark_data_source_synced("policies")
             self._invalidate_desired_chains()
 
     async def _watch_policy_peer_ips(self) -> None:
@@ -206,7 +206,7 @@ class NetworkPolicyController:
                 async for update in self._stream_policy_peer_ip_updates():
                     for table in self._tables:
                         table.update_peer_pod_ips(update)
-                    self._mark_watch_synced("addresses")
+                    self._mark_data_source_synced("addresses")
                     self._needs_sync.set()
                     self._problems.clear(_ADDRESSES_UNAVAILABLE)
                     backoff.reset()
@@ -233,7 +233,7 @@ class NetworkPolicyController:
         finally:
             http.close()
 
-    def _mark_watch_synced(self, source: str) -> None:
+    def _mark_data_source_synced(self, source: str) -> None:
         self._unsynced.discard(source)
         if not self._unsynced:
             self._has_synced.set()
@@ -264,7 +264,7 @@ class NetworkPolicyController:
             else:
                 backoff.reset()
                 self._problems.clear(_RULES_FAILED)
-                self._problems.report_per_object_errors(
+                self._problems.report_or_clear_object_errors(
                     _RULE_SKIPPED, self._errors_by_network_policy()
                 )
 
@@ -298,7 +298,7 @@ class NetworkPolicyController:
     def _desired_chains(self, family: IpFamily) -> PodChains:
         if family not in self._desired:
             pods, policies = self._pods.values(), self._policies.values()
-            self._desired[family] = plan_policy_chains(pods, policies, family)
+            self._desired[family] = plan_chains_for_isolated_pods(pods, policies, family)
         return self._desired[family]
 
     async def _retry_rejected_rules_periodically(self) -> None:
@@ -311,7 +311,7 @@ class NetworkPolicyController:
                     self._ipv6_block.is_synced = False
                 try:
                     for table in self._tables:
-                        await table.retry_rejected_rules()
+                        await table.recheck_rejected_rules()
                 except Unavailable:
                     self._needs_full_sync = True  # The next sync reports the error.
             self._needs_sync.set()

@@ -21,9 +21,9 @@ from decube.kit.net.ip_families import IPV4, IPV6
 from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
 from decube.parts.orchestrator.model.nftables_syntax import NFTABLES_SYNTAX, nft_delete_table_script
 from decube.parts.orchestrator.service_proxy.nft import (
-    bisect_failing_transaction,
     commit_transaction,
     delete_ipv4_and_ipv6_tables,
+    find_rejected_items_by_bisection,
 )
 
 if TYPE_CHECKING:
@@ -121,7 +121,7 @@ class NetworkPolicyNftablesTable:
             await self._commit_nftables_changes(desired)
         self._applied = desired
 
-    async def retry_rejected_rules(self) -> None:
+    async def recheck_rejected_rules(self) -> None:
         """Request a full sync if `nft` now accepts rules that it rejected. Raises `Unavailable`."""
         if self.rejected and self._applied is not None:
             await self._detect_rules_rejected_by_nft(self._applied)
@@ -154,7 +154,7 @@ class NetworkPolicyNftablesTable:
         chains = [chain for by_ip in desired.values() for chain in by_ip.values()]
         groups = {group for chain in chains for group in chain.groups}
 
-        def build_test_script(expressions: Sequence[str]) -> str:
+        def build_nft_dry_run_script(expressions: Sequence[str]) -> str:
             rules = "".join(self._nft_add_chain_commands("trial", expressions))
             sets = (
                 self._nft_add_set_command(group)
@@ -164,7 +164,7 @@ class NetworkPolicyNftablesTable:
             return "".join((empty_table, *sets, rules))
 
         expressions = sorted({expression for chain in chains for expression in chain.expressions})
-        rejected = await bisect_failing_transaction(expressions, build_test_script)
+        rejected = await find_rejected_items_by_bisection(expressions, build_nft_dry_run_script)
         if rejected.keys() != self.rejected.keys():
             self.is_synced = False
         self.rejected = rejected

@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.kit.net.netlink import NetlinkMessage
-    from decube.parts.orchestrator.node_state.problems import NodeProblem, NodeProblemTracker
+    from decube.parts.orchestrator.node_state.problems import NodeProblemTracker, NodeProblemType
 
     NetworkPlanner = Callable[[ObservedNetwork], DesiredNetwork | None]
 
@@ -52,7 +52,7 @@ _log = structlog.get_logger("decube.agent")
 class DesiredNetworkProvider(NamedTuple):
     """Supplies one component's desired network state, and the Node condition to set on failure."""
 
-    problem: NodeProblem
+    problem: NodeProblemType
     impact: str
     """What a failure means for users. It starts the message of the node condition."""
     plan: NetworkPlanner
@@ -71,7 +71,7 @@ class HostNetworkReconciler:
         """The kernel's state at the end of the last reconciliation."""
         self._problems = problems
         self._clock = clock
-        self._contributions: dict[NodeProblem, DesiredNetworkProvider] = {}
+        self._contributions: dict[NodeProblemType, DesiredNetworkProvider] = {}
         self._observers: list[Callable[[ObservedNetwork], None]] = []
         self._is_requested = asyncio.Event()
         self._lock = asyncio.Lock()
@@ -135,7 +135,7 @@ class HostNetworkReconciler:
                 errors = [*errors, error.message]
         if errors:
             self._has_failed = True
-            self._problems.report(part.problem, f"{part.impact}: {_summarize_errors(errors)}")
+            self._problems.report(part.problem, f"{part.impact}: {_join_first_messages(errors)}")
         else:
             self._problems.clear(part.problem)
 
@@ -170,7 +170,7 @@ async def reconcile_host_network_once(*planners: NetworkPlanner) -> None:
     """Reconcile the host's network once, outside the agent's loop. Raises `Unavailable`."""
     _, outcomes = await _apply_changes_until_converged(planners, apply_network_changes)
     if errors := [error for outcome in outcomes for error in outcome.errors]:
-        raise Unavailable(_summarize_errors(errors))
+        raise Unavailable(_join_first_messages(errors))
 
 
 async def read_host_network_state() -> ObservedNetwork:
@@ -217,7 +217,7 @@ async def _apply_and_log_changes(changes: Sequence[NetworkChange]) -> dict[Netwo
         if change not in errors and not (isinstance(change.target, Link) and change.target.master)
     ]
     if applied:
-        _log.info("changed the host's network", changes=_summarize_errors(applied))
+        _log.info("changed the host's network", changes=_join_first_messages(applied))
     return errors
 
 
@@ -283,6 +283,6 @@ def _apply_change(kernel: NetlinkClient, change: NetworkChange) -> None:
         rtnetlink.upsert_netlink_object(kernel, target)
 
 
-def _summarize_errors(messages: Sequence[str]) -> str:
+def _join_first_messages(messages: Sequence[str]) -> str:
     omitted = len(messages) - _ERRORS_LISTED_MAX
     return "; ".join(messages[:_ERRORS_LISTED_MAX]) + (f"; and {omitted} more" * (omitted > 0))

@@ -29,7 +29,7 @@ class HostIpConflictChecker:
             and route.link != BRIDGE
         } | dict.fromkeys(map(ip_address, node_addresses), "address")
 
-    def find_cidr_conflict(self, cidr: str) -> str:
+    def cidr_conflict_message(self, cidr: str) -> str:
         """Return an error message if a CIDR contains a node or gateway IP, else ""."""
         network = ip_network(cidr)
         for ip, role in self._roles.items():
@@ -39,5 +39,5 @@ class HostIpConflictChecker:
 
     def verify_no_cidr_conflict(self, cidrs: Iterable[str]) -> None:
         """Raise `Unavailable` if one of these CIDRs or IPs contains a node or gateway IP."""
-        if conflict := next(filter(None, map(self.find_cidr_conflict, cidrs)), ""):
+        if conflict := next(filter(None, map(self.cidr_conflict_message, cidrs)), ""):
             raise Unavailable(f"{conflict}: renumber the machine's network")

@@ -21,11 +21,11 @@ from decube.parts.orchestrator.agent.node_services.handover import CONTROL_ADDRE
 from decube.parts.orchestrator.agent.node_services.standby import API_PORT, DNS_PORT
 from decube.parts.orchestrator.dns.journal import ZONE_FILE
 from decube.parts.orchestrator.dns.listeners import bind_socket
-from decube.parts.orchestrator.dns.resolv_conf import HOST_RESOLV_CONF, ResolvConf
+from decube.parts.orchestrator.dns.resolv_conf import HOST_RESOLV_CONF, ResolvConfReloader
 from decube.parts.orchestrator.node_state.problems import (
     DNS_DEGRADED,
     NETWORK_DEGRADED,
-    NodeProblem,
+    NodeProblemType,
 )
 
 if TYPE_CHECKING:
@@ -42,9 +42,9 @@ _SHELL: Final = ("/bin/sh", "-c", 'read -r _; exec "$@"', "decube-standby")
 """Waits for the end of its input, which only the agent can write. Python would take megabytes."""
 _RETRY_S: Final = 2.0
 _REJECTION_REPORTED_S: Final = 60.0
-_API_RELAY_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "APIAddressUnavailable")
-_API_RELAY_FULL: Final = NodeProblem(NETWORK_DEGRADED, "TooManyAPIConnections")
-_NO_STANDBY: Final = NodeProblem(DNS_DEGRADED, "DNSWithoutStandby")
+_API_RELAY_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "APIAddressUnavailable")
+_API_RELAY_FULL: Final = NodeProblemType(NETWORK_DEGRADED, "TooManyAPIConnections")
+_NO_STANDBY: Final = NodeProblemType(DNS_DEGRADED, "DNSWithoutStandby")
 
 
 class DnsAndApiProxyManager:
@@ -81,7 +81,7 @@ class DnsAndApiProxyManager:
             informers,
             self._networks.dns_address,
             DNS_PORT,
-            ResolvConf(HOST_RESOLV_CONF, self._clock).name_servers,
+            ResolvConfReloader(HOST_RESOLV_CONF, self._clock).name_servers,
             self._clock,
             problems=self._problems,
             domain=self._networks.cluster_domain,

@@ -27,7 +27,7 @@ from decube.parts.orchestrator.agent.node_services.handover import (
 from decube.parts.orchestrator.dns.forwarder import Forwarder
 from decube.parts.orchestrator.dns.journal import ZONE_FILE, ZoneJournal
 from decube.parts.orchestrator.dns.listeners import TcpListener, UdpListener
-from decube.parts.orchestrator.dns.resolv_conf import HOST_RESOLV_CONF, ResolvConf
+from decube.parts.orchestrator.dns.resolv_conf import HOST_RESOLV_CONF, ResolvConfReloader
 from decube.parts.orchestrator.dns.resolver import Resolver
 from decube.parts.orchestrator.dns.zone import ClusterDnsZone
 
@@ -80,7 +80,10 @@ class _StandbyDnsAndApiProxy:
     def _create_dns_resolver(self) -> Resolver:
         zone = ClusterDnsZone(self._config.cluster_domain, self._config.dns_address)
         ZoneJournal(self._directory / ZONE_FILE, zone).load()
-        upstreams, own = ResolvConf(HOST_RESOLV_CONF, _CLOCK), (self._config.dns_address, DNS_PORT)
+        upstreams, own = (
+            ResolvConfReloader(HOST_RESOLV_CONF, _CLOCK),
+            (self._config.dns_address, DNS_PORT),
+        )
         return Resolver(
             zone, Forwarder(lambda: [ns for ns in upstreams.name_servers() if ns != own], _CLOCK)
         )

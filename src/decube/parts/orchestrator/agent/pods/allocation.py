@@ -68,7 +68,7 @@ class PodResourceAllocation(msgspec.Struct):
     resources: PodResources
     resize: InProgressResize | None = None
 
-    def start_resize(self, pod: Pod, state: PodRuntimeState) -> None:
+    def allocate_and_plan_resize(self, pod: Pod, state: PodRuntimeState) -> None:
         """Allocate a pod's desired resources, and record which containers to resize or restart."""
         old, new = self.resources, resources_by_container(pod)
         old_limits = pod_cgroup_resources(pod_with_resources(pod, old))

@@ -44,7 +44,7 @@ if TYPE_CHECKING:
     from decube.containers.types import ContainerInstance
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
-    from decube.parts.orchestrator.agent.image_sources import ImageSourceManager
+    from decube.parts.orchestrator.agent.image_sources import ImageRegistryAndArchiveManager
     from decube.parts.orchestrator.agent.network.host_ports import HostPortController
     from decube.parts.orchestrator.agent.network.pod_cidrs import PodCidrTracker
     from decube.parts.orchestrator.agent.network.policy_controller import NetworkPolicyController
@@ -82,7 +82,7 @@ class PodWorkerDependencies:
         directory: Path,
         csi: CsiMounter,
         local: LocalPathVolumeManager,
-        image_sources: ImageSourceManager,
+        image_sources: ImageRegistryAndArchiveManager,
     ) -> None:
         self.name = name
         self.addresses = addresses
@@ -234,7 +234,7 @@ class PodWorkerDependencies:
         with suppress(NotFound, Conflict):
             await force_delete_terminated_pod(self._api, pod)
 
-    def clean_up_terminated_pod(self, pod: Pod) -> None:
+    def remove_pod_logs_and_cached_state(self, pod: Pod) -> None:
         """Remove the logs and the in-memory state of a terminated pod."""
         uid = uid_of(pod)
         self.prober.remove_pod(uid)

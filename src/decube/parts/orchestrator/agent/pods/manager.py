@@ -26,7 +26,7 @@ from decube.parts.orchestrator.model.pods import (
 )
 from decube.parts.orchestrator.node_state.admission import (
     PodRejection,
-    admit_pod,
+    check_kubelet_admission,
     find_resource_shortages,
     pod_requests_with_pod_count,
 )
@@ -81,7 +81,7 @@ class PodManager:
     async def run(self) -> None:
         """Run pods until cancelled, which leaves containers running. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as self._tasks:
-            self._start_static_pods()
+            self._reload_and_start_static_pods()
             self._tasks.create_task(self._poll_static_pod_manifests(), name="agent-static-pods")
             self._tasks.create_task(self._sync_mirror_pods_periodically(), name="agent-mirrors")
             self._tasks.create_task(self._poll_container_runtime(), name="agent-runtime")
@@ -97,7 +97,7 @@ class PodManager:
                     if worker.has_deferred_resize:
                         worker.wake()
 
-    def pods_bound_to_node(self) -> list[Pod]:
+    def list_non_static_pods(self) -> list[Pod]:
         """Return the node's pods with their allocated resources, without mirror pods."""
         uids = map(uid_of, self._informer.objects.values())
         workers = (self._workers[uid] for uid in uids if uid in self._workers)
@@ -124,7 +124,9 @@ class PodManager:
         pod = worker.allocated_pod
         others = [other for other in self.workers() if other.is_active and other is not worker]
         active_pods = [other.allocated_pod for other in others]
-        if rejection := admit_pod(pod, active_pods, node, self._allowed_unsafe_sysctls):
+        if rejection := check_kubelet_admission(
+            pod, active_pods, node, self._allowed_unsafe_sysctls
+        ):
             return PodAdmitResult(rejection)
         if worker.is_static or (node is not None and has_critical_priority(pod)):
             return PodAdmitResult(None, self._select_workers_to_preempt(pod, others))
@@ -185,7 +187,7 @@ class PodManager:
         self._workers[uid] = worker
         self._tasks.create_task(run_worker(), name="agent-pod")
 
-    def _start_static_pods(self) -> None:
+    def _reload_and_start_static_pods(self) -> None:
         """Start each new static pod, unless an older pod with the same name still exists."""
         static_pods = self._node.static_pods
         static_pods.reload()
@@ -212,7 +214,7 @@ class PodManager:
         while True:
             await asyncio.sleep(_POLL_INTERVAL_S)
             old_uids = self._node.static_pods.pods.keys()
-            self._start_static_pods()
+            self._reload_and_start_static_pods()
             for uid in old_uids - self._node.static_pods.pods.keys():
                 if uid in self._workers:
                     self._workers[uid].update(None)

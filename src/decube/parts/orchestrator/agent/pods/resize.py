@@ -121,7 +121,7 @@ class PodResizer:
             return
         self.deferral = self._find_deferral()
         if not self.deferral:
-            self._allocation.start_resize(pod, state)
+            self._allocation.allocate_and_plan_resize(pod, state)
             self._error, self._retry_at_s = "", 0.0
             self._record_event(pod, "ResizeStarted", "started")
         elif is_new:

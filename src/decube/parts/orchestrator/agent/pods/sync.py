@@ -19,7 +19,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
     ResolvedContainerEnvAndMounts,
     container_config,
     sandbox_config,
-    verify_container_supported,
+    verify_container_features_supported,
 )
 from decube.parts.orchestrator.agent.runtime.environment import (
     container_env_vars,
@@ -34,7 +34,7 @@ from decube.parts.orchestrator.agent.runtime.plan import (
 )
 from decube.parts.orchestrator.agent.runtime.restart_rules import ROUND_ANNOTATION
 from decube.parts.orchestrator.agent.runtime.security_context import (
-    needs_user_from_image,
+    needs_image_user_lookup,
     verify_run_as_non_root,
 )
 from decube.parts.orchestrator.agent.runtime.state import (
@@ -113,7 +113,7 @@ class PodSyncer:
         await self._set_up_volumes(pod)
         try:
             with node.metrics.track_sandbox_start(pod):
-                config = await self._build_sandbox_config(pod, attempt)
+                config = await self._prepare_cgroup_and_sandbox_config(pod, attempt)
                 config.log_directory.mkdir(parents=True, exist_ok=True)
                 self._sandbox_backoff.record_attempt()
                 with node.metrics.track_runtime_operation("run_podsandbox"):
@@ -132,7 +132,7 @@ class PodSyncer:
                 self._node.events.record_pod_event(pod, "BackOff", message, is_warning=True)
             raise ContainerStartError(name, "ContainerCreating", message, remaining_s)
 
-    async def _build_sandbox_config(self, pod: Pod, attempt: int) -> SandboxConfig:
+    async def _prepare_cgroup_and_sandbox_config(self, pod: Pod, attempt: int) -> SandboxConfig:
         if self._runtime_handler is None:
             self._runtime_handler = await self._node.references.get_runtime_class_handler(pod)
         config = sandbox_config(pod, attempt, self._node.config, self._runtime_handler)
@@ -142,7 +142,7 @@ class PodSyncer:
             )
         except PodConfigError as error:
             name = pod["spec"]["containers"][0]["name"]
-            raise self._report_start_error(
+            raise self._record_and_return_start_error(
                 pod, name, "CreateContainerConfigError", error
             ) from error
 
@@ -168,10 +168,10 @@ class PodSyncer:
             node.images.ensure_image_exists(pod, container), node.apply_network_policies(pod)
         )
         try:
-            parent = await self._build_sandbox_config(pod, sandbox.attempt)
+            parent = await self._prepare_cgroup_and_sandbox_config(pod, sandbox.attempt)
             inputs = await self._resolve_env_and_mounts(pod, action, state)
         except (PodConfigError, Internal) as error:
-            raise self._report_start_error(
+            raise self._record_and_return_start_error(
                 pod, name, "CreateContainerConfigError", error
             ) from error
         config = container_config(pod, container, action.previous, inputs, node.config.memory_bytes)
@@ -195,7 +195,7 @@ class PodSyncer:
                 await node.runtime.start_container(container_id)
         except DecubeError as error:
             reason = "RunContainerError" if container_id else "CreateContainerError"
-            raise self._report_start_error(pod, name, reason, error) from error
+            raise self._record_and_return_start_error(pod, name, reason, error) from error
         node.events.record_pod_event(pod, "Started", f"Container started: {name}", container=name)
         self._waiting_reasons.pop(name, None)
         if not await node.hooks.run_post_start_hook(pod, container, container_id):
@@ -203,7 +203,7 @@ class PodSyncer:
         if action.previous is not None:
             await self._remove_old_container_instances(pod, name, container_id)
 
-    def _report_start_error(
+    def _record_and_return_start_error(
         self, pod: Pod, name: str, reason: str, error: DecubeError
     ) -> ContainerStartError:
         """Record a `Failed` event for a container, and return the error to raise."""
@@ -215,7 +215,7 @@ class PodSyncer:
     ) -> ResolvedContainerEnvAndMounts:
         """Resolve a container's environment and mounts. Raises `PodConfigError`, `DecubeError`."""
         node, container, name = self._node, action.container, action.container["name"]
-        verify_container_supported(container)
+        verify_container_features_supported(container)
         image_user = await self._read_image_user(pod, container)
         verify_run_as_non_root(pod, container, image_user)
         service_links = service_env_vars(pod, node.references, node.config.networks.api_address)
@@ -238,7 +238,7 @@ class PodSyncer:
 
     async def _read_image_user(self, pod: Pod, container: Container) -> str:
         """Return the user of a container's image, "" if the security context does not need it."""
-        if not needs_user_from_image(pod, container):
+        if not needs_image_user_lookup(pod, container):
             return ""
         image = await self._node.runtime.images.find(container["image"])
         return "" if image is None else image.user

@@ -353,7 +353,7 @@ class PodWorker:
         if self.is_deleted or (self._kill_request is not None and self._kill_request.is_eviction):
             for sandbox in state.sandboxes:
                 await node.runtime.remove_sandbox(sandbox.id)
-            node.clean_up_terminated_pod(self.pod)
+            node.remove_pod_logs_and_cached_state(self.pod)
         if self.is_gone:
             return _REMOVED
         # The worker remains while finalizers keep the pod, because it knows the final status.
@@ -477,7 +477,7 @@ class PodWorker:
     async def _write_status(self, status: PodStatus, *, is_forced: bool) -> None:
         if not self.is_gone and status != (pod := self.pod).get("status"):
             written = await self._node.patch_pod_status(pod, status, is_forced=is_forced)
-            self._node.metrics.record_pod_status_change(pod, status, self._first_seen_s)
+            self._node.metrics.record_pod_start_and_container_exits(pod, status, self._first_seen_s)
             if self.pod is pod:  # Otherwise the informer has delivered a version that may be newer.
                 self.pod = written
 

@@ -128,8 +128,8 @@ def container_config(
         attempt=attempt,
         image=container["image"],
         log_name=f"{name}/{attempt}.log",
-        command=_expand_env_vars(container.get("command"), environment),
-        arguments=_expand_env_vars(container.get("args"), environment),
+        command=_expand_env_vars_in_args(container.get("command"), environment),
+        arguments=_expand_env_vars_in_args(container.get("args"), environment),
         working_directory=container.get("workingDir", ""),
         environment=environment,
         mounts=inputs.mounts,
@@ -168,11 +168,13 @@ def _host_port_mappings(spec: PodSpec) -> tuple[PortMapping, ...]:
     )
 
 
-def _expand_env_vars(words: list[str] | None, environment: Mapping[str, str]) -> tuple[str, ...]:
+def _expand_env_vars_in_args(
+    words: list[str] | None, environment: Mapping[str, str]
+) -> tuple[str, ...]:
     return tuple(expand_variables(word, environment) for word in words or ())
 
 
-def verify_container_supported(container: Container) -> None:
+def verify_container_features_supported(container: Container) -> None:
     """Raise `PodConfigError` if a container needs a feature that this node lacks."""
     if features := ", ".join(dict.fromkeys(_unsupported_fields(container))):
         raise PodConfigError(f"this node does not support {features}")

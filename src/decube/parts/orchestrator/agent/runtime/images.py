@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
-    from decube.parts.orchestrator.agent.image_sources import ImageSourceManager
+    from decube.parts.orchestrator.agent.image_sources import ImageRegistryAndArchiveManager
     from decube.parts.orchestrator.agent.references import PodReferencedObjectReader
     from decube.parts.orchestrator.model.api import Container, ImageVolumeSource, Pod
 
@@ -43,7 +43,7 @@ class ImageManager:
     def __init__(
         self,
         runtime: ContainerRuntime,
-        sources: ImageSourceManager,
+        sources: ImageRegistryAndArchiveManager,
         references: PodReferencedObjectReader,
         events: NodeEventRecorder,
         clock: Clock,
@@ -126,11 +126,11 @@ class ImageManager:
             secret = await self._references.get_secret(
                 namespace_of(pod), {"name": reference["name"], "optional": True}
             )
-            auths += _registry_credentials(secret.get("data") or {}, registry_of(image))
+            auths += _credentials_from_pull_secret(secret.get("data") or {}, registry_of(image))
         return auths
 
 
-def _registry_credentials(data: Mapping[str, str], registry: str) -> list[RegistryAuth]:
+def _credentials_from_pull_secret(data: Mapping[str, str], registry: str) -> list[RegistryAuth]:
     """Return the credentials for a registry in the Docker configuration of a pull Secret."""
     try:
         if encoded := data.get(".dockerconfigjson"):

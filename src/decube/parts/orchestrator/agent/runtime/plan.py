@@ -160,7 +160,9 @@ class _ContainerActionPlanner:
         reason = "restarts with all containers of the pod"
         self.actions += (StopContainerAction(instance, reason, 0) for instance in outdated)
         trigger = self._round.trigger
-        return not outdated and (trigger is None or not self._requeue_if_in_backoff(trigger))
+        return not outdated and (
+            trigger is None or not self._check_crash_backoff_and_requeue(trigger)
+        )
 
     def plan_init_containers(self) -> bool:
         """Plan init containers and sidecars. Return whether the regular containers can start."""
@@ -208,7 +210,7 @@ class _ContainerActionPlanner:
             or self._state.restart_reason_for_spec_change(container, instance)
             or (
                 should_restart_container(container, policy, instance.exit_code)
-                and not self._requeue_if_in_backoff(instance)
+                and not self._check_crash_backoff_and_requeue(instance)
             )
         ):
             previous = self._state.latest_container_instance(container["name"])
@@ -217,7 +219,7 @@ class _ContainerActionPlanner:
             )
         return False
 
-    def _requeue_if_in_backoff(self, exited: ContainerInstance) -> bool:
+    def _check_crash_backoff_and_requeue(self, exited: ContainerInstance) -> bool:
         """Return whether a container is in restart backoff, and if so, requeue for when it ends."""
         elapsed_s = (self._now_ns - exited.finished_ns) / _NS_PER_S
         remaining_s = restart_backoff_s(exited) - elapsed_s

@@ -87,7 +87,7 @@ def common_run_as_user(pod: Pod) -> int:
     return users.pop() if len(users) == 1 else -1
 
 
-def needs_user_from_image(pod: Pod, container: Container) -> bool:
+def needs_image_user_lookup(pod: Pod, container: Container) -> bool:
     """Return whether `runAsNonRoot` or `runAsGroup` is set without `runAsUser`."""
     context = _merged_security_context(pod, container)
     return "runAsUser" not in context and ("runAsNonRoot" in context or "runAsGroup" in context)

@@ -72,9 +72,9 @@ def generate_pod_status(
 ) -> PodStatus:
     """Return the new status of a pod."""
     spec, old = pod["spec"], pod.get("status", {})
-    terminal_phase = _terminal_phase(pod, state, inputs)
+    terminal_phase = _terminal_pod_phase_or_empty(pod, state, inputs)
     is_over = bool(terminal_phase) or inputs.is_stopping
-    restarting = [] if is_over else _containers_pending_restart(pod, state)
+    restarting = [] if is_over else _containers_awaiting_restart_all(pod, state)
     waiting_reasons = {**dict.fromkeys(restarting, _RESTARTING_ALL), **inputs.waiting_reasons}
     inputs = inputs._replace(waiting_reasons={} if is_over else waiting_reasons)
     init_statuses = [
@@ -128,7 +128,7 @@ def crash_loop_backoff_reason(instance: ContainerInstance, pod: Pod) -> WaitingR
     return WaitingReason("CrashLoopBackOff", message)
 
 
-def _containers_pending_restart(pod: Pod, state: PodRuntimeState) -> list[str]:
+def _containers_awaiting_restart_all(pod: Pod, state: PodRuntimeState) -> list[str]:
     """Return the containers that have yet to start again after `RestartAllContainers`."""
     if not has_restart_all_containers_rule(pod):
         return []
@@ -157,7 +157,7 @@ def _incomplete_init_containers(
     ]
 
 
-def _terminal_phase(pod: Pod, state: PodRuntimeState, inputs: PodStatusInputs) -> str:
+def _terminal_pod_phase_or_empty(pod: Pod, state: PodRuntimeState, inputs: PodStatusInputs) -> str:
     """Return `Succeeded` or `Failed` like the kubelet's `getPhase`, or "" for an active pod.
 
     A phase becomes terminal only when no container runs, and then never changes.

@@ -107,7 +107,7 @@ class ApiServerStreamConnection:
     async def send_response_headers(
         self, status: int, headers: Sequence[tuple[str, str]], *, is_framed: bool = False
     ) -> None:
-        """Send the status and headers. With `is_framed`, `end_response` must follow the body."""
+        """Send the status and headers. With `is_framed`, finish with `send_end_of_body_frame`."""
         self._has_sent_head, self._is_framed = True, is_framed
         head = (status, headers, is_framed) if is_framed else (status, headers)
         self.writer.write(msgspec.json.encode(head) + b"\n")
@@ -137,7 +137,7 @@ class ApiServerStreamConnection:
         self.writer.write(len(data).to_bytes(4) + data if self._is_framed and data else data)
         await self.writer.drain()
 
-    async def end_response(self) -> None:
+    async def send_end_of_body_frame(self) -> None:
         """If the response body is sent in length-prefixed frames, send the final empty frame."""
         if self._is_framed:
             self.writer.write(bytes(4))

@@ -41,11 +41,11 @@ _DROPPED_HEADERS: Final = (*_PER_HOP_HEADERS, "content-length")
 _STATUSES_WITHOUT_BODY: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
-async def proxy_http_to_port(
+async def proxy_http_to_pod_or_node(
     request: PodStreamRequest, node: PodWorkerDependencies, connection: ApiServerStreamConnection
 ) -> None:
     """Relay an HTTP request to a pod or the node, and its response. Raises `DecubeError`."""
-    reader, writer = await _connect_to_port(request, node)
+    reader, writer = await _connect_to_pod_or_node_port(request, node)
     try:
         length = int(request.headers.get("content-length", ["0"])[0])
         body = await connection.reader.readexactly(length)
@@ -109,7 +109,7 @@ async def _relay_response_body(
     with suppress(OSError, EOFError, MalformedMessage):
         async for data in read_response_body(reader, headers):
             await connection.send_response_bytes(data)
-        await connection.end_response()
+        await connection.send_end_of_body_frame()
 
 
 def _without_headers(headers: Headers, names: tuple[str, ...]) -> Headers:
@@ -124,7 +124,7 @@ async def tunnel_tcp_to_pod(
     request: PodStreamRequest, node: PodWorkerDependencies, connection: ApiServerStreamConnection
 ) -> None:
     """Connect the API server to a port of a pod until either side closes. Raises `DecubeError`."""
-    reader, writer = await _connect_to_port(request, node)
+    reader, writer = await _connect_to_pod_or_node_port(request, node)
     try:
         await connection.send_response_headers(HTTPStatus.SWITCHING_PROTOCOLS, ())
         await relay_socket_to_api_server(reader, writer, connection)
@@ -133,7 +133,7 @@ async def tunnel_tcp_to_pod(
             writer.close()
 
 
-async def _connect_to_port(
+async def _connect_to_pod_or_node_port(
     request: PodStreamRequest, node: PodWorkerDependencies
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Connect to the requested port of a pod or of the node. Raises `DecubeError`."""

@@ -24,7 +24,7 @@ from decube.parts.orchestrator.agent.streams.connection import (
 )
 from decube.parts.orchestrator.agent.streams.logs import stream_container_log
 from decube.parts.orchestrator.agent.streams.proxy import (
-    proxy_http_to_port,
+    proxy_http_to_pod_or_node,
     proxy_to_cri_streaming_server,
     tunnel_tcp_to_pod,
 )
@@ -123,12 +123,14 @@ class PodStreamingServer:
         if len(self._running) >= _CONCURRENT_STREAMS_MAX:
             return
         task = asyncio.create_task(
-            self._serve_stream_request(request, config), name=f"agent-{request.kind}"
+            self._dial_back_and_serve_request(request, config), name=f"agent-{request.kind}"
         )
         self._running.add(task)
         task.add_done_callback(self._running.discard)
 
-    async def _serve_stream_request(self, request: PodStreamRequest, config: ClientConfig) -> None:
+    async def _dial_back_and_serve_request(
+        self, request: PodStreamRequest, config: ClientConfig
+    ) -> None:
         """Serve a `logs`, `exec` or proxy request on a new connection to the API server."""
         request.pod["uid"] = self._node.static_pods.translate_mirror_pod_uid(request.pod["uid"])
         path = f"{self._path}/links/{request.id}"
@@ -138,7 +140,7 @@ class PodStreamingServer:
                     if request.kind == "log":
                         await stream_container_log(request, self._node, connection)
                     elif request.kind in ("proxy", "node"):
-                        await proxy_http_to_port(request, self._node, connection)
+                        await proxy_http_to_pod_or_node(request, self._node, connection)
                     elif request.kind == "kubelet":
                         await _serve_node_proxy_request(request, self._kubelet, connection)
                     elif request.kind == "tunnel":

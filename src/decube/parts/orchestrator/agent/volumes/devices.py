@@ -45,7 +45,7 @@ def block_device_of_local_volume(
     return MountableBlockDevice(path, spec["local"].get("fsType", ""), options)
 
 
-def ensure_device_mounted(
+def format_if_blank_and_mount(
     device: MountableBlockDevice, target: Path, *, is_read_only: bool
 ) -> None:
     """Mount a device unless it is mounted, and format it if it is blank.

@@ -31,10 +31,10 @@ from decube.parts.orchestrator.model.local_volumes import (
     STATE,
     OnDiskVolumeRecord,
     VolumeDirectoryState,
-    generation_annotation_of,
     is_data_deletion_requested,
     is_local_path_volume,
-    node_name_of_volume,
+    local_pv_generation_annotation,
+    node_name_of_local_volume,
     orphaned_volume_directories,
     to_on_disk_volume_record,
     volume_directory_state,
@@ -42,7 +42,7 @@ from decube.parts.orchestrator.model.local_volumes import (
 from decube.parts.orchestrator.node_state.problems import (
     ORPHANED_VOLUMES,
     VOLUMES_DEGRADED,
-    NodeProblem,
+    NodeProblemType,
 )
 
 if TYPE_CHECKING:
@@ -56,9 +56,9 @@ _SCAN_INTERVAL_S: Final = 10.0
 _CONFLICTS_MAX: Final = 5
 _LISTED_ORPHANS_MAX: Final = 300
 """Keeps the Node's annotations below their limit of 256 KiB."""
-_ORPHANED: Final = NodeProblem(ORPHANED_VOLUMES, "OrphanedVolumeDirectory")
-_MISSING: Final = NodeProblem(VOLUMES_DEGRADED, "VolumeDirectoryMissing")
-_FAILED: Final = NodeProblem(VOLUMES_DEGRADED, "VolumeDirectoryFailed")
+_ORPHANED: Final = NodeProblemType(ORPHANED_VOLUMES, "OrphanedVolumeDirectory")
+_MISSING: Final = NodeProblemType(VOLUMES_DEGRADED, "VolumeDirectoryMissing")
+_FAILED: Final = NodeProblemType(VOLUMES_DEGRADED, "VolumeDirectoryFailed")
 _MISSING_REMEDY: Final = "put the files back, or start empty with `decube volumes recreate NAME`"
 _ORPHAN_REMEDY: Final = "see `decube volumes list`, then `adopt` or `remove`"
 _VOLUME_NAME: Final = re.compile(r"[a-z0-9]([-.a-z0-9]*[a-z0-9])?")
@@ -120,7 +120,9 @@ class LocalPathVolumeManager:
                 self._changed.clear()
                 await self._reconcile_changed_volumes()
                 with suppress(DecubeError):  # The next pass retries.
-                    await self._report_orphaned_directories(nodes.objects.get(("", self._node)))
+                    await self._annotate_node_with_orphaned_volumes(
+                        nodes.objects.get(("", self._node))
+                    )
                 await wait_at_most(self._changed.wait(), _SCAN_INTERVAL_S)
 
     async def _watch_persistent_volumes(self) -> None:
@@ -155,9 +157,9 @@ class LocalPathVolumeManager:
             name: f"no PersistentVolume (last claim: {record.claim or 'unknown'})"
             for name, record in self._orphans.items()
         }
-        self._problems.report_per_object_errors(_ORPHANED, claims, _ORPHAN_REMEDY)
-        self._problems.report_per_object_errors(_MISSING, self._missing, _MISSING_REMEDY)
-        self._problems.report_per_object_errors(_FAILED, self._failures)
+        self._problems.report_or_clear_object_errors(_ORPHANED, claims, _ORPHAN_REMEDY)
+        self._problems.report_or_clear_object_errors(_MISSING, self._missing, _MISSING_REMEDY)
+        self._problems.report_or_clear_object_errors(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
         """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""
@@ -165,18 +167,21 @@ class LocalPathVolumeManager:
             for _ in range(_CONFLICTS_MAX):
                 with suppress(Conflict):
                     await self._sync_volume_directory(
-                        name, await self._get_local_persistent_volume(name), pod_uid
+                        name, await self._get_local_path_pv_on_this_node(name), pod_uid
                     )
                     return
             raise Conflict(f"the volume {name} changes too often")
 
-    async def _get_local_persistent_volume(self, name: str) -> PersistentVolume | None:
+    async def _get_local_path_pv_on_this_node(self, name: str) -> PersistentVolume | None:
         """Get a local PersistentVolume by name; None if it is missing or on another node."""
         try:
             volume = await self._api.get(PERSISTENT_VOLUMES, "", name)
         except NotFound:
             return None
-        is_here = is_local_path_volume(volume) and node_name_of_volume(volume) in (self._node, "")
+        is_here = is_local_path_volume(volume) and node_name_of_local_volume(volume) in (
+            self._node,
+            "",
+        )
         return volume if is_here else None
 
     async def _sync_volume_directory(
@@ -208,7 +213,7 @@ class LocalPathVolumeManager:
         if plan.record is not None and plan.record != record:
             await asyncio.to_thread(storage.save_volume_record, name, plan.record)
 
-    async def _report_orphaned_directories(self, node: Node | None) -> None:
+    async def _annotate_node_with_orphaned_volumes(self, node: Node | None) -> None:
         """List the directories that have no PersistentVolume in an annotation of the Node."""
         listed = dict(sorted(self._orphans.items())[:_LISTED_ORPHANS_MAX])
         if node is not None and orphaned_volume_directories(node) != listed:
@@ -232,7 +237,7 @@ def compute_desired_directory_state(
     pod_uid: str = "",
 ) -> DesiredVolumeDirectoryState:
     """Decide whether a local volume's directory should exist, and which metadata to save."""
-    generation = generation_annotation_of(volume)
+    generation = local_pv_generation_annotation(volume)
     current = to_on_disk_volume_record(volume)
     last = record or replace(current, policy="Delete")
     is_restored = generation < last.generation

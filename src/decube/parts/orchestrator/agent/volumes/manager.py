@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.containers.types import Mount
 from decube.kit.errors import DecubeError, Internal, system_reason
-from decube.parts.orchestrator.agent.csi.volume_spec import pending_resize_capacity
+from decube.parts.orchestrator.agent.csi.volume_spec import pending_node_expansion_size
 from decube.parts.orchestrator.agent.fs_group import apply_fs_group
 from decube.parts.orchestrator.agent.mounts import is_selinux_enabled, supports_selinux_labels
 from decube.parts.orchestrator.agent.references import PodConfigError, PodReferencedObjectReader
 from decube.parts.orchestrator.agent.runtime.dns import pod_etc_hosts_content
 from decube.parts.orchestrator.agent.volumes.devices import (
     block_device_of_local_volume,
-    ensure_device_mounted,
+    format_if_blank_and_mount,
     grow_filesystem,
 )
 from decube.parts.orchestrator.agent.volumes.nfs import NfsExport, ensure_nfs_mounted, nfs_export
@@ -114,9 +114,9 @@ class VolumeManager:
         """Keep the volumes of running pods up to date until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._projected.run(), name="agent-projected-volumes")
-            tasks.create_task(self._refresh_volumes_periodically(), name="agent-csi-remounts")
+            tasks.create_task(self._remount_and_expand_periodically(), name="agent-csi-remounts")
 
-    async def _refresh_volumes_periodically(self) -> None:
+    async def _remount_and_expand_periodically(self) -> None:
         """Periodically republish running pods' CSI volumes, and expand CSI and `local` volumes."""
         while True:
             await self._clock.sleep(_CSI_REFRESH_INTERVAL_S)
@@ -143,7 +143,7 @@ class VolumeManager:
                 await self._csi.mount_persistent_volume(
                     pod, bound, is_read_only=is_read_only, is_remount=True
                 )
-            elif not is_read_only and (size := pending_resize_capacity(bound)):
+            elif not is_read_only and (size := pending_node_expansion_size(bound)):
                 await self._grow_filesystem_if_block_device(pod, volume, persistent)
                 await self._references.mark_claim_resize_finished(bound.claim, size)
 
@@ -151,7 +151,7 @@ class VolumeManager:
         self, pod: Pod, volume: Volume, persistent: PersistentVolume
     ) -> None:
         if device := block_device_of_local_volume(
-            persistent, self._persistent_volume_path(persistent)
+            persistent, self._ensure_node_local_pv_path(persistent)
         ):
             path = self.pod_volume_directory(pod, volume["name"])
             await self._directories.run_file_operation_in_thread(
@@ -225,7 +225,7 @@ class VolumeManager:
         if is_local_path_volume(persistent):
             await self._local.prepare_volume_for_pod(name_of(persistent), uid_of(pod))
         containers = [container["name"] for container in all_containers(pod["spec"])]
-        if volume["name"] not in _mounted_volume_names(pod, containers):
+        if volume["name"] not in _volume_names_mounted_by_containers(pod, containers):
             return  # A raw or unused device must not be formatted.
         path = await self._mount_if_block_device(pod, volume, persistent)
         security = pod["spec"].get("securityContext", {})
@@ -240,11 +240,11 @@ class VolumeManager:
         self, pod: Pod, volume: Volume, persistent: PersistentVolume
     ) -> Path:
         """Return a `local` or `hostPath` PV's host path, first mounting it if it is a device."""
-        path = self._persistent_volume_path(persistent)
+        path = self._ensure_node_local_pv_path(persistent)
         if device := block_device_of_local_volume(persistent, path):
             path = self.pod_volume_directory(pod, volume["name"])
             is_read_only = is_volume_read_only(volume)
-            mount = partial(ensure_device_mounted, device, path, is_read_only=is_read_only)
+            mount = partial(format_if_blank_and_mount, device, path, is_read_only=is_read_only)
             await self._directories.run_file_operation_in_thread(uid_of(pod), mount)
         return path
 
@@ -274,7 +274,7 @@ class VolumeManager:
         paths = {mount.path for mount in mounts}
         mounts += [
             default
-            for default in self._make_kubelet_managed_mounts(pod, container)
+            for default in self._make_hosts_and_termination_mounts(pod, container)
             if default.path not in paths
         ]
         for mount, outer in zip(container.get("volumeMounts", ()), mounts, strict=False):
@@ -313,8 +313,10 @@ class VolumeManager:
             mount = replace(mount, needs_relabel=True)
         async with AsyncExitStack() as held:
             if is_atomic_writer_volume(volume):
-                is_in_use = name in _mounted_volume_names(pod, context.running_containers)
-                hold = self._projected.lock_volume_for_mount(pod, name, is_in_use=is_in_use)
+                is_in_use = name in _volume_names_mounted_by_containers(
+                    pod, context.running_containers
+                )
+                hold = self._projected.populate_and_lock_volume(pod, name, is_in_use=is_in_use)
                 await held.enter_async_context(hold)
             if not sub_path:
                 return replace(mount, source=str(source))
@@ -324,7 +326,7 @@ class VolumeManager:
             await self._directories.run_file_operation_in_thread(uid_of(pod), bind)
         return replace(mount, source=str(target))
 
-    def _make_kubelet_managed_mounts(self, pod: Pod, container: Container) -> list[Mount]:
+    def _make_hosts_and_termination_mounts(self, pod: Pod, container: Container) -> list[Mount]:
         """Return the mounts of the termination message file and of `/etc/hosts`."""
         pod_directory = self._directories.pod_path(uid_of(pod))
         message = pod_directory / _MESSAGES_DIRECTORY / container["name"]
@@ -420,12 +422,12 @@ class VolumeManager:
         if "hostPath" in spec and not is_local_path_volume(persistent):
             return MountedClaim(Path(spec["hostPath"]["path"]), "kubernetes.io/host-path")
         if block_device_of_local_volume(
-            persistent, path := self._persistent_volume_path(persistent)
+            persistent, path := self._ensure_node_local_pv_path(persistent)
         ):
             path = self.pod_volume_directory(pod, volume["name"])
         return MountedClaim(path, "kubernetes.io/local-volume")
 
-    def _persistent_volume_path(self, volume: PersistentVolume) -> Path:
+    def _ensure_node_local_pv_path(self, volume: PersistentVolume) -> Path:
         """Return the path of a local-path, `local` or `hostPath` PV. Raises `PodConfigError`."""
         name, spec = name_of(volume), volume["spec"]
         if is_local_path_volume(volume):
@@ -456,7 +458,7 @@ def _nfs_export_of_claim(volume: Volume, persistent: PersistentVolume) -> NfsExp
     return nfs_export(spec["nfs"], spec.get("mountOptions", ()), is_read_only=is_read_only)
 
 
-def _mounted_volume_names(pod: Pod, container_names: Collection[str]) -> set[str]:
+def _volume_names_mounted_by_containers(pod: Pod, container_names: Collection[str]) -> set[str]:
     return {
         mount["name"]
         for container in all_containers(pod["spec"])

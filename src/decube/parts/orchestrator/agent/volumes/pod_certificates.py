@@ -98,7 +98,7 @@ class PodCertificateManager:
             due = datetime.fromisoformat(status["beginRefreshAt"]) + spread
             await self._sleep_until(max(due, self._clock.now() + _REFRESH_INTERVAL_MIN))
             warnings = asyncio.create_task(
-                self._schedule_expiry_warnings(status), name="pod-certificate-expiry"
+                self._warn_when_overdue_or_expired(status), name="pod-certificate-expiry"
             )
             try:
                 key, status = await self._request_certificate_with_retry()
@@ -126,7 +126,7 @@ class PodCertificateManager:
             try:
                 if not key:
                     key, proof = await asyncio.to_thread(
-                        _generate_key, self._source.get("keyType", "")
+                        _generate_key_and_stub_csr, self._source.get("keyType", "")
                     )
                 return key, await self._wait_for_signer_decision(
                     await self._create_certificate_request(proof)
@@ -175,7 +175,7 @@ class PodCertificateManager:
         signer = request["spec"]["signerName"]
         raise Unavailable(f"the signer {signer} has not responded: check that it runs")
 
-    async def _schedule_expiry_warnings(self, status: PodCertificateRequestStatus) -> None:
+    async def _warn_when_overdue_or_expired(self, status: PodCertificateRequestStatus) -> None:
         overdue = datetime.fromisoformat(status["beginRefreshAt"]) + _OVERDUE_AFTER
         for moment, reason, message in (
             (overdue, "CertificateOverdueForRefresh", "PodCertificate refresh overdue"),
@@ -199,7 +199,7 @@ class PodCertificateManager:
             self._events.record_pod_event(self._pod, reason, message, is_warning=True)
 
 
-def _generate_key(key_type: str) -> tuple[bytes, str]:
+def _generate_key_and_stub_csr(key_type: str) -> tuple[bytes, str]:
     from decube.parts.orchestrator.agent.volumes import pod_certificate_keys  # noqa: PLC0415 - large, and rarely needed
 
     return pod_certificate_keys.generate_key_and_stub_csr(key_type)

@@ -106,7 +106,9 @@ async def build_projected_volume_files(
     `certificates` are the files of its `podCertificate` sources.
     """
     sources, mode = _projection_sources_and_mode(volume)
-    files = {path: _file_with_pod_ownership(pod, data, mode) for path, data in certificates.items()}
+    files = {
+        path: _credential_file_for_pod_user(pod, data, mode) for path, data in certificates.items()
+    }
     for source in sources:
         files |= await _files_of_projection_source(pod, source, mode, references)
     return files
@@ -142,7 +144,7 @@ async def _files_of_projection_source(
         token = await references.get_service_account_token(
             pod, *_token_audience_and_expiration(request)
         )
-        return {request["path"]: _file_with_pod_ownership(pod, token.token.encode(), mode)}
+        return {request["path"]: _credential_file_for_pod_user(pod, token.token.encode(), mode)}
     if "downwardAPI" in source:
         return {
             item["path"]: ProjectedFile(
@@ -154,16 +156,18 @@ async def _files_of_projection_source(
         config_map = await references.get_config_map(namespace, source["configMap"])
         data = {key: value.encode() for key, value in (config_map.get("data") or {}).items()}
         data |= _decode_base64_values(config_map.get("binaryData"))
-        return _make_key_to_path_payload(source["configMap"], data, mode, f"configMap {namespace}")
+        return _files_of_config_map_or_secret(
+            source["configMap"], data, mode, f"configMap {namespace}"
+        )
     if "secret" in source:
         secret = await references.get_secret(namespace, source["secret"])
-        return _make_key_to_path_payload(
+        return _files_of_config_map_or_secret(
             source["secret"], _decode_base64_values(secret.get("data")), mode, f"secret {namespace}"
         )
     if bundle := source.get("clusterTrustBundle"):
         found = await references.list_cluster_trust_bundles(_trust_bundle_field_selector(bundle))
         return {
-            bundle.get("path", ""): _file_with_pod_ownership(
+            bundle.get("path", ""): _credential_file_for_pod_user(
                 pod, trust_bundles_to_pem(bundle, found), mode
             )
         }
@@ -174,7 +178,7 @@ async def _files_of_projection_source(
     return {}
 
 
-def _file_with_pod_ownership(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
+def _credential_file_for_pod_user(pod: Pod, data: bytes, mode: int) -> ProjectedFile:
     """Return a credential file whose owner and mode follow the pod's security context.
 
     It is not world-readable if all containers share a `runAsUser`, or the pod has an `fsGroup`.
@@ -218,7 +222,7 @@ def normalize_pem_certificates(text: str) -> Iterator[bytes]:
         yield f"-----BEGIN CERTIFICATE-----\n{lines}\n-----END CERTIFICATE-----\n".encode()
 
 
-def _make_key_to_path_payload(
+def _files_of_config_map_or_secret(
     source: ConfigMapProjection | SecretProjection,
     data: Mapping[str, bytes],
     mode: int,

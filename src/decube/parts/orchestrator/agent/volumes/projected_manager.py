@@ -142,10 +142,10 @@ class ProjectedVolumeManager:
             outcomes = run_all(*(manager.has_outcome.wait() for manager in managers))
             await wait_at_most(outcomes, _SIGNER_WAIT_S_MAX)
         for volume in volumes:
-            await self._write_volume(volume, is_in_use=False)
+            await self._fetch_sources_and_write_volume(volume, is_in_use=False)
 
     @asynccontextmanager
-    async def lock_volume_for_mount(
+    async def populate_and_lock_volume(
         self, pod: Pod, name: str, *, is_in_use: bool
     ) -> AsyncIterator[None]:
         """Block rewrites of a volume while a container's mount of it is prepared.
@@ -157,10 +157,10 @@ class ProjectedVolumeManager:
         volume = self._volumes[uid_of(pod)][name]
         path = self._directories.volume_path(uid_of(pod), name)
         if not is_volume_populated(path):
-            await self._write_volume(volume, is_in_use=False)
-        elif not is_in_use and _needs_tmpfs(volume.spec, path):
+            await self._fetch_sources_and_write_volume(volume, is_in_use=False)
+        elif not is_in_use and _lacks_required_tmpfs_mount(volume.spec, path):
             with suppress(DecubeError):  # Containers restart without the API server.
-                await self._write_volume(volume, is_in_use=False)
+                await self._fetch_sources_and_write_volume(volume, is_in_use=False)
         async with volume.lock:
             yield
 
@@ -172,7 +172,7 @@ class ProjectedVolumeManager:
         async with asyncio.TaskGroup() as tasks:
             while True:
                 self._needs_sync.clear()
-                needed = self._volume_source_watch_tasks()
+                needed = self._needed_watches_and_cert_renewals()
                 for source in running.keys() - needed.keys():
                     running.pop(source).cancel()
                 for source in needed.keys() - running.keys():
@@ -189,7 +189,7 @@ class ProjectedVolumeManager:
                 else:
                     await wait_at_most(self._needs_sync.wait(), backoff.next_delay_s())
 
-    def _volume_source_watch_tasks(
+    def _needed_watches_and_cert_renewals(
         self,
     ) -> dict[Hashable, Callable[[], Coroutine[None, None, None]]]:
         """Return a task for each volume source: an API watch, or the renewal of a certificate."""
@@ -261,16 +261,16 @@ class ProjectedVolumeManager:
         stale = iter([volume for volume in self._all_volumes() if volume.is_stale])
 
         async def run_rewrite_worker() -> bool:
-            return all([await self._rewrite_volume(volume) for volume in stale])
+            return all([await self._try_rewrite_stale_volume(volume) for volume in stale])
 
         return all(await asyncio.gather(*(run_rewrite_worker() for _ in range(_CONCURRENT_WRITES))))
 
-    async def _rewrite_volume(self, volume: _ProjectedVolumeState) -> bool:
+    async def _try_rewrite_stale_volume(self, volume: _ProjectedVolumeState) -> bool:
         """Rewrite a volume's files. On failure, keep the old ones and return False to retry."""
         previous_error = volume.last_error
         try:
             if volume.is_stale:
-                await self._write_volume(volume, is_in_use=True)
+                await self._fetch_sources_and_write_volume(volume, is_in_use=True)
         except DecubeError as error:
             # The worker reports why a volume cannot be set up in the first place.
             path = self._directories.volume_path(uid_of(volume.pod), volume.spec["name"])
@@ -280,7 +280,9 @@ class ProjectedVolumeManager:
             return not volume.is_stale
         return True
 
-    async def _write_volume(self, volume: _ProjectedVolumeState, *, is_in_use: bool) -> None:
+    async def _fetch_sources_and_write_volume(
+        self, volume: _ProjectedVolumeState, *, is_in_use: bool
+    ) -> None:
         """Read the sources of a volume, and write its files. Raises `DecubeError`."""
         async with volume.lock:
             pod, uid, volume.is_stale = volume.pod, uid_of(volume.pod), False
@@ -293,7 +295,9 @@ class ProjectedVolumeManager:
                     pod, volume.spec, self._references, certificates
                 )
                 if uid in self._volumes:
-                    write = partial(_write_volume_files, volume, path, files, self._clock.now())
+                    write = partial(
+                        _ensure_tmpfs_and_write_files, volume, path, files, self._clock.now()
+                    )
                     await self._directories.run_file_operation_in_thread(
                         uid, partial(write, is_in_use=is_in_use)
                     )
@@ -305,7 +309,7 @@ class ProjectedVolumeManager:
             volume.last_error = ""
 
 
-def _write_volume_files(
+def _ensure_tmpfs_and_write_files(
     volume: _ProjectedVolumeState,
     path: Path,
     files: Mapping[str, ProjectedFile],
@@ -314,14 +318,16 @@ def _write_volume_files(
     is_in_use: bool,
 ) -> None:
     """Write a volume's files, first mounting a tmpfs if it needs one and is not in use."""
-    if _needs_tmpfs(volume.spec, path) and not (is_in_use and is_volume_populated(path)):
+    if _lacks_required_tmpfs_mount(volume.spec, path) and not (
+        is_in_use and is_volume_populated(path)
+    ):
         shutil.rmtree(path, ignore_errors=True)
         path.mkdir(parents=True, exist_ok=True)
         mount_tmpfs(path, mode=0o755)
     write_volume_files_atomically(path, files, now, pod_fs_group(volume.pod))
 
 
-def _needs_tmpfs(spec: Volume, path: Path) -> bool:
+def _lacks_required_tmpfs_mount(spec: Volume, path: Path) -> bool:
     """Return whether a tmpfs must still be mounted for a volume. A `configMap` needs none."""
     return "configMap" not in spec and not path.is_mount()
 

@@ -55,7 +55,9 @@ def bind_sub_path(volume: Path, sub_path: str, target: Path, *, is_private: bool
         if not path.is_relative_to(root):
             raise PodConfigError(f"the subPath {sub_path} leads out of its volume")
         with open_or_create_without_symlinks(root, path.relative_to(root)) as descriptor:
-            _replace_mount_point(target, is_directory=stat.S_ISDIR(os.fstat(descriptor).st_mode))
+            _recreate_empty_mount_point(
+                target, is_directory=stat.S_ISDIR(os.fstat(descriptor).st_mode)
+            )
             bind_mount_file_descriptor(descriptor, target, is_private=is_private)
     except (OSError, ValueError) as error:
         reason = system_reason(error) if isinstance(error, OSError) else error
@@ -95,7 +97,7 @@ def _create_directory(parent: int, name: str, mode: int) -> None:
             os.close(directory)
 
 
-def _replace_mount_point(target: Path, *, is_directory: bool) -> None:
+def _recreate_empty_mount_point(target: Path, *, is_directory: bool) -> None:
     """Recreate a `subPath` mount point as an empty file or directory, to match its source."""
     target.parent.mkdir(parents=True, exist_ok=True)
     unmount_all_below(target)

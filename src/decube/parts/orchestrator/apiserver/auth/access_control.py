@@ -83,8 +83,9 @@ class ApiServerAccessControl:
         async def reauthenticate() -> object:
             await check_session(scope)
             await self._authenticate_credential(credential)
-            return self._guard.policy_version, self._node_authorizer.hash_node_and_pod_identities(
-                user
+            return (
+                self._guard.policy_version,
+                self._node_authorizer.hash_node_and_pod_create_revisions(user),
             )
 
         def reauthorize() -> None:

@@ -123,7 +123,7 @@ class NodeAuthorizer:
         entry = self._watch_caches.for_kind(NODES).cache.get(NODES.key("", node)) if node else None
         return 0 if entry is None else entry.row.create_revision
 
-    def hash_node_and_pod_identities(self, user: User) -> int:
+    def hash_node_and_pod_create_revisions(self, user: User) -> int:
         """Hash the creation revisions of a kubelet's Node and pods.
 
         When the hash changes, the kubelet's open watches must be authorized again.

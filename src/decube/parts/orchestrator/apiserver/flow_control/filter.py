@@ -135,7 +135,7 @@ class FlowControlFilter:
         schema, level = request_class.schema_name, request_class.level_name
         method = request_class.spec.get("distinguisherMethod", {}).get("type", "")
         flow = schema, {"ByUser": digest.user, "ByNamespace": digest.namespace}.get(method, "")
-        if reason := await self._seats.queue_for_seat(request_class.level, flow):
+        if reason := await self._seats.wait_for_seat_or_rejection_reason(request_class.level, flow):
             self._rejections[schema, level, reason] += 1
             message = (
                 f'too many requests: the priority level "{level}" of the FlowSchema "{schema}" '

@@ -110,12 +110,12 @@ class SeatAllocator:
 
     def try_acquire_seat(self, level: PriorityLevel) -> bool:
         """Take a concurrency seat without waiting. Return False if the request must queue."""
-        if level.waiting or not self._has_free_seat(level):
+        if level.waiting or not self._has_free_or_borrowable_seat(level):
             return False
         level.executing += 1
         return True
 
-    async def queue_for_seat(self, level: PriorityLevel, flow: Flow) -> str:
+    async def wait_for_seat_or_rejection_reason(self, level: PriorityLevel, flow: Flow) -> str:
         """Queue a request for a seat. Return "" once admitted, or else the rejection reason.
 
         Call only after `try_acquire_seat` has failed.
@@ -163,10 +163,10 @@ class SeatAllocator:
 
     def _dispatch_waiting_requests(self) -> None:
         for level in self.levels.values():
-            while level.waiting and self._has_free_seat(level):
+            while level.waiting and self._has_free_or_borrowable_seat(level):
                 level.dispatch_next_queued_request()
 
-    def _has_free_seat(self, level: PriorityLevel) -> bool:
+    def _has_free_or_borrowable_seat(self, level: PriorityLevel) -> bool:
         borrowed = level.executing - level.nominal_seats
         # As upstream, a level without seats still runs one request at a time.
         if borrowed < 0 or level.is_exempt or not level.executing:

@@ -81,7 +81,7 @@ class AggregatedApiHandler:
         self, server: ExtensionServer, user: User, request: ApiRequest
     ) -> Response | HijackedResponse:
         """Proxy a request to an extension server, and return the response. Raises `StatusError`."""
-        path = _normalize_url(request)
+        path = _normalize_request_url_in_place(request)
         target = parse_unknown_resource_request(request.method, request.path, request.query)
         if target is None:
             self._access.authorize_non_resource_url(user, request)
@@ -116,7 +116,7 @@ class AggregatedApiHandler:
         return result
 
 
-def _normalize_url(request: ApiRequest) -> str:
+def _normalize_request_url_in_place(request: ApiRequest) -> str:
     """Normalize a request's path and query in place, and return the URL to proxy.
 
     Follows Go's URL parsing, so that authorization sees the same request as the extension server.

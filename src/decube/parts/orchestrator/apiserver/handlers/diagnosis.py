@@ -17,7 +17,7 @@ from decube.parts.orchestrator.apiserver.http.request_info import (
     resolve_resource_request,
 )
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
-from decube.parts.orchestrator.diagnosis.evaluator import HealthEvaluator
+from decube.parts.orchestrator.diagnosis.evaluator import ObjectDiagnoser
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ class ObjectHealthDiagnosisHandler:
     ) -> None:
         self._catalogue = watch_caches.catalogue
         self._access = access
-        self._evaluator = HealthEvaluator(watch_caches, clock)
+        self._evaluator = ObjectDiagnoser(watch_caches, clock)
 
     async def handle(self, user: User, request: ApiRequest) -> Response:
         """Respond with the diagnosis of the object that the URL names. Raises `StatusError`."""

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.aggregation.aggregator import Aggregator
     from decube.parts.orchestrator.aggregation.extension_server import ApiResource, ExtensionServer
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.cache.catalogue import ApiGroup, KindCatalogue
+    from decube.parts.orchestrator.registry.cache.catalogue import ApiGroupKindIndex, KindCatalogue
 
 _SEGMENTS_MAX: Final = 2
 """The path segments after `/apis`: a group and a version."""
@@ -43,7 +43,9 @@ class DiscoveryHandler:
     def __init__(self, catalogue: KindCatalogue, aggregator: Aggregator) -> None:
         self._catalogue = catalogue
         self._aggregator = aggregator
-        self._encoded_groups: WeakKeyDictionary[ApiGroup, msgspec.Raw] = WeakKeyDictionary()
+        self._encoded_groups: WeakKeyDictionary[ApiGroupKindIndex, msgspec.Raw] = (
+            WeakKeyDictionary()
+        )
 
     def handle(self, path: str, accept: str) -> Response | None:
         """Return the discovery document at a path, or None if there is none."""
@@ -134,7 +136,7 @@ class DiscoveryHandler:
         if not kinds:
             return None
         resources = [
-            resource for kind in kinds for resource in _legacy_api_resources_for_kind(kind)
+            resource for kind in kinds for resource in _api_resource_list_entries_for_kind(kind)
         ]
         return json_response(
             {
@@ -236,7 +238,7 @@ def _api_resource_discovery_for_kind(kind: ResourceKind) -> dict[str, Any]:
     }
 
 
-def _legacy_api_resources_for_kind(kind: ResourceKind) -> Iterable[dict[str, Any]]:
+def _api_resource_list_entries_for_kind(kind: ResourceKind) -> Iterable[dict[str, Any]]:
     yield {
         "name": kind.resource,
         "singularName": kind.singular,

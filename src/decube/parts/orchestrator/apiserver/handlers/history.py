@@ -87,13 +87,13 @@ class ObjectChangeHistoryHandler:
         """Return an object's change history (GET), or revert it (POST). Raises `StatusError`."""
         if request.method not in ("GET", "POST"):
             raise StatusError("MethodNotAllowed", "GET reads a timeline, and POST reverts")
-        target = await self._resolve_object_from_path(request)
+        target = await self._resource_request_from_history_url(request)
         if request.method == "GET":
             request.audited_target = target
             return json_response(await self._read_change_history(user, target, request.query))
         return await self._revert_object(user, target, request)
 
-    async def _resolve_object_from_path(self, request: ApiRequest) -> ResourceRequest:
+    async def _resource_request_from_history_url(self, request: ApiRequest) -> ResourceRequest:
         caches = self._watch_caches
         # The cache may not have a CustomResourceDefinition that was just created.
         await caches.definitions.wait_for_revision(await self._registry.current_store_revision())
@@ -113,7 +113,7 @@ class ObjectChangeHistoryHandler:
     ) -> Timeline:
         is_namespace = target.kind is NAMESPACES
         sources = [HistoryObjectSelector(target.kind, *target.key)]
-        sources += self._kinds_in_namespace_history(target.name) if is_namespace else []
+        sources += self._selectors_for_namespace_history(target.name) if is_namespace else []
         denials = {source: self._history_authorization_error(user, source) for source in sources}
         allowed = [source for source in sources if denials[source] is None]
         if not allowed and (denial := denials[sources[0]]):
@@ -132,7 +132,7 @@ class ObjectChangeHistoryHandler:
         forbidden = [source.kind.group_resource for source in sources if denials[source]]
         return msgspec.structs.replace(timeline, forbidden_resources=sorted(forbidden))
 
-    def _kinds_in_namespace_history(self, namespace: str) -> list[HistoryObjectSelector]:
+    def _selectors_for_namespace_history(self, namespace: str) -> list[HistoryObjectSelector]:
         """Return the kinds whose changes a namespace's history shows: not Events or Leases."""
         catalogue = self._watch_caches.catalogue
         return [

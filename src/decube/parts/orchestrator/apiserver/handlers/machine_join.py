@@ -13,7 +13,7 @@ import msgspec
 from decube.kit.errors import AlreadyExists, Conflict
 from decube.kit.net.addresses import Address
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
-from decube.parts.orchestrator.identity.join_tokens import user_of_join_token
+from decube.parts.orchestrator.identity.join_tokens import audit_user_of_join_token
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.nodes import ready_condition_status
@@ -52,7 +52,7 @@ class MachineJoinHandler:
         """Verify a machine's join token, and register the machine. Raises `StatusError`."""
         request.object_name = machine.name
         token_role = await self._tokens.verify_token_and_get_role(token, machine.name, machine.role)
-        request.user = user_of_join_token(token)
+        request.user = audit_user_of_join_token(token)
         dry_run = request.query.get("dryRun", "")
         if dry_run not in ("", "All"):
             raise bad_request('dryRun must be "All"')

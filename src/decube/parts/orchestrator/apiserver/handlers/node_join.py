@@ -28,7 +28,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
 from decube.parts.orchestrator.identity.join_tokens import (
     TTL_S_MAX,
     JoinTokenManager,
-    user_of_join_token,
+    audit_user_of_join_token,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import SERVICE_CIDRS
@@ -109,7 +109,7 @@ class NodeJoinHandler:
             if body.node:
                 _validate_node_name(body.node)
             created = await self._tokens.create(body.node, body.ttl_seconds, body.role)
-            request.object_name = user_of_join_token(created["token"]).credential
+            request.object_name = audit_user_of_join_token(created["token"]).credential
             return json_response(created, _CREATED)
         if route == ("POST", "node-certificates"):
             return await self._issue_kubelet_client_cert(request)
@@ -134,7 +134,7 @@ class NodeJoinHandler:
             await self._tokens.authorize_node_certificate_request(
                 token, body.node, is_rejoining=is_same
             )
-            request.user = user_of_join_token(token)
+            request.user = audit_user_of_join_token(token)
         else:
             user = await self._access.authenticate_request(request)
             if node_name_of_user(user) != body.node:

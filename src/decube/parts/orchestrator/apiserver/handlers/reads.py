@@ -40,7 +40,7 @@ from decube.parts.orchestrator.registry.storage.selection import (
     parse_selection_predicate,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
-from decube.parts.orchestrator.registry.storage.versioned_store import convert_stored_objects
+from decube.parts.orchestrator.registry.storage.versioned_store import convert_to_request_version
 from decube.store.revisions import read_current_revision
 from decube.store.types import LATEST, KeyValue
 
@@ -133,7 +133,7 @@ class ReadHandler:
         watch_cache = self._watch_caches.for_kind(target.kind)
         revision = request.query.get_int("resourceVersion")
         revision_min = _parse_min_resource_version(request.query)
-        if revision and not self._delegator.serves_from_cache(watch_cache, revision_min):
+        if revision and not self._delegator.can_serve_without_store_read(watch_cache, revision_min):
             await self._reject_too_large_resource_version(revision)
         query = parse_list_query(target, request.query)
         listing = self._delegator.new_list_iterator(watch_cache, query, revision_min)
@@ -204,7 +204,7 @@ class ReadHandler:
                 if not pending and query.get_bool("allowWatchBookmarks"):
                     yield encoder.encode_bookmark(watch_cache.revision)
                 while pending and not encoder.has_failed:
-                    yield await encoder.encode_next_events(pending)
+                    yield await encoder.pop_and_encode_pending_events(pending)
 
         return encoder.streaming_response(events())
 
@@ -244,7 +244,7 @@ class _WatchEncoder:
         if self._query.get_bool("sendInitialEvents"):
             yield self.encode_bookmark(listing.revision, is_initial_end=True)
 
-    async def encode_next_events(self, pending: list[WatchEvent]) -> bytes:
+    async def pop_and_encode_pending_events(self, pending: list[WatchEvent]) -> bytes:
         """Remove up to one response chunk of watch events from `pending`, and encode them."""
         if self._is_converted:
             try:
@@ -279,7 +279,7 @@ class _WatchEncoder:
             row = await self._convert_to_requested_version(event.stored_object_to_send(event_type))
             return self._encode_object_event(event_type, row)
         before, after = [
-            None if entry is None else await self._convert_and_filter_object(entry.row)
+            None if entry is None else await self._converted_object_if_selected(entry.row)
             for entry in (event.before, event.after)
         ]
         if after is not None:
@@ -289,13 +289,13 @@ class _WatchEncoder:
         row = msgspec.structs.replace(before, mod_revision=event.revision)
         return self._encode_object_event("DELETED", row)
 
-    async def _convert_and_filter_object(self, row: KeyValue) -> KeyValue | None:
+    async def _converted_object_if_selected(self, row: KeyValue) -> KeyValue | None:
         row = await self._convert_to_requested_version(row)
         return row if self.selection.matches(row, decode_indexed_fields(row)) else None
 
     async def _convert_to_requested_version(self, row: KeyValue) -> KeyValue:
         converter = self._reads.listers.converter
-        (converted,) = await convert_stored_objects(self._target.kind, [row], converter)
+        (converted,) = await convert_to_request_version(self._target.kind, [row], converter)
         return converted
 
     def _encode_object_event(self, event_type: str, row: KeyValue) -> bytes:

@@ -135,7 +135,7 @@ class ResourceMetricsHandler:
         if entry.view.labels:
             metadata["labels"] = entry.view.labels
         containers = [
-            {"name": used.name, "usage": _format_usage(used)} for used in sample.consumers
+            {"name": used.name, "usage": _usage_to_resource_list(used)} for used in sample.consumers
         ]
         return {
             "kind": target.kind.kind,
@@ -158,7 +158,7 @@ async def _decode_usage_reports(content: bytes, media_type: str) -> UsageReportL
     return parse_usage_reports((await decode_body(content, media_type)).as_json_object())
 
 
-def _format_usage(used: ContainerUsage | NodeUsage) -> dict[str, str]:
+def _usage_to_resource_list(used: ContainerUsage | NodeUsage) -> dict[str, str]:
     memory = Quantity(used.memory_bytes * _NANO, "binary")
     return {"cpu": str(Quantity(used.cpu_nano_cores)), "memory": str(memory)}
 

@@ -80,12 +80,12 @@ class TokenRequestHandler:
             spec["expirationSeconds"] = _DEFAULT_EXPIRATION_S
         duration_s = spec["expirationSeconds"]
         _validate_token_request(request)
-        bound = await self._bound_object_claims(target, spec.get("boundObjectRef") or {})
+        bound = await self._jwt_claims_for_bound_object(target, spec.get("boundObjectRef") or {})
         _restrict_node_to_own_pod_tokens(target, options, bound)
         issued_s = int(now.timestamp())
         claims: dict[str, Any] = {
             "namespace": target.namespace,
-            "serviceaccount": _name_and_uid_claim(account),
+            "serviceaccount": _name_and_uid_jwt_claim(account),
         }
         claims |= bound
         lifetime_s = duration_s
@@ -114,7 +114,7 @@ class TokenRequestHandler:
             "status": {"token": token, "expirationTimestamp": expiration},
         }
 
-    async def _bound_object_claims(
+    async def _jwt_claims_for_bound_object(
         self, target: ResourceRequest, reference: dict[str, str]
     ) -> dict[str, Any]:
         """Return the JWT claims for the object in `spec.boundObjectRef`. Raises `StatusError`."""
@@ -141,7 +141,7 @@ class TokenRequestHandler:
                 "UID in record. The object might have been deleted and then recreated"
             )
             raise conflict(kind, name, message)
-        bound = {kind.singular: _name_and_uid_claim(obj)}
+        bound = {kind.singular: _name_and_uid_jwt_claim(obj)}
         if kind is BINDABLE_KINDS["pod"]:
             if obj["spec"].get("serviceAccountName") != target.name:
                 raise bad_request(
@@ -153,7 +153,9 @@ class TokenRequestHandler:
                     BINDABLE_KINDS["node"], "", node_name
                 )
                 bound["node"] = (
-                    {"name": node_name, "uid": ""} if node is None else _name_and_uid_claim(node)
+                    {"name": node_name, "uid": ""}
+                    if node is None
+                    else _name_and_uid_jwt_claim(node)
                 )
         return bound
 
@@ -168,7 +170,7 @@ def _restrict_node_to_own_pod_tokens(
         raise forbidden(target.kind, target.name, message)
 
 
-def _name_and_uid_claim(obj: Object) -> dict[str, str]:
+def _name_and_uid_jwt_claim(obj: Object) -> dict[str, str]:
     return {name: obj["metadata"][name] for name in ("name", "uid")}
 
 

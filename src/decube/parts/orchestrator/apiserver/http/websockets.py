@@ -42,7 +42,7 @@ _LOG_PROTOCOLS: Final[Mapping[bytes, ChunkSender]] = {
 }
 
 
-def process_websocket_handshake(request: ApiRequest) -> None:
+def validate_handshake_and_extract_token(request: ApiRequest) -> None:
     """Validate a WebSocket handshake, and move a token from its subprotocols to `Authorization`.
 
     Raises `StatusError`.

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.cache.catalogue import ApiGroup, KindCatalogue
+    from decube.parts.orchestrator.registry.cache.catalogue import ApiGroupKindIndex, KindCatalogue
 
 _META_V1: Final = "io.k8s.apimachinery.pkg.apis.meta.v1."
 _META_SOURCE_FILE: Final = "apis_scheduling.k8s.io_v1.json.gz"
@@ -53,7 +53,7 @@ _TYPE_META: Final = {
         "object.",
     },
 }
-_hashes_by_group: WeakKeyDictionary[ApiGroup, dict[str, str]] = WeakKeyDictionary()
+_hashes_by_group: WeakKeyDictionary[ApiGroupKindIndex, dict[str, str]] = WeakKeyDictionary()
 
 
 def crd_openapi_hashes(catalogue: KindCatalogue) -> dict[str, str]:
@@ -66,7 +66,7 @@ def crd_openapi_hashes(catalogue: KindCatalogue) -> dict[str, str]:
     return hashes
 
 
-def _openapi_hashes_of_api_group(group: ApiGroup) -> dict[str, str]:
+def _openapi_hashes_of_api_group(group: ApiGroupKindIndex) -> dict[str, str]:
     digests: dict[str, Any] = {}
     for kind in group.custom_kinds:
         if kind.custom is not None:

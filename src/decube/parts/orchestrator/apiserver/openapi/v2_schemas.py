@@ -28,7 +28,7 @@ def _convert_schema_to_v2(schema: Any) -> Any:  # noqa: ANN401 - a schema or a b
     """Convert an OpenAPI v3 schema to v2, dropping the constraints that v2 cannot express."""
     if not isinstance(schema, dict):
         return schema
-    if reference := _schema_ref(schema):
+    if reference := _extract_ref_from_schema(schema):
         description = {name: schema[name] for name in ("description",) if name in schema}
         return {"$ref": reference.replace(_V3_REF_PREFIX, _V2_REF_PREFIX), **description}
     converted = {name: value for name, value in schema.items() if name not in _V3_ONLY_KEYWORDS}
@@ -55,7 +55,7 @@ def _convert_schema_to_v2(schema: Any) -> Any:  # noqa: ANN401 - a schema or a b
     return converted
 
 
-def _schema_ref(schema: dict[str, Any]) -> str:
+def _extract_ref_from_schema(schema: dict[str, Any]) -> str:
     """Return a schema's `$ref`, also from the `allOf` wrapper that v3 uses to add a description."""
     parts: list[dict[str, str]] = [schema, *(schema.get("allOf") or ())]
     return "".join(part.get("$ref", "") for part in parts)

@@ -145,7 +145,9 @@ class AgentConnectionBroker:
             if not self._agents[node]:
                 del self._agents[node]
 
-    async def request_connection(self, node: str, task: dict[str, Any]) -> AgentConnection:
+    async def request_dial_back_connection(
+        self, node: str, task: dict[str, Any]
+    ) -> AgentConnection:
         """Ask a node's agent to connect back, and return that connection. Raises `StatusError`."""
         queues = self._agents.get(node)
         if not queues or (queue := queues[-1]).full():
@@ -168,7 +170,7 @@ class AgentConnectionBroker:
         finally:
             del self._pending[link_id]
 
-    async def accept_connection(self, link_id: str, scope: Scope, send: Send) -> None:
+    async def accept_dial_back_connection(self, link_id: str, scope: Scope, send: Send) -> None:
         """Accept the connection that a node agent was asked to open, and hold it until closed."""
         pending = self._pending.get(link_id)
         if pending is None or pending.done():

@@ -113,7 +113,7 @@ class PodStreamHandler:
             "query": request.scope["query_string"].decode("latin-1"),
             "headers": headers,
         }
-        link = await self._links.request_connection(node, task)
+        link = await self._links.request_dial_back_connection(node, task)
         if target.subresource == "log":
             return HijackedResponse(
                 lambda scope, send: relay_agent_response_to_client(
@@ -153,7 +153,7 @@ class PodStreamHandler:
             return ChunkedResponse(self._addresses.stream_peer_ip_updates(node), is_endless=True)
         kind, _, link_id = rest.partition("/")
         if (request.method, kind) == ("POST", "links"):
-            return HijackedResponse(partial(self._links.accept_connection, link_id))
+            return HijackedResponse(partial(self._links.accept_dial_back_connection, link_id))
         raise path_not_found_error()
 
 

@@ -106,11 +106,11 @@ class ProxyHandler:
             "is_secure": address.scheme == "https",
             "accepts_frames": True,
         }
-        link = await self._links.request_connection(backend.node, task)
+        link = await self._links.request_dial_back_connection(backend.node, task)
         request.cleanup_callbacks.callback(link.close)
         if body:
             await link.write(body)
-        return _relay_with_rewritten_links(
+        return _link_rewriting_proxy_response(
             link, backend, request.path_with_mount_prefix.removesuffix(path)
         )
 
@@ -203,7 +203,7 @@ def _headers_for_proxy_target(request: ApiRequest, body_bytes: int) -> dict[str,
     return headers
 
 
-def _relay_with_rewritten_links(
+def _link_rewriting_proxy_response(
     link: AgentConnection, backend: _ProxyTarget, prefix: str
 ) -> HijackedResponse:
     from decube.parts.orchestrator.apiserver.streaming.link_rewriting import (  # noqa: PLC0415 - few servers proxy

@@ -46,7 +46,7 @@ class AgentTunnelDialer:
 
         Raises `Unavailable` if the agent cannot reach the port. The caller sets the timeout.
         """
-        link = await self._try_open_agent_connection(pod, port)
+        link = await self._request_tunnel_from_agent(pod, port)
         if link is None:
             yield None
             return
@@ -65,7 +65,7 @@ class AgentTunnelDialer:
                     writer.transport.abort()
                     await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _try_open_agent_connection(self, pod: Pod, port: int) -> AgentConnection | None:
+    async def _request_tunnel_from_agent(self, pod: Pod, port: int) -> AgentConnection | None:
         task = {
             "kind": "tunnel",
             "method": "CONNECT",
@@ -76,7 +76,9 @@ class AgentTunnelDialer:
             "port": port,
         }
         try:
-            return await self._links.request_connection(pod["spec"].get("nodeName", ""), task)
+            return await self._links.request_dial_back_connection(
+                pod["spec"].get("nodeName", ""), task
+            )
         except StatusError:
             return None
 

@@ -52,7 +52,7 @@ def _node_address_cell_renderer(address_type: str) -> Cell:
     return format_node_address
 
 
-def _format_kernel_version(node: Node, now: datetime) -> str:
+def _format_kernel_and_architecture(node: Node, now: datetime) -> str:
     version = field_cell_renderer("status.nodeInfo.kernelVersion", "<unknown>")(node, now)
     architecture = field_cell_renderer("status.nodeInfo.architecture")(node, now)
     return f"{version} ({architecture})" if architecture else str(version)
@@ -148,7 +148,7 @@ CLUSTER_COLUMNS: Final = {
         Column(
             "OS-Image", field_cell_renderer("status.nodeInfo.osImage", "<unknown>"), is_wide=True
         ),
-        Column("Kernel-Version", _format_kernel_version, is_wide=True),
+        Column("Kernel-Version", _format_kernel_and_architecture, is_wide=True),
         Column(
             "Container-Runtime",
             field_cell_renderer("status.nodeInfo.containerRuntimeVersion", "<unknown>"),

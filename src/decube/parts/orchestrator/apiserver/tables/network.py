@@ -109,7 +109,7 @@ def _format_access_modes(obj: Object, _: datetime) -> str:
     return ",".join(short for mode, short in _ACCESS_MODE_ABBREVIATIONS.items() if mode in modes)
 
 
-def _format_volume_phase(obj: Object, now: datetime) -> str:
+def _format_pv_or_pvc_status(obj: Object, now: datetime) -> str:
     return (
         "Terminating" if is_terminating(obj) else str(field_cell_renderer("status.phase")(obj, now))
     )
@@ -179,7 +179,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         Column("Capacity", field_cell_renderer("spec.capacity.storage")),
         Column("Access Modes", _format_access_modes),
         Column("Reclaim Policy", field_cell_renderer("spec.persistentVolumeReclaimPolicy")),
-        Column("Status", _format_volume_phase),
+        Column("Status", _format_pv_or_pvc_status),
         Column("Claim", _format_pv_claim_ref),
         *_CLASSES,
         Column("Reason", field_cell_renderer("status.reason")),
@@ -188,7 +188,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
     ),
     "persistentvolumeclaims": (
         NAME,
-        Column("Status", _format_volume_phase),
+        Column("Status", _format_pv_or_pvc_status),
         Column("Volume", field_cell_renderer("spec.volumeName")),
         Column("Capacity", _format_pvc_capacity),
         Column("Access Modes", _format_access_modes),

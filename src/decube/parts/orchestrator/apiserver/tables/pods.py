@@ -71,7 +71,7 @@ def _termination_reason(state: ContainerStateTerminated) -> str:
     return f"ExitCode:{state.get('exitCode', 0)}"
 
 
-def _format_init_container_status(pod: Pod) -> str:
+def _format_pod_init_progress(pod: Pod) -> str:
     """Return the progress or failure of init containers, such as `Init:0/2`; "" once done."""
     sidecars = _sidecar_container_names(pod)
     for index, container in enumerate(_init_container_statuses(pod)):
@@ -123,7 +123,7 @@ def _format_pod_status(pod: Pod, _: datetime) -> str:
     if _find_pod_condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
     is_initialized = _find_pod_condition(pod, "Initialized").get("status") == "True"
-    initializing = _format_init_container_status(pod)
+    initializing = _format_pod_init_progress(pod)
     if initializing and not is_initialized:
         return initializing
     return _pod_status_text_from_containers(pod, reason)
@@ -133,7 +133,7 @@ def _format_restarts(pod: Pod, now: datetime) -> str:
     """Return the restart count and the time since the last restart, such as `3 (5m ago)`."""
     sidecars = _sidecar_container_names(pod)
     statuses = _init_container_statuses(pod)
-    if not _format_init_container_status(pod):
+    if not _format_pod_init_progress(pod):
         statuses = [container for container in statuses if container["name"] in sidecars]
         statuses += _container_statuses(pod)
     count = sum(container.get("restartCount", 0) for container in statuses)

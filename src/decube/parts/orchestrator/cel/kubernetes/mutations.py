@@ -22,7 +22,10 @@ from decube.parts.orchestrator.cel.language.values import (
     Uint,
     type_of,
 )
-from decube.parts.orchestrator.cel.libraries.times import format_duration, format_timestamp
+from decube.parts.orchestrator.cel.libraries.times import (
+    format_duration_as_seconds,
+    format_timestamp,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -39,7 +42,7 @@ _STEPS_PER_VALUE: Final = 100
 _STEPS_PER_CHARACTER: Final = 4
 _ENCODERS: Final[Mapping[type, Callable[[Value], JsonValue]]] = {
     bytes: lambda data: base64.b64encode(data).decode(),
-    Duration: format_duration,
+    Duration: format_duration_as_seconds,
     Timestamp: format_timestamp,
     Uint: int,
 }

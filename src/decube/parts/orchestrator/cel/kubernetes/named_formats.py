@@ -42,12 +42,12 @@ class NamedFormat(OpaqueValue):
     pattern_length: int
 
 
-def _validate_generate_name_prefix(find_error: Callable[[str], str], prefix: str) -> str:
+def _generate_name_prefix_error(find_error: Callable[[str], str], prefix: str) -> str:
     """Validate a `generateName` prefix, which may end in a dash."""
     return find_error(f"{prefix[:-2]}a" if len(prefix) > 1 and prefix.endswith("-") else prefix)
 
 
-def _validate_openapi_string_format(name: str, message: str, text: str) -> str:
+def _openapi_string_format_error(name: str, message: str, text: str) -> str:
     return "" if FORMAT_CHECKS[name](text) else message
 
 
@@ -60,24 +60,24 @@ _FORMATS: Final = {
     "dns1123Subdomain": NamedFormat(formats.subdomain, 60),
     "dns1035Label": NamedFormat(formats.dns_1035_label, 30),
     "dns1123LabelPrefix": NamedFormat(
-        partial(_validate_generate_name_prefix, formats.dns_label_error), 30
+        partial(_generate_name_prefix_error, formats.dns_label_error), 30
     ),
     "dns1123SubdomainPrefix": NamedFormat(
-        partial(_validate_generate_name_prefix, formats.subdomain), 60
+        partial(_generate_name_prefix_error, formats.subdomain), 60
     ),
     "dns1035LabelPrefix": NamedFormat(
-        partial(_validate_generate_name_prefix, formats.dns_1035_label), 30
+        partial(_generate_name_prefix_error, formats.dns_1035_label), 30
     ),
     "qualifiedName": NamedFormat(formats.qualified_name_error, 60),
     "labelValue": NamedFormat(formats.label_value, 40),
     "uri": NamedFormat(url_validation_error, 1103),
     "uuid": NamedFormat(
-        partial(_validate_openapi_string_format, "uuid", "does not match the UUID format"), 70
+        partial(_openapi_string_format_error, "uuid", "does not match the UUID format"), 70
     ),
-    "byte": NamedFormat(partial(_validate_openapi_string_format, "byte", "invalid base64"), 84),
-    "date": NamedFormat(partial(_validate_openapi_string_format, "date", "invalid date"), 71),
+    "byte": NamedFormat(partial(_openapi_string_format_error, "byte", "invalid base64"), 84),
+    "date": NamedFormat(partial(_openapi_string_format_error, "date", "invalid date"), 71),
     "datetime": NamedFormat(
-        partial(_validate_openapi_string_format, "datetime", "invalid datetime"), 71
+        partial(_openapi_string_format_error, "datetime", "invalid datetime"), 71
     ),
 }
 OVERLOADS: Final = (

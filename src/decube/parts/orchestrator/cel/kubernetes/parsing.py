@@ -31,19 +31,19 @@ def declare_string_parsing_functions(
 ) -> Iterator[FunctionOverload]:
     """Yield a type's CEL parsing and validation functions, such as `url` and `isURL`."""
 
-    def count_steps_and_parse(text: str, *arguments: Value) -> Value:
+    def charge_cpu_budget_and_parse(text: str, *arguments: Value) -> Value:
         charge_cpu_budget(2 * PARSING_STEPS + len(text))
         return parse(text, *arguments)
 
     def is_parsable(text: str, *arguments: Value) -> bool:
         try:
-            count_steps_and_parse(text, *arguments)
+            charge_cpu_budget_and_parse(text, *arguments)
         except EvaluationError:
             return False
         return True
 
     for name, returned, implementation in (
-        (function, result, count_steps_and_parse),
+        (function, result, charge_cpu_budget_and_parse),
         (predicate, BOOL, is_parsable),
     ):
         yield FunctionOverload(

@@ -141,9 +141,9 @@ class CelSchemaNode:
             if child is None or child.type is None:
                 return None
             node = child
-        return SizeRange(0, node.max_elements())
+        return SizeRange(0, node.max_value_length())
 
-    def max_elements(self) -> int:
+    def max_value_length(self) -> int:
         """Return the most bytes, items or entries that a value can have, like `MaxElements`."""
         source = self.source
         if self.element is not None:

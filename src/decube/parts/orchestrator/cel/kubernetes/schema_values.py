@@ -85,7 +85,7 @@ def to_cel_value(value: JsonValue, schema: CelSchemaNode, *, shows_unknown: bool
     if schema.element is not None:
         return _to_cel_list_or_map(value, schema, schema.element, shows_unknown=shows_unknown)
     if type(value) is dict:
-        return _ObjectValue(value, schema, shows_unknown=shows_unknown)
+        return _SchemaTypedObjectValue(value, schema, shows_unknown=shows_unknown)
     return float(value) if schema.type is types.DOUBLE else value
 
 
@@ -145,7 +145,7 @@ _FORMAT_PARSERS: Final[Mapping[str, Callable[[str], Value]]] = {
 }
 
 
-class _ObjectValue(MapWithCustomOperators):
+class _SchemaTypedObjectValue(MapWithCustomOperators):
     """A CEL value that wraps a JSON object and its schema, converting fields on first access."""
 
     __slots__ = ("_schema", "_shows_unknown", "json")
@@ -196,7 +196,7 @@ class _ObjectValue(MapWithCustomOperators):
 
     def equals(self, other: dict[Value, Value]) -> bool:
         """Compare two objects: fields in the schema as CEL values, and all others as raw JSON."""
-        if not isinstance(other, _ObjectValue):
+        if not isinstance(other, _SchemaTypedObjectValue):
             return super().equals(other)
         charge_cpu_budget(_STEPS_PER_VALUE * len(self))
         return all(

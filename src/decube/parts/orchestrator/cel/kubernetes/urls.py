@@ -84,12 +84,12 @@ def _split_url(text: str, *, may_omit_scheme: bool = False) -> UrlValue:
         return UrlValue(scheme, rest, query=query)
     if path.startswith("//") and (scheme or (may_omit_scheme and not path.startswith("///"))):
         authority, slash, path = path[2:].partition("/")
-        host, path = _parse_url_authority(authority), slash + path
+        host, path = _parse_host_port_from_authority(authority), slash + path
     _require_valid_percent_escapes(path)
     return UrlValue(scheme, rest, host, path, query)
 
 
-def _parse_url_authority(authority: str) -> str:
+def _parse_host_port_from_authority(authority: str) -> str:
     """Return the host and port of `user@host:port`. Raises `ValueError`."""
     user, _, host = authority.rpartition("@")
     if host.startswith("[") and "]" not in host:

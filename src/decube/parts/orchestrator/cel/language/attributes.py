@@ -54,7 +54,7 @@ def compile_cel_bind_variable_lookup(
     return CompiledExpression(run, 1, root_cost=1)
 
 
-def compile_index_access(
+def compile_field_or_index_access(
     operand: CompiledExpression, index: CompiledExpression
 ) -> CompiledExpression:
     """Compile `operand[index]`, and `operand.field`, which is treated as `operand["field"]`."""
@@ -79,7 +79,7 @@ def compile_index_access(
     )
 
 
-def compile_optional_index_access(
+def compile_optional_field_or_index(
     operand: CompiledExpression, index: CompiledExpression
 ) -> CompiledExpression:
     """Compile `operand[?index]` or `operand.?field`, which is `optional.none()` if it is absent."""

@@ -46,7 +46,9 @@ def compile_function_call(
     if has_fixed_cost and len(runs) == 2:  # noqa: PLR2004 - binary
         return CompiledExpression(_compile_binary_call(dispatcher, *runs), cost + 1)
     is_charged = len(candidates) == 1 or first.is_always_charged
-    return CompiledExpression(_compile_variadic_call(dispatcher, runs, is_charged=is_charged), cost)
+    return CompiledExpression(
+        _compile_call_of_any_arity(dispatcher, runs, is_charged=is_charged), cost
+    )
 
 
 class _OverloadDispatcher:
@@ -114,7 +116,7 @@ def _compile_binary_call(
     return run
 
 
-def _compile_variadic_call(
+def _compile_call_of_any_arity(
     dispatcher: _OverloadDispatcher,
     runs: list[Callable[[EvaluationState], Value]],
     *,

@@ -142,7 +142,9 @@ class _TypeChecker:
             return self._report_undeclared_reference(call, call.function)
         if call.function in (syntax.AND, syntax.OR):
             call.candidates = (0,)
-            are_bools = [self._require_type(operand, BOOL) for operand in call.operands]
+            are_bools = [
+                self._unify_or_report_type_mismatch(operand, BOOL) for operand in call.operands
+            ]
             return BOOL if all(are_bools) else ERROR
         return self._resolve_overloads(call)
 
@@ -225,7 +227,7 @@ class _TypeChecker:
         self._locals = {**outer, syntax.ACCUMULATOR: accumulator, **dict(variables)}
         self._type_check_node(loop.condition)
         self._type_check_node(loop.step)
-        self._require_type(loop.step, accumulator)
+        self._unify_or_report_type_mismatch(loop.step, accumulator)
         result = self._unifier.substitute_type_variables(self._type_check_node(loop.result))
         self._locals = outer
         return result
@@ -242,7 +244,7 @@ class _TypeChecker:
         self._report_type_error(loop.range, f"expression of type '{items}' {message}")
         return ERROR, ERROR
 
-    def _require_type(self, node: SyntaxNode, expected: Type) -> bool:
+    def _unify_or_report_type_mismatch(self, node: SyntaxNode, expected: Type) -> bool:
         is_valid = self._unifier.unify_types([expected], [node.type])
         if not is_valid:
             self._issues.append(_type_mismatch_error(node, expected, node.type))
@@ -272,12 +274,12 @@ def _run_ast_validators(root: SyntaxNode, environment: Environment) -> Iterator[
             if check is not None and (issue := check(node)):
                 yield issue
         elif isinstance(node, CollectionLiteral) and node.kind != "struct" and not may_mix_types:
-            mismatches = list(_find_heterogeneous_literals(node.entries))
+            mismatches = list(_mixed_type_collection_errors(node.entries))
             yield from mismatches[:1] if node.kind == "list" else mismatches
         pending += [(child, may_mix_types) for child in node.children()]
 
 
-def _find_heterogeneous_literals(entries: list[CollectionLiteralEntry]) -> Iterator[CompileIssue]:
+def _mixed_type_collection_errors(entries: list[CollectionLiteralEntry]) -> Iterator[CompileIssue]:
     def value_type(entry: CollectionLiteralEntry) -> Type:
         declared = entry.value.type
         return declared.parameters[0] if entry.is_optional and declared.is_optional else declared

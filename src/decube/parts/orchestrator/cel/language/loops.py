@@ -31,7 +31,7 @@ _STEPS_PER_BATCH: Final = 256
 _TRUE: Final = compile_constant(value=True)
 
 
-class CompiledComprehension(NamedTuple):
+class CompiledComprehensionParts(NamedTuple):
     """The compiled parts of a CEL loop such as `all` or `map`: collection, predicate, transform.
 
     `slots` are the indexes of its loop variables in `EvaluationState.locals`.
@@ -45,7 +45,7 @@ class CompiledComprehension(NamedTuple):
     steps_per_iteration: int
 
 
-def compile_comprehension_loop(loop: CompiledComprehension) -> CompiledExpression:
+def compile_comprehension_loop(loop: CompiledComprehensionParts) -> CompiledExpression:
     """Compile a CEL comprehension, such as `all` or `map`, to a Python loop."""
     if loop.kind in ("all", "exists"):
         return CompiledExpression(_compile_all_or_exists(loop), loop.range.cost + 1)
@@ -70,7 +70,7 @@ def compile_comprehension_loop(loop: CompiledComprehension) -> CompiledExpressio
     )
 
 
-def _compile_all_or_exists(loop: CompiledComprehension) -> Callable[[EvaluationState], bool]:
+def _compile_all_or_exists(loop: CompiledComprehensionParts) -> Callable[[EvaluationState], bool]:
     """Return a closure that runs an `all` or `exists` loop.
 
     As in CEL's `&&` and `||`, an item that decides the result overrides the errors of other items.
@@ -106,7 +106,7 @@ def _compile_all_or_exists(loop: CompiledComprehension) -> Callable[[EvaluationS
 
 
 def _compile_filter_and_map(
-    loop: CompiledComprehension, transform: CompiledExpression, step_cost: int
+    loop: CompiledComprehensionParts, transform: CompiledExpression, step_cost: int
 ) -> Callable[[EvaluationState], list[Value]]:
     """Return a closure that transforms the items of a loop that satisfy its predicate."""
     predicate, slot = loop.predicate or _TRUE, loop.slots[-1]
@@ -137,7 +137,9 @@ def _compile_filter_and_map(
     return run
 
 
-def _iterate_list_or_map(loop: CompiledComprehension, frame: EvaluationState) -> Iterable[Value]:
+def _iterate_list_or_map(
+    loop: CompiledComprehensionParts, frame: EvaluationState
+) -> Iterable[Value]:
     """Return an iterable over the list or map of a CEL comprehension.
 
     In a two-variable comprehension, each step also assigns the index or key to the first variable.

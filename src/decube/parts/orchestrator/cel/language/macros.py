@@ -161,7 +161,7 @@ def _expand_optional_map_macro(call: Call) -> SyntaxNode:
     at, (optional, variable, body) = call.offset, call.operands
     message = f"{call.function}() variable name must be a simple identifier"
     (name,) = _loop_variable_names([variable], message)
-    node_count = sum(1 for _ in optional.descendants())
+    node_count = sum(1 for _ in optional.self_and_descendants())
     if node_count > _COPIED_NODES_MAX:
         raise MacroError(optional, f"the receiver of {call.function}() is too large")
     charge_cpu_budget(node_count * _STEPS_PER_COPIED_NODE)

@@ -85,7 +85,7 @@ class _Parser:
 
     def _parse_binary_operators(self, precedence_min: int) -> SyntaxNode:
         """Parse binary operators by precedence climbing. A chain of `&&` or `||` is one call."""
-        node = self._parse_unary_operators()
+        node = self._parse_unary_and_postfix_operators()
         while (precedence := _PRECEDENCE.get(self._next.kind, 0)) >= precedence_min:
             operator = self._consume_token()
             function = syntax.IN if operator.kind == "in" else f"_{operator.kind}_"
@@ -97,7 +97,7 @@ class _Parser:
             node = Call(operator.offset, function, operands)
         return node
 
-    def _parse_unary_operators(self) -> SyntaxNode:
+    def _parse_unary_and_postfix_operators(self) -> SyntaxNode:
         operator, count = self._next, 0
         is_sign = operator.kind == "-" and self._peek_token(1).kind in ("int", "double")
         while (
@@ -109,13 +109,13 @@ class _Parser:
         node = self._parse_primary_expression()
         while self._next.kind in (".", "["):
             node = (
-                self._parse_field_selection(node)
+                self._parse_field_or_method_call(node)
                 if self._next.kind == "."
                 else self._parse_index_access(node)
             )
         return Call(operator.offset, f"{operator.kind}_", [node]) if count % 2 else node
 
-    def _parse_field_selection(self, operand: SyntaxNode) -> SyntaxNode:
+    def _parse_field_or_method_call(self, operand: SyntaxNode) -> SyntaxNode:
         dot, is_optional = self._consume_token(), self._consume_token_if_matches("?")
         if self._next.kind not in ("name", "quoted_name"):
             text = "" if self._next.kind == END else self._next.text

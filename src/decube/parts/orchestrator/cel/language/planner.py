@@ -8,7 +8,7 @@ from decube.parts.orchestrator.cel.language import attributes, operators, syntax
 from decube.parts.orchestrator.cel.language.calls import compile_function_call
 from decube.parts.orchestrator.cel.language.costs import LITERAL_COSTS, UNBOUNDED
 from decube.parts.orchestrator.cel.language.loops import (
-    CompiledComprehension,
+    CompiledComprehensionParts,
     compile_comprehension_loop,
 )
 from decube.parts.orchestrator.cel.language.plans import (
@@ -53,8 +53,8 @@ _OPERATORS: Final[Mapping[str, Callable[[list[CompiledExpression]], CompiledExpr
     syntax.NOT_EQUALS: lambda operands: operators.compile_equality_operator(
         *operands, is_negated=True
     ),
-    syntax.OPTIONAL_SELECT: lambda operands: attributes.compile_optional_index_access(*operands),
-    syntax.OPTIONAL_INDEX: lambda operands: attributes.compile_optional_index_access(*operands),
+    syntax.OPTIONAL_SELECT: lambda operands: attributes.compile_optional_field_or_index(*operands),
+    syntax.OPTIONAL_INDEX: lambda operands: attributes.compile_optional_field_or_index(*operands),
     "or": lambda operands: operators.compile_optional_fallback(*operands, unwraps=False),
     "orValue": lambda operands: operators.compile_optional_fallback(*operands, unwraps=True),
 }
@@ -82,7 +82,7 @@ class ExpressionCompiler:
             case FieldSelection(is_presence_test=True):
                 plan = attributes.compile_field_presence_test(self.plan(node.operand), node.field)
             case FieldSelection():
-                plan = _compile_index_operator(
+                plan = _compile_plain_or_optional_access(
                     node.operand, self.plan(node.operand), compile_constant(node.field)
                 )
             case Call():
@@ -110,7 +110,7 @@ class ExpressionCompiler:
         if call.function in _OPERATORS:
             return _OPERATORS[call.function](operands)
         if call.function == syntax.INDEX:
-            return _compile_index_operator(call.operands[0], *operands)
+            return _compile_plain_or_optional_access(call.operands[0], *operands)
         candidates = self._environment.candidate_overloads_for_call(call)
         if call.function == syntax.IN and len(candidates) == 1:
             item, items = operands
@@ -162,7 +162,7 @@ class ExpressionCompiler:
         transform = None if node.transform is None else self.plan(node.transform)
         self._locals, steps = outer, 1 + self.node_count - nodes_before
         return compile_comprehension_loop(
-            CompiledComprehension(node.kind, items, slots, predicate, transform, steps)
+            CompiledComprehensionParts(node.kind, items, slots, predicate, transform, steps)
         )
 
     def _compile_cel_bind(self, node: CelBindExpression) -> CompiledExpression:
@@ -190,12 +190,12 @@ class ExpressionCompiler:
         return self.local_count - 1
 
 
-def _compile_index_operator(
+def _compile_plain_or_optional_access(
     operand_node: SyntaxNode, operand: CompiledExpression, index: CompiledExpression
 ) -> CompiledExpression:
     if operand_node.type.is_optional:
-        return attributes.compile_optional_index_access(operand, index)
-    return attributes.compile_index_access(operand, index)
+        return attributes.compile_optional_field_or_index(operand, index)
+    return attributes.compile_field_or_index_access(operand, index)
 
 
 def _evaluate_at_compile_time(plan: CompiledExpression) -> CompiledExpression:

@@ -41,7 +41,7 @@ class SyntaxNode:
         """Return the direct subexpressions."""
         return ()
 
-    def descendants(self) -> Iterator[SyntaxNode]:
+    def self_and_descendants(self) -> Iterator[SyntaxNode]:
         """Yield this expression and all expressions in it."""
         pending: list[SyntaxNode] = [self]
         while pending:

@@ -47,7 +47,7 @@ class TypeUnifier:
     def unify_types(self, firsts: Sequence[Type], seconds: Sequence[Type]) -> bool:
         """Unify two lists of types pairwise, and return success. A failure undoes all bindings."""
         self._undo_log.clear()
-        if all(map(self._is_type_assignable, firsts, seconds)):
+        if all(map(self._unify_type_pair, firsts, seconds)):
             return True
         for name, previous in reversed(self._undo_log):
             if previous is None:
@@ -74,7 +74,7 @@ class TypeUnifier:
             return self.substitute_type_variables(bound, is_final=is_final)
         return DYN if is_final else source
 
-    def _is_type_assignable(self, first: Type, second: Type) -> bool:
+    def _unify_type_pair(self, first: Type, second: Type) -> bool:
         if second.kind == "variable":
             is_bound = second.name in self._bindings
             if (is_valid := self._bind_type_variable(second, first)) or is_bound:
@@ -87,7 +87,7 @@ class TypeUnifier:
             return _is_nullable_type(first) and _is_nullable_type(second)
         return first.name == second.name and (
             first.kind == "type"
-            or all(map(self._is_type_assignable, first.parameters, second.parameters))
+            or all(map(self._unify_type_pair, first.parameters, second.parameters))
         )
 
     def _bind_type_variable(self, variable: Type, value: Type) -> bool:
@@ -97,7 +97,7 @@ class TypeUnifier:
         if value in (variable, bound):
             return True
         if bound is not None:
-            if not self._is_type_assignable(value, bound):
+            if not self._unify_type_pair(value, bound):
                 return False
             value = most_general_type(value, bound)
         if self._type_contains_variable(variable, value):

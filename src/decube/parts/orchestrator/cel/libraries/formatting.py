@@ -42,7 +42,10 @@ from decube.parts.orchestrator.cel.libraries.conversions import (
     decode_utf8,
     format_double,
 )
-from decube.parts.orchestrator.cel.libraries.times import format_duration, format_timestamp
+from decube.parts.orchestrator.cel.libraries.times import (
+    format_duration_as_seconds,
+    format_timestamp,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -136,7 +139,7 @@ def _format_value_as_string(value: Value, _: int = 0) -> str:
     return _SCALAR_FORMATS.get(type(value), str)(value)
 
 
-def _format_bytes(data: bytes) -> str:
+def _format_bytes_as_utf8(data: bytes) -> str:
     try:
         return decode_utf8(data)
     except EvaluationError as error:
@@ -207,9 +210,9 @@ def _find_unformattable_argument(verb: _FormatVerb, node: SyntaxNode) -> SyntaxN
 
 
 _SCALAR_FORMATS: Final[Mapping[type, Callable[[Value], str]]] = {
-    bytes: _format_bytes,
+    bytes: _format_bytes_as_utf8,
     float: format_double,
-    Duration: format_duration,
+    Duration: format_duration_as_seconds,
     Timestamp: format_timestamp,
     Type: lambda value: value.name,
 }

@@ -106,7 +106,7 @@ def _have_common_item(items: list[Value], others: list[Value]) -> bool:
     return bool(items and others) and any(list_contains(others, item) for item in items)
 
 
-def _pairwise_comparison_cost(*operands: list[Value]) -> int:
+def _cost_of_sort_or_distinct(*operands: list[Value]) -> int:
     """Return the CEL cost of sorting or deduplicating the list `operands[-1]`, which is O(n²)."""
     keys = operands[-1]
     factor = 2 + TRAVERSAL_FACTOR if keys and type(keys[0]) in (str, bytes) else 2
@@ -121,7 +121,7 @@ def _estimate_list_creation_cost(size: SizeRange, factor: float = 1) -> CallCost
     return CallCostEstimate(multiply_by_cost_factor(size.max, factor) + _NEW_LIST_COST, size)
 
 
-def _estimate_pairwise_comparison_cost(
+def _estimate_sort_or_distinct_cost(
     factor: float, operands: Sequence[CallArgument]
 ) -> CallCostEstimate:
     return _estimate_list_creation_cost(operands[-1].size.times(operands[-1].size), factor)
@@ -151,11 +151,11 @@ def _declare_sort_functions() -> Iterator[FunctionOverload]:
     for key in ORDERED:
         keys = list_type_of(key)
         estimate = partial(
-            _estimate_pairwise_comparison_cost,
+            _estimate_sort_or_distinct_cost,
             2 + TRAVERSAL_FACTOR if key in (STRING, BYTES) else 2,
         )
         declare = partial(
-            MemberOverload, cost=_pairwise_comparison_cost, estimate=estimate, mismatch="function"
+            MemberOverload, cost=_cost_of_sort_or_distinct, estimate=estimate, mismatch="function"
         )
         yield declare("sort", [keys], keys, lambda items: _sort_by_keys(items, items))
         yield declare("@sortByAssociatedKeys", [_LIST, keys], _LIST, _sort_by_keys)
@@ -217,8 +217,8 @@ OVERLOADS: Final = (
         [_LIST],
         _LIST,
         _distinct_items,
-        cost=_pairwise_comparison_cost,
-        estimate=partial(_estimate_pairwise_comparison_cost, 2),
+        cost=_cost_of_sort_or_distinct,
+        estimate=partial(_estimate_sort_or_distinct_cost, 2),
     ),
     *_declare_sort_functions(),
     _declare_set_comparison_function("sets.contains", _contains_all, 1),

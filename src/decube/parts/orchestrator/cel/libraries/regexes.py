@@ -37,7 +37,7 @@ _TRANSITIONS_PER_STEP: Final = 200
 
 
 @lru_cache(256)
-def _try_compile_regex(pattern: str) -> Pattern | str:
+def _compiled_regex_or_error_message(pattern: str) -> Pattern | str:
     """Compile a regular expression, or return Go's error message for an invalid one."""
     charge_cpu_budget(len(pattern) * _STEPS_PER_INSTRUCTION)
     if len(pattern) > _PATTERN_LENGTH_MAX:
@@ -54,7 +54,7 @@ def _try_compile_regex(pattern: str) -> Pattern | str:
 
 def _compile_regex_or_raise(pattern: str, text: str = "", error_prefix: str = "") -> Pattern:
     """Compile a regex, and charge the CPU budget for searching `text`. Raises `EvaluationError`."""
-    compiled = _try_compile_regex(pattern)
+    compiled = _compiled_regex_or_error_message(pattern)
     if isinstance(compiled, str):
         raise EvaluationError(error_prefix + compiled)
     charge_cpu_budget(_STEPS_PER_MATCH + len(text) * compiled.programsize // _TRANSITIONS_PER_STEP)
@@ -98,7 +98,7 @@ def _validate_regex_literal(call: Call) -> CompileIssue | None:
     if (
         call.is_member
         and isinstance(pattern, Constant)
-        and isinstance(_try_compile_regex(pattern.value), str)
+        and isinstance(_compiled_regex_or_error_message(pattern.value), str)
     ):
         return CompileIssue(pattern.offset, "invalid matches argument")
     return None

@@ -100,7 +100,7 @@ def parse_timestamp(text: str) -> Timestamp:
     raise conversion_from_string_error(TIMESTAMP)
 
 
-def format_duration(duration: Duration) -> str:
+def format_duration_as_seconds(duration: Duration) -> str:
     """Format a duration in seconds, such as `1.5s`, like CEL's `string(duration)`."""
     charge_cpu_budget(PARSING_STEPS)
     return f"{Decimal(repr(duration.nanoseconds / SECOND)).normalize():f}s"
@@ -211,7 +211,7 @@ OVERLOADS: Final = (
     ),
     FunctionOverload("int", [DURATION], INT, lambda duration: duration.nanoseconds),
     FunctionOverload("int", [TIMESTAMP], INT, lambda timestamp: timestamp.nanoseconds // SECOND),
-    FunctionOverload("string", [DURATION], STRING, format_duration),
+    FunctionOverload("string", [DURATION], STRING, format_duration_as_seconds),
     FunctionOverload("string", [TIMESTAMP], STRING, format_timestamp),
     declare_operator("_+_", [DURATION, DURATION], DURATION, _add_durations),
     declare_operator(

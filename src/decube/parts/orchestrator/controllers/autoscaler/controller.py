@@ -137,7 +137,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         selector = parse_selector(scale["status"].get("selector", ""), "selector")
         selected = snapshot.list_by_selector(PODS, namespace_of(autoscaler), selector)
         pods = [pod for pod in selected if not has_no_containers(pod)]
-        selector_error = self._validate_target_pod_selector(key, selector, pods)
+        selector_error = self._record_and_validate_pod_selector(key, selector, pods)
         scope = MetricQueryScope(namespace_of(autoscaler), str(selector), pods)
         metrics = (
             autoscaler["spec"].get("metrics", ())
@@ -154,9 +154,9 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         if decision.recommendation is not None:
             history.add_recommendation(decision.now_s, decision.recommendation)
         if decision.new_replicas is not None:
-            await _rescale_target(context, autoscaler, kind, decision, history)
+            await _write_target_replica_count(context, autoscaler, kind, decision, history)
 
-    def _validate_target_pod_selector(
+    def _record_and_validate_pod_selector(
         self, key: ObjectKey, selector: Selector, pods: list[Pod]
     ) -> ConditionReasonAndMessage | None:
         """Remember an HPA's pod selector. Return an error if it is empty or overlaps another HPA's.
@@ -191,7 +191,7 @@ def _scale_target_kind_or_raise(
     return kind
 
 
-async def _rescale_target(
+async def _write_target_replica_count(
     context: ControllerContext,
     autoscaler: HorizontalPodAutoscaler,
     kind: ResourceKind,

@@ -83,7 +83,7 @@ def calculate_replica_proposal(
         for pod in pods
         if target.is_utilization
     }
-    ratio, average, utilization = _calculate_usage_ratio(usage, requests, target)
+    ratio, average, utilization = _usage_ratio_average_utilization(usage, requests, target)
     unchanged = ReplicaProposal(current_replicas, average, utilization)
 
     is_scale_up = ratio > 1
@@ -98,7 +98,7 @@ def calculate_replica_proposal(
             usage[name] = (
                 requests[name] * max(100, target.value) // 100 if requests else target.value
             )
-    new_ratio, _, _ = _calculate_usage_ratio(usage, requests, target)
+    new_ratio, _, _ = _usage_ratio_average_utilization(usage, requests, target)
     replicas = math.ceil(new_ratio * len(usage))
     has_reversed = (ratio < 1 < new_ratio) or (new_ratio < 1 < ratio)
     contradicts_ratio = (new_ratio - 1) * (replicas - current_replicas) < 0
@@ -107,7 +107,7 @@ def calculate_replica_proposal(
     return unchanged._replace(replicas=replicas)
 
 
-def _calculate_usage_ratio(
+def _usage_ratio_average_utilization(
     usage: Mapping[str, int], requests: Mapping[str, int], target: ParsedMetricTarget
 ) -> tuple[float, int, int | None]:
     """Return the ratio of usage to target, the average usage, and the utilization in percent."""
@@ -135,14 +135,14 @@ def _group_ready_unready_missing_pods(
             unready.append(name)
         elif name not in metrics:
             missing.append(name)
-        elif resource == "cpu" and _is_pod_initializing(pod, metrics[name], now):
+        elif resource == "cpu" and _may_cpu_sample_include_startup(pod, metrics[name], now):
             unready.append(name)
         else:
             ready.append(name)
     return ready, unready, missing
 
 
-def _is_pod_initializing(pod: Pod, metric: PodMetric, now: datetime) -> bool:
+def _may_cpu_sample_include_startup(pod: Pod, metric: PodMetric, now: datetime) -> bool:
     """Return whether a pod's CPU usage may still come from its startup."""
     ready, start_time = ready_condition(pod), pod.get("status", {}).get("startTime")
     if not ready or not start_time:

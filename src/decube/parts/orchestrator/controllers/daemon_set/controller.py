@@ -9,8 +9,8 @@ from typing_extensions import override
 from decube.parts.orchestrator.controllers.daemon_set.placement import (
     DaemonNodeMatcher,
     NodeEligibility,
-    daemon_tolerations,
     pin_pod_to_node,
+    tolerations_with_daemon_defaults,
 )
 from decube.parts.orchestrator.controllers.daemon_set.rollout import DaemonSetRolloutPlanner
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
@@ -31,7 +31,7 @@ from decube.parts.orchestrator.controllers.workloads.adoption import (
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty_fields
 from decube.parts.orchestrator.controllers.workloads.history import (
     REVISION_HASH_LABEL,
-    RevisionHistory,
+    ControllerRevisionHistory,
     controller_revision_hash_label,
 )
 from decube.parts.orchestrator.controllers.workloads.pods import (
@@ -66,7 +66,7 @@ class DaemonSetController(Controller[DaemonSet]):
     @override
     def plan(self, daemon_set: DaemonSet, snapshot: CacheSnapshot) -> ReconcilePlan:
         spec = daemon_set["spec"]
-        history = RevisionHistory(daemon_set, snapshot)
+        history = ControllerRevisionHistory(daemon_set, snapshot)
         pods, steps = plan_adoption_and_release(daemon_set, PODS, snapshot)
         placement = DaemonNodeMatcher(spec["template"])
         nodes = {
@@ -107,7 +107,7 @@ def _new_daemon_pod(daemon_set: DaemonSet, node_name: str, revision_hash: str) -
     labels[REVISION_HASH_LABEL] = revision_hash
     if generation := annotations_of(daemon_set).get(DAEMON_SET_GENERATION):
         labels[_TEMPLATE_GENERATION_LABEL] = generation
-    pod["spec"]["tolerations"] = daemon_tolerations(pod["spec"])
+    pod["spec"]["tolerations"] = tolerations_with_daemon_defaults(pod["spec"])
     pin_pod_to_node(pod["spec"], node_name)
     return pod
 

@@ -52,7 +52,7 @@ class DaemonNodeMatcher:
     def __init__(self, template: PodTemplateSpec) -> None:
         self._node_name = template["spec"].get("nodeName", "")
         self._affinity = RequiredNodeAffinityMatcher(template["spec"])
-        self._tolerations = daemon_tolerations(template["spec"])
+        self._tolerations = tolerations_with_daemon_defaults(template["spec"])
 
     def node_eligibility(self, node: Node) -> NodeEligibility:
         """Return whether a node should run the daemon pod, like `NodeShouldRunDaemonPod`."""
@@ -65,7 +65,7 @@ class DaemonNodeMatcher:
         return NodeEligibility(should_run=not taints, should_continue_running=not is_evicted)
 
 
-def daemon_tolerations(spec: PodSpec) -> list[Toleration]:
+def tolerations_with_daemon_defaults(spec: PodSpec) -> list[Toleration]:
     """Return a pod's tolerations plus the default ones of daemon pods.
 
     Like `AddOrUpdateDaemonPodTolerations`.

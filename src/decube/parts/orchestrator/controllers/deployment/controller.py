@@ -85,7 +85,7 @@ class DeploymentController(Controller[Deployment]):
         is_paused = bool(deployment["spec"].get("paused"))
         is_rolling = not is_paused and not rollout.is_scaling_event(deployment, replica_sets)
         if not is_rolling:
-            rollout.scale_replica_sets(deployment, new, old)
+            rollout.scale_without_advancing_rollout(deployment, new, old)
         elif rollout.scale_down_for_recreate(deployment, old):
             if new is None:
                 new = PlannedReplicaSet(new_replica_set(deployment), exists=False)

@@ -31,7 +31,7 @@ def is_scaling_event(deployment: Deployment, replica_sets: list[PlannedReplicaSe
     )
 
 
-def scale_replica_sets(
+def scale_without_advancing_rollout(
     deployment: Deployment,
     new: PlannedReplicaSet | None,
     old: list[PlannedReplicaSet],

@@ -137,7 +137,7 @@ class AggregatedResourceClient(NamedTuple):
         path = self.server.object_path(self.kind.resource, namespace, name)
         await self.server.request_json("DELETE", path, msgspec.Raw, options)
 
-    async def update_metadata(self, step: UpdateStep[Object]) -> None:
+    async def patch_owners_and_finalizers(self, step: UpdateStep[Object]) -> None:
         """Patch the owner references and finalizers of an object on an aggregated API server."""
         path = self.server.object_path(self.kind.resource, step.namespace, step.name)
         current = await self.server.request_json("GET", path, Object, accept=_METADATA.format(""))
@@ -200,7 +200,7 @@ class AggregatedObjectMonitor:
             self._listing_since_s = now_s
         return now_s - self._listing_since_s < _FIRST_LIST_S_MAX
 
-    async def are_cached_owners_up_to_date(self, node: GraphNode) -> bool:
+    async def do_cached_owners_match_live_read(self, node: GraphNode) -> bool:
         """Return whether an object's cached owners from aggregated APIs match a live read."""
         for owner in node.owners:
             key = self._graph.storage_key_of_owner(owner, node.namespace)
@@ -220,12 +220,12 @@ class AggregatedObjectMonitor:
         if remote is None:
             raise StatusError("NotFound", f"{step.kind.group_resource} is no longer served")
         if isinstance(step, UpdateStep):
-            await remote.update_metadata(step)
+            await remote.patch_owners_and_finalizers(step)
         elif isinstance(step, DeleteStep):
             preconditions = {"uid": step.uid, "resourceVersion": resource_version}
             await remote.delete(step.namespace, step.name, step.propagation_policy, preconditions)
 
-    def _garbage_collectable_kinds(self) -> dict[str, AggregatedResourceClient]:
+    def _clients_of_collectable_kinds(self) -> dict[str, AggregatedResourceClient]:
         return aggregated_resource_clients(
             self._aggregator.servers.values(), "get", "list", "watch", "delete"
         )
@@ -234,12 +234,12 @@ class AggregatedObjectMonitor:
         available = (server for server in self._aggregator.servers.values() if server.is_available)
         return all(server.resources is not None for server in available) and all(
             prefix in self._graph.aggregated.kinds
-            for prefix, remote in self._garbage_collectable_kinds().items()
+            for prefix, remote in self._clients_of_collectable_kinds().items()
             if remote.server.is_available
         )
 
     async def _start_and_stop_informers(self, tasks: asyncio.TaskGroup) -> None:
-        desired = self._garbage_collectable_kinds()
+        desired = self._clients_of_collectable_kinds()
         for prefix, running in list(self._kinds.items()):
             if prefix not in desired or desired[prefix].server is not running.server:
                 await cancel_and_wait(self._informers.pop(prefix))

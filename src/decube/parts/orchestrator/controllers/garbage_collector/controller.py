@@ -98,7 +98,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         entry = self._graph.get(key)
         if entry is None:
             return None
-        if self._may_have_uncached_dependents(entry.view):
+        if self._must_deletion_await_informer_sync(entry.view):
             return _AGGREGATED_RETRY_S
         steps = plan_garbage_collection(entry, self._graph)
         if self._aggregated is None:
@@ -112,7 +112,7 @@ class GarbageCollectorController(CustomQueueController[bytes]):
         retry_s = _CONFLICT_RETRY_S if self._aggregated is None else _AGGREGATED_RETRY_S
         return retry_s if len(result.succeeded) < len(steps) else None
 
-    def _may_have_uncached_dependents(self, node: GraphNode) -> bool:
+    def _must_deletion_await_informer_sync(self, node: GraphNode) -> bool:
         """Return whether an orphan or foreground deletion must wait for informers to sync."""
         if not node.is_terminating or {ORPHAN, FOREGROUND}.isdisjoint(node.finalizers):
             return False
@@ -133,7 +133,7 @@ async def _send_garbage_collection_writes(
     """
     try:
         depends_on_owners = bool(steps) and not entry.view.is_terminating
-        if depends_on_owners and not await monitor.are_cached_owners_up_to_date(entry.view):
+        if depends_on_owners and not await monitor.do_cached_owners_match_live_read(entry.view):
             return ApiWriteResults()
     except StatusError as error:
         raise Unavailable(f"cannot read an owner: {error.message}") from error
@@ -146,7 +146,7 @@ async def _send_garbage_collection_writes(
         try:
             await monitor.send_api_write(step, entry.row.value.decode())
         except StatusError as error:
-            result.add_api_error(step, error)
+            result.add_api_error_unless_benign(step, error)
         else:
             result.succeeded.append((step, entry.view.uid))
     return result

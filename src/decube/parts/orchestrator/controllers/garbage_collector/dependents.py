@@ -106,7 +106,7 @@ def classify_owners(node: GraphNode, graph: OwnerGraph) -> OwnerClassification:
     return states
 
 
-def plan_cascading_delete(entry: Entry[GraphNode], graph: OwnerGraph) -> DeleteStep:
+def plan_delete_as_part_of_cascade(entry: Entry[GraphNode], graph: OwnerGraph) -> DeleteStep:
     """Return the API write that deletes an object of any kind in a cascading deletion."""
     kind = graph.kind_of_storage_key(entry.row.key)
     return DeleteStep(kind, *kind.parse_key(entry.row.key), entry.view.uid, is_cleanup=True)
@@ -144,7 +144,7 @@ def _plan_dependent_delete(
     elif dependents or FOREGROUND in node.finalizers:
         policy = "Foreground"
     return msgspec.structs.replace(
-        plan_cascading_delete(entry, graph),
+        plan_delete_as_part_of_cascade(entry, graph),
         propagation_policy=policy,
         revision=entry.row.mod_revision,
     )

@@ -17,7 +17,10 @@ from decube.parts.orchestrator.controllers.job.outcome import (
     outcome_from_conditions,
     seconds_until_active_deadline,
 )
-from decube.parts.orchestrator.controllers.job.pods import JobPodPlan, plan_job_pods
+from decube.parts.orchestrator.controllers.job.pods import (
+    JobPodPlan,
+    plan_job_pod_creates_or_deletes,
+)
 from decube.parts.orchestrator.controllers.job.tracking import (
     JobPodTracker,
     format_completion_indexes,
@@ -106,7 +109,7 @@ class JobController(Controller[Job]):
         if outcome is not None:
             actions = JobPodPlan([*map(plan_pod_delete, tracker.active)], deleted=tracker.active)
         elif not is_terminating(job):
-            actions = plan_job_pods(tracker, snapshot.now)
+            actions = plan_job_pod_creates_or_deletes(tracker, snapshot.now)
             if _has_reached_completions(tracker, actions):
                 outcome = COMPLETIONS_REACHED
         steps += actions.steps
@@ -257,7 +260,7 @@ class JobPodFinalizerController(Controller[Pod]):
             return ReconcilePlan()
         owner = controller_of(pod)
         if owner is None:
-            return ReconcilePlan([plan_update(pod, _remove_orphan_tracking_finalizer)])
+            return ReconcilePlan([plan_update(pod, _without_job_finalizer_if_orphaned)])
         job_key = (namespace_of(pod), owner["name"])
 
         def is_owner_job_unfinished(job: Job | None) -> bool:
@@ -280,5 +283,5 @@ class JobPodFinalizerController(Controller[Pod]):
         )
 
 
-def _remove_orphan_tracking_finalizer(pod: Pod) -> Pod:
+def _without_job_finalizer_if_orphaned(pod: Pod) -> Pod:
     return pod if controller_of(pod) else without_finalizer(pod, TRACKING_FINALIZER)

@@ -49,7 +49,7 @@ class JobPodPlan(NamedTuple):
     requeue_after_s: float | None = None
 
 
-def plan_job_pods(tracker: JobPodTracker, now: datetime) -> JobPodPlan:
+def plan_job_pod_creates_or_deletes(tracker: JobPodTracker, now: datetime) -> JobPodPlan:
     """Plan deleting a Job's excess pods, or else creating missing ones after the backoff."""
     missing = _desired_active_pod_count(tracker) - len(tracker.active)
     if excess := _pods_to_delete(tracker, -missing):
@@ -62,7 +62,7 @@ def plan_job_pods(tracker: JobPodTracker, now: datetime) -> JobPodPlan:
         return JobPodPlan()
     missing = min(missing, BURST_REPLICAS)
     if tracker.has_backoff_limit_per_index:
-        return _plan_indexed_pod_creates(tracker, missing, now)
+        return _plan_creates_with_per_index_backoff(tracker, missing, now)
     succeeded = (pod for pod in tracker.pods if phase_of(pod) == "Succeeded")
     if backoff_s := remaining_job_backoff_s(
         succeeded, filter(tracker.is_pod_failed, tracker.pods), now
@@ -116,7 +116,9 @@ def _pending_completion_indexes(tracker: JobPodTracker, count: int) -> list[int]
     return list(islice(pending, count))
 
 
-def _plan_indexed_pod_creates(tracker: JobPodTracker, count: int, now: datetime) -> JobPodPlan:
+def _plan_creates_with_per_index_backoff(
+    tracker: JobPodTracker, count: int, now: datetime
+) -> JobPodPlan:
     """Plan creating an Indexed Job's pods for the pending indexes whose backoff has expired."""
     predecessors = tracker.pods_awaiting_replacement_by_index()
     steps: list[Step] = []

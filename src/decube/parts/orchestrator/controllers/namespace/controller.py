@@ -11,7 +11,9 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan_cascading_delete
+from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
+    plan_delete_as_part_of_cascade,
+)
 from decube.parts.orchestrator.controllers.namespace.conditions import (
     RemainingNamespaceContent,
     namespace_deletion_conditions,
@@ -71,7 +73,8 @@ class NamespaceController(ObjectController[Namespace]):
         pods = [entry for entry in content if entry.row.key.startswith(_POD_KEY_PREFIX)]
         live = (entry for entry in pods or content if not entry.view.is_terminating)
         steps: list[Step] = [
-            plan_cascading_delete(entry, graph) for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
+            plan_delete_as_part_of_cascade(entry, graph)
+            for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
         if steps:
             return ReconcilePlan(steps, _DELETION_POLL_S)

@@ -143,7 +143,7 @@ def _plan_taint_evictions(
         if remaining_s > 0:
             plan.requeue_after_s = shortest_requeue_delay_s([plan.requeue_after_s, remaining_s])
         else:
-            plan.steps += _plan_pod_eviction(pod, snapshot.timestamp)
+            plan.steps += _plan_pod_delete_for_taint(pod, snapshot.timestamp)
 
 
 def _min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
@@ -157,7 +157,7 @@ def _min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
     return shortest_requeue_delay_s(limits_s)
 
 
-def _plan_pod_eviction(pod: Pod, now: str) -> Iterator[Step]:
+def _plan_pod_delete_for_taint(pod: Pod, now: str) -> Iterator[Step]:
     if not is_terminal(pod):
         disruption: PodCondition = {
             "type": "DisruptionTarget",

@@ -89,7 +89,7 @@ class NodeHealthTracker:
         """The names of the nodes that the last heartbeat check saw."""
         return self._observations.keys()
 
-    def plan_node_updates_in_batches(
+    def check_heartbeats_and_plan_updates(
         self, snapshot: CacheSnapshot, now_s: float, lease_renewed_s: Callable[[str], float]
     ) -> Iterator[list[Step]]:
         """Check all heartbeats, and yield the resulting node status and taint updates in batches.

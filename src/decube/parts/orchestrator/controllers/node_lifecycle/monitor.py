@@ -77,7 +77,7 @@ class NodeMonitorController(CustomQueueController[str]):
             context.clock.monotonic_s(),
         )
         steps: list[Step] = []
-        for batch in self._health.plan_node_updates_in_batches(
+        for batch in self._health.check_heartbeats_and_plan_updates(
             snapshot, now_s, registry.last_node_heartbeat_time_s
         ):
             steps += batch

@@ -231,7 +231,7 @@ class ApiWriteResults(msgspec.Struct):
         ordered = sorted(self.rejected, key=lambda rejection: isinstance(rejection[0], UpdateStep))
         return ordered[0][1] if ordered else None
 
-    def add_api_error(self, step: Step, error: StatusError) -> None:
+    def add_api_error_unless_benign(self, step: Step, error: StatusError) -> None:
         """Record that an API write was rejected, ignoring errors caused by a stale watch cache."""
         if isinstance(error, WebhookDenial):  # a webhook can respond with any reason
             self.rejected.append((step, error))
@@ -252,9 +252,9 @@ class ApiWriteResults(msgspec.Struct):
             name = (
                 metadata_of(step.obj).get("name", "") if isinstance(step, CreateStep) else step.name
             )
-            yield _format_event_message(step.on_failure, step, name, error.message)
+            yield _event_with_placeholders_filled(step.on_failure, step, name, error.message)
         successes = (
-            _format_event_message(step.on_success, step, name)
+            _event_with_placeholders_filled(step.on_success, step, name)
             for step, name in self.succeeded
             if step.on_success
         )
@@ -272,7 +272,7 @@ class ApiWriteResults(msgspec.Struct):
             raise Denied(self.first_api_error.message)
 
 
-def _format_event_message(
+def _event_with_placeholders_filled(
     event: EventToRecord, step: Step, name: str, error: str = ""
 ) -> EventToRecord:
     message = event.message.replace("{kind}", step.kind.singular).replace("{name}", name)
@@ -327,7 +327,7 @@ async def _send_concurrently(
             try:
                 revision, names = await _send_api_write(registry, step, field_manager)
             except StatusError as error:
-                result.add_api_error(step, error)
+                result.add_api_error_unless_benign(step, error)
             except Exception as error:  # noqa: BLE001 - returned along with the successful writes
                 result.error = result.error or error
             else:

@@ -47,7 +47,7 @@ from decube.parts.orchestrator.controllers.workloads.counts import (
     resolve_int_or_percent,
 )
 from decube.parts.orchestrator.controllers.workloads.history import (
-    RevisionHistory,
+    ControllerRevisionHistory,
     controller_revision_hash_label,
 )
 from decube.parts.orchestrator.controllers.workloads.pods import (
@@ -98,13 +98,13 @@ class StatefulSetController(Controller[StatefulSet]):
 
     @override
     def plan(self, stateful_set: StatefulSet, snapshot: CacheSnapshot) -> ReconcilePlan:
-        history = RevisionHistory(stateful_set, snapshot)
+        history = ControllerRevisionHistory(stateful_set, snapshot)
         pods, steps = plan_adoption_and_release(stateful_set, PODS, snapshot)
         rollout = _StatefulSetRolloutPlanner(stateful_set, pods, history, snapshot)
         if not is_terminating(stateful_set):
             steps += history.steps
             steps += rollout.plan_claim_owner_updates()
-            steps += rollout.plan_pod_writes()[:BURST_REPLICAS]
+            steps += rollout.plan_scaling_or_rolling_update()[:BURST_REPLICAS]
             in_use = {
                 *map(controller_revision_hash_label, pods),
                 rollout.current_revision,
@@ -129,7 +129,7 @@ class _StatefulSetRolloutPlanner:
         self,
         stateful_set: StatefulSet,
         pods: list[Pod],
-        history: RevisionHistory,
+        history: ControllerRevisionHistory,
         snapshot: CacheSnapshot,
     ) -> None:
         self._stateful_set, self._spec = stateful_set, stateful_set["spec"]
@@ -157,7 +157,7 @@ class _StatefulSetRolloutPlanner:
             and self.seconds_until_pod_available(pod) == 0
         )
 
-    def plan_pod_writes(self) -> list[Step]:
+    def plan_scaling_or_rolling_update(self) -> list[Step]:
         """Plan creating missing pods and deleting surplus ones, or else the rolling update."""
         steps: list[Step] = []
         for ordinal in self._ordinals:

@@ -84,7 +84,7 @@ _PROVISIONER_ANNOTATIONS: Final = (
 )
 
 
-def _map_to_affected_claims(
+def _map_pv_or_storage_class_to_claims(
     changed: CachedObject[PersistentVolume | StorageClass], snapshot: CacheSnapshot
 ) -> Iterable[ObjectKey]:
     """Map a changed PV or StorageClass to all unbound PVCs, and to the PVC bound to that PV."""
@@ -100,8 +100,8 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
     event_source = _EVENT_SOURCE
     kind = PERSISTENT_VOLUME_CLAIMS
     watches = (
-        Watch(PERSISTENT_VOLUMES, _map_to_affected_claims),
-        Watch(STORAGE_CLASSES, _map_to_affected_claims),
+        Watch(PERSISTENT_VOLUMES, _map_pv_or_storage_class_to_claims),
+        Watch(STORAGE_CLASSES, _map_pv_or_storage_class_to_claims),
     )
 
     @override
@@ -147,7 +147,7 @@ def _plan_unbound_claim_sync(
         message = "waiting for first consumer to be created before binding"
         return ReconcilePlan(events=[EventToRecord("WaitForFirstConsumer", message)])
     if storage_class is not None:
-        return _plan_provisioning_request(claim, storage_class["provisioner"])
+        return _plan_provisioner_annotation(claim, storage_class["provisioner"])
     if class_name:
         message = f'storageclass.storage.k8s.io "{class_name}" not found'
         return ReconcilePlan(events=[warning_event("ProvisioningFailed", message)])
@@ -162,7 +162,7 @@ def _with_default_storage_class(claim: PersistentVolumeClaim, name: str) -> Pers
     return {**claim, "spec": {**claim["spec"], "storageClassName": name}}
 
 
-def _plan_provisioning_request(claim: PersistentVolumeClaim, provisioner: str) -> ReconcilePlan:
+def _plan_provisioner_annotation(claim: PersistentVolumeClaim, provisioner: str) -> ReconcilePlan:
     """Plan annotating a PVC with its provisioner, like `provisionClaimOperationExternal`."""
     if provisioner == NO_PROVISIONER:
         message = f"no volume plugin matched name: {provisioner}"

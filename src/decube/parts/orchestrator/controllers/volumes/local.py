@@ -44,7 +44,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local_path_volume,
     local_volume_path_and_affinity,
     new_local_volume_metadata,
-    node_name_of_volume,
+    node_name_of_local_volume,
     volume_directory_state,
 )
 from decube.parts.orchestrator.model.metadata import (
@@ -63,7 +63,7 @@ from decube.parts.orchestrator.model.volumes import (
     claim_awaits_provisioner,
     new_provisioned_volume,
     provisioned_volume_name,
-    should_delete_volume,
+    should_provisioner_delete_pv,
 )
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ _STORAGE_CLASS: Final[StorageClass] = {
 }
 
 
-class LocalStorageClassController(Controller[Node]):
+class LocalStorageClassBootstrapController(Controller[Node]):
     """Creates the StorageClass `local` if no StorageClass exists and a node has local storage."""
 
     name = "local-storageclass-controller"
@@ -145,7 +145,7 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
             plan.steps.append(plan_update(volume, _with_node_label_and_finalizer))
         if is_data_deletion_requested(volume):
             plan.requeue_after_s = _NODE_POLL_S
-        elif should_delete_volume(volume, LOCAL_PROVISIONER):
+        elif should_provisioner_delete_pv(volume, LOCAL_PROVISIONER):
             plan.events.append(_VOLUME_KEPT)
         return plan
 
@@ -156,7 +156,7 @@ def _can_delete_local_pv(volume: PersistentVolume, snapshot: CacheSnapshot) -> b
     if is_terminating(volume) and not has_finalizer(volume, FINALIZER):
         return False  # already released by this controller
     if is_data_deletion_requested(volume):
-        is_node_deleted = snapshot.get(NODES, "", node_name_of_volume(volume)) is None
+        is_node_deleted = snapshot.get(NODES, "", node_name_of_local_volume(volume)) is None
         settled_states = (
             VolumeDirectoryState.PENDING,
             VolumeDirectoryState.DELETED,
@@ -166,11 +166,14 @@ def _can_delete_local_pv(volume: PersistentVolume, snapshot: CacheSnapshot) -> b
     if is_terminating(volume):
         is_retained = volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete"
         return is_retained and volume["status"].get("phase") != "Bound"
-    return should_delete_volume(volume, LOCAL_PROVISIONER) and state == VolumeDirectoryState.PENDING
+    return (
+        should_provisioner_delete_pv(volume, LOCAL_PROVISIONER)
+        and state == VolumeDirectoryState.PENDING
+    )
 
 
 def _with_node_label_and_finalizer(volume: PersistentVolume) -> PersistentVolume:
     """Give a local PersistentVolume its node label, and the finalizer for its files' cleanup."""
-    labels = {**labels_of(volume), NODE_LABEL: node_name_of_volume(volume)}
+    labels = {**labels_of(volume), NODE_LABEL: node_name_of_local_volume(volume)}
     volume = with_metadata(volume, {"labels": labels})
     return volume if is_terminating(volume) else with_finalizer(volume, FINALIZER)

@@ -77,7 +77,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
     def plan(self, claim: PersistentVolumeClaim, snapshot: CacheSnapshot) -> ReconcilePlan:
         if not is_terminating(claim) or not has_finalizer(claim, CLAIM_FINALIZER):
             return ReconcilePlan()
-        steps = _plan_annotating_pv_of_deleted_claim(claim)
+        steps = _plan_noting_pvc_deletion_on_pv(claim)
         if any(scheduled_pods_using_claim(key_of(claim), snapshot)):
             return ReconcilePlan(steps)
         for namespace, pod_name in snapshot.unreadable_object_keys(PODS):
@@ -97,7 +97,7 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
         )
 
 
-def _plan_annotating_pv_of_deleted_claim(claim: PersistentVolumeClaim) -> list[Step]:
+def _plan_noting_pvc_deletion_on_pv(claim: PersistentVolumeClaim) -> list[Step]:
     """Plan annotating a local PersistentVolume with the uid of its deleted claim."""
 
     def mutate(volume: PersistentVolume) -> PersistentVolume:

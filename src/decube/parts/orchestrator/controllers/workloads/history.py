@@ -50,7 +50,7 @@ _NAME_PREFIX_LENGTH_MAX: Final = 223
 _SORTED_ENCODER: Final = msgspec.json.Encoder(order="sorted")
 
 
-class RevisionHistory:
+class ControllerRevisionHistory:
     """The ControllerRevisions of a DaemonSet or StatefulSet, and the writes that update them.
 
     `latest` has the owner's current template, and may be created by `steps`. `collision_count` is

@@ -65,7 +65,7 @@ def normalize_json_as_go_struct(
     return result
 
 
-def fields_unchanged_by_update(sent: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
+def unchanged_top_level_fields(sent: dict[str, Any], stored: dict[str, Any]) -> dict[str, Any]:
     """Return the top-level map fields, such as `spec`, that are equal in `sent` and `stored`.
 
     An update can skip normalizing these fields, because stored objects are already normalized.

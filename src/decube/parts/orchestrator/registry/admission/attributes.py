@@ -63,10 +63,10 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
         subresource = self.options.subresource
         request: dict[str, Any] = {
             "uid": uid,
-            "kind": self._group_version_kind(kind),
+            "kind": self._request_body_gvk(kind),
             "resource": _group_version_resource(kind),
             "subResource": subresource,
-            "requestKind": self._group_version_kind(request_kind),
+            "requestKind": self._request_body_gvk(request_kind),
             "requestResource": _group_version_resource(request_kind),
             "requestSubResource": subresource,
             "name": self.name,
@@ -85,7 +85,7 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
         }
         return {name: value for name, value in request.items() if value != ""}
 
-    def _group_version_kind(self, kind: ResourceKind) -> dict[str, str]:
+    def _request_body_gvk(self, kind: ResourceKind) -> dict[str, str]:
         """Return the `GroupVersionKind` of the request body, such as `Scale` for `/scale`."""
         subresource = kind.subresources.get(self.options.subresource)
         if subresource is None:

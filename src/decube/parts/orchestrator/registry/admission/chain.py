@@ -165,8 +165,10 @@ class _PolicyAndWebhookChain:
     def __init__(self, listers: ObjectLister, guard: Guard, disabled: DisabledPlugins) -> None:
         self._listers = listers
         self._disabled = disabled
-        self._webhooks = WebhookDispatcher(listers, guard, _decode_mutated_object)
-        self._mutating_policies = MutatingPolicyDispatcher(listers, guard, _decode_mutated_object)
+        self._webhooks = WebhookDispatcher(listers, guard, _decode_and_default_mutated_object)
+        self._mutating_policies = MutatingPolicyDispatcher(
+            listers, guard, _decode_and_default_mutated_object
+        )
         self._validating_policies = ValidatingPolicyDispatcher(listers, guard)
 
     def may_apply_to_write(self, kind: ResourceKind, user: User | None) -> bool:
@@ -188,13 +190,13 @@ class _PolicyAndWebhookChain:
         """
         if not self.may_apply_to_write(kind, user):
             return False
-        return await self._listers.has_objects_of_kinds(_DYNAMIC_ADMISSION_KINDS)
+        return await self._listers.has_objects_of_any_kind(_DYNAMIC_ADMISSION_KINDS)
 
     async def mutate(self, attributes: AdmissionAttributes) -> None:
         """Run the mutating policies and webhooks, and reinvoke them if the object changed."""
         if not await self.applies_to_write(attributes.kind, attributes.options.user):
             return
-        exposed = _convert_attributes_to_scale(attributes)
+        exposed = _with_scale_objects_if_scaling(attributes)
         plugins: dict[AdmissionPluginName, MutatingAdmissionPlugin] = {
             "MutatingAdmissionPolicy": self._mutating_policies,
             "MutatingAdmissionWebhook": self._webhooks,
@@ -219,7 +221,7 @@ class _PolicyAndWebhookChain:
         """Run the validating policies and webhooks."""
         if not await self.applies_to_write(attributes.kind, attributes.options.user):
             return
-        exposed = _convert_attributes_to_scale(attributes)
+        exposed = _with_scale_objects_if_scaling(attributes)
         if "ValidatingAdmissionPolicy" not in self._disabled:
             await self._validating_policies.validate(exposed)
         if "ValidatingAdmissionWebhook" not in self._disabled:
@@ -250,7 +252,7 @@ class AdmissionChain:
         elif (
             options.subresource == RESIZE_SUBRESOURCE
             and "LimitRanger" not in self._disabled
-            and (pod := _pod_of_resize_request(attributes))
+            and (pod := _new_pod_if_spec_changed(attributes))
         ):
             await set_default_container_resources(pod, self._listers)
         if self._dynamic is not None and self._dynamic.may_apply_to_write(kind, options.user):
@@ -261,7 +263,7 @@ class AdmissionChain:
         """Return whether an admission webhook or policy might apply to a user's write of a kind."""
         return self._dynamic is not None and self._dynamic.may_apply_to_write(kind, user)
 
-    async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
+    async def intercepts_controller_writes(self, kind: ResourceKind) -> bool:
         """Return whether webhooks or policies apply to a built-in controller's write of a kind."""
         return self._dynamic is not None and await self._dynamic.applies_to_write(kind, None)
 
@@ -274,7 +276,7 @@ class AdmissionChain:
         if options.authorize_grant is not None and attributes.new is not None:
             await options.authorize_grant(attributes.new, attributes.old)
         if options.subresource == RESIZE_SUBRESOURCE and (
-            pod := _pod_of_resize_request(attributes)
+            pod := _new_pod_if_spec_changed(attributes)
         ):
             if "LimitRanger" not in self._disabled:
                 await enforce_limit_ranges_on_pod(pod, self._listers)
@@ -294,7 +296,7 @@ class AdmissionChain:
             await self._dynamic.validate(attributes)
 
 
-def _pod_of_resize_request(attributes: AdmissionAttributes) -> Pod | None:
+def _new_pod_if_spec_changed(attributes: AdmissionAttributes) -> Pod | None:
     """Return the new pod of a `pods/resize` request if it changes the spec, else None."""
     new, old = attributes.new, attributes.old
     if new is None or old is None or new["spec"] == old["spec"]:
@@ -302,7 +304,7 @@ def _pod_of_resize_request(attributes: AdmissionAttributes) -> Pod | None:
     return cast("Pod", new)
 
 
-def _decode_mutated_object(attributes: AdmissionAttributes, patched: Object) -> Object:
+def _decode_and_default_mutated_object(attributes: AdmissionAttributes, patched: Object) -> Object:
     """Decode and default an object that a webhook or policy patched. Raises `StatusError`."""
     if patched.get("kind", attributes.kind.kind) != attributes.kind.kind:
         return _decode_patched_subresource(patched)
@@ -326,7 +328,7 @@ async def _run_built_in_plugins_on_create(
             await plugin(attributes.new or {}, listers)
 
 
-def _convert_attributes_to_scale(attributes: AdmissionAttributes) -> AdmissionAttributes:
+def _with_scale_objects_if_scaling(attributes: AdmissionAttributes) -> AdmissionAttributes:
     """For a `/scale` request, return the attributes with Scales as the old and new object."""
     if attributes.options.subresource != _SCALE or attributes.new is None or attributes.old is None:
         return attributes

@@ -23,7 +23,7 @@ class ReinvocationContext:
         self.to_reinvoke: set[Hashable] = set()
         self._last_output: Object | None = None
 
-    def mark_object_mutated(self) -> None:
+    def schedule_reinvocation(self) -> None:
         """Record that the object changed, so earlier `IfNeeded` webhooks or policies run again."""
         self.to_reinvoke.update(self.invoked)
         self.invoked.clear()
@@ -35,4 +35,4 @@ class ReinvocationContext:
     def schedule_reinvocation_if_changed(self, item: Object | None) -> None:
         """Schedule the `IfNeeded` mutators to run again if the object changed since they ran."""
         if self.invoked and item != self._last_output:
-            self.mark_object_mutated()
+            self.schedule_reinvocation()

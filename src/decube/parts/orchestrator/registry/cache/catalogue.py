@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 _NO_CUSTOM_KINDS: Final[KindsByGroup] = {}
 
 
-class ApiGroup:
+class ApiGroupKindIndex:
     """The served kinds of one API group. Instances never change, so derived data can be cached."""
 
     def __init__(self, built_in: Sequence[ResourceKind], custom: Sequence[ResourceKind]) -> None:
@@ -47,7 +47,9 @@ class KindCatalogue:
         for kind in (*built_in_kinds(), *virtual_kinds):
             self._built_in.setdefault(kind.group, []).append(kind)
             self._built_in_by_prefix.setdefault(kind.key_prefix, kind)
-        self._groups = {name: ApiGroup(kinds, ()) for name, kinds in self._built_in.items()}
+        self._groups = {
+            name: ApiGroupKindIndex(kinds, ()) for name, kinds in self._built_in.items()
+        }
 
     def __iter__(self) -> Iterator[ResourceKind]:
         return (kind for group in self.groups().values() for kind in group.by_resource.values())
@@ -56,7 +58,7 @@ class KindCatalogue:
         """Mark the custom kinds stale after a CRD change, so the next lookup reloads them."""
         self._is_stale = True
 
-    def groups(self) -> Mapping[str, ApiGroup]:
+    def groups(self) -> Mapping[str, ApiGroupKindIndex]:
         """Return the served API groups: the built-in ones, then the others sorted by name."""
         if self._is_stale:
             self._reindex_changed_api_groups(self.custom_kinds_by_group())
@@ -93,7 +95,7 @@ class KindCatalogue:
         for name in (*self._built_in, *sorted(custom.keys() - self._built_in.keys())):
             kinds, group = custom.get(name, ()), self._groups.get(name)
             if group is None or group.custom_kinds is not kinds:
-                group = ApiGroup(self._built_in.get(name, ()), kinds)
+                group = ApiGroupKindIndex(self._built_in.get(name, ()), kinds)
                 self._custom_by_prefix |= {kind.key_prefix: kind for kind in reversed(kinds)}
             groups[name] = group
         self._indexed, self._groups = custom, groups

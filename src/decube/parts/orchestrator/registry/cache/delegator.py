@@ -73,7 +73,9 @@ class CacheDelegator:
         self._gets_in_flight: Counter[WatchCache] = Counter()
         self._reports_progress: bool | None = None
 
-    def serves_from_cache(self, watch_cache: WatchCache, revision_min: int | None) -> bool:
+    def can_serve_without_store_read(
+        self, watch_cache: WatchCache, revision_min: int | None
+    ) -> bool:
         """Return whether the watch cache serves a read on its own, without querying the store."""
         return (
             revision_min is not None
@@ -87,7 +89,7 @@ class CacheDelegator:
         """Read one object. Raises `StatusError` if it is missing or undecodable."""
         kind = watch_cache.kind
         is_batched = self._gets_in_flight[watch_cache] >= _DIRECT_GETS_MAX
-        if is_batched or self.serves_from_cache(watch_cache, revision_min):
+        if is_batched or self.can_serve_without_store_read(watch_cache, revision_min):
             store = self._store_for_request(watch_cache, revision_min)
         else:
             store = store_with_version_conversion(self._store, kind, self._converter)
@@ -102,7 +104,7 @@ class CacheDelegator:
     ) -> ListIterator:
         """Return an iterator for a LIST. Raises `StatusError` for a bad `continue` token."""
         if is_node_scoped_pod_list(query):
-            is_fresh = self.serves_from_cache(watch_cache, revision_min)
+            is_fresh = self.can_serve_without_store_read(watch_cache, revision_min)
             freshness = self._freshness_checker_for(watch_cache)
             return NodeScopedPodListIterator(self._store, query, freshness, is_fresh=is_fresh)
         store = self._store_for_request(watch_cache, revision_min)
@@ -120,7 +122,7 @@ class CacheDelegator:
     ) -> WatchCacheSnapshot | None:
         """Return a snapshot for a read at `revision`, or None if the cache lags."""
         cache, freshness = watch_cache.cache, self._freshness_checker_for(watch_cache)
-        if revision == LATEST and self.serves_from_cache(watch_cache, revision_min):
+        if revision == LATEST and self.can_serve_without_store_read(watch_cache, revision_min):
             return WatchCacheSnapshot(cache, cache.revision)
         if (
             not freshness.is_cache_likely_to_catch_up

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable_object
-from decube.parts.orchestrator.registry.storage.versioned_store import convert_stored_objects
+from decube.parts.orchestrator.registry.storage.versioned_store import convert_to_request_version
 from decube.parts.orchestrator.registry.webhooks.connection_pool import WebhookConnectionPool
 from decube.parts.orchestrator.registry.webhooks.conversion import CustomResourceConverter
 from decube.store.types import KeyRange, KeyValue, RangeRequest, Revision
@@ -132,10 +132,10 @@ class ObjectLister:
             row = await self.get_raw_from_cache_or_store(kind, namespace, name)
         if row is None:
             return None
-        (row,) = await convert_stored_objects(kind, [row], self.converter)
+        (row,) = await convert_to_request_version(kind, [row], self.converter)
         return decode_stored_object(kind, row.value, row.mod_revision)
 
-    async def has_objects_of_kinds(self, kinds: tuple[ResourceKind, ...]) -> bool:
+    async def has_objects_of_any_kind(self, kinds: tuple[ResourceKind, ...]) -> bool:
         """Return whether any object of these built-in kinds exists."""
         if self.are_caches_synced_and_empty(kinds):
             return False
@@ -150,7 +150,7 @@ class ObjectLister:
     def are_caches_synced_and_empty(self, kinds: tuple[ResourceKind, ...]) -> bool:
         """Return True if the caches are current and hold no object of these built-in kinds.
 
-        This is the synchronous fast path of `has_objects_of_kinds`.
+        This is the synchronous fast path of `has_objects_of_any_kind`.
         """
         caches = self._caches.get(kinds)
         if caches is None:
@@ -187,7 +187,7 @@ class ObjectLister:
             changes = cache.changes  # the cache can change while a webhook converts the rows
             entries = cache.select("namespace", namespace) if namespace else cache.entries()
             stored = sorted((entry.row for entry in entries), key=_ROW_KEY)
-            rows = await convert_stored_objects(kind, stored, self.converter)
+            rows = await convert_to_request_version(kind, stored, self.converter)
             objects = [decode_stored_object(kind, row.value, row.mod_revision) for row in rows]
             if len(self._lists) >= _LISTS_MAX:
                 self._lists.clear()

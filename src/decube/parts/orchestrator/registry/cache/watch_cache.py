@@ -173,7 +173,7 @@ class _CorruptionTolerantCache(Cache[IndexedObjectFields]):
     keeps_last_readable = True
 
 
-def indexes_of_kind(
+def index_functions_of_kind(
     kind: ResourceKind,
 ) -> Mapping[str, Callable[[IndexedObjectFields], Iterable[str]]]:
     """Return the index functions of a kind's watch cache by name, like `cache.Indexers`."""
@@ -197,7 +197,7 @@ class WatchCache:
             store,
             KeyRange.prefix(kind.key_prefix.encode()),
             view=_validate_and_decode_indexed_fields,
-            indexes=indexes_of_kind(kind),
+            indexes=index_functions_of_kind(kind),
         )
         self.revision = Revision(0)
         self.wake_queue = WatcherWakeupQueue()

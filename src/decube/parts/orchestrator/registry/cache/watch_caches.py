@@ -38,13 +38,13 @@ class WatchCacheManager:
 
     def for_kind(self, kind: ResourceKind) -> WatchCache:
         """Return the watch cache of a kind, starting it if necessary."""
-        return self._by_kind.get(kind) or self._register_kind(kind)
+        return self._by_kind.get(kind) or self._get_or_create_cache(kind)
 
     def get_cache_if_started(self, kind: ResourceKind) -> WatchCache | None:
         """Return the watch cache of a kind if it has been started."""
         return self._by_kind.get(kind)
 
-    def _register_kind(self, kind: ResourceKind) -> WatchCache:
+    def _get_or_create_cache(self, kind: ResourceKind) -> WatchCache:
         key = (kind.group_resource, kind.version, kind.kind, kind.is_namespaced)
         watch_cache = self._caches.get(key)
         if watch_cache is None:

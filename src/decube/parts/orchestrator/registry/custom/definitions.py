@@ -202,14 +202,14 @@ def _served_kinds_of_crd(row: KeyValue) -> Iterator[ResourceKind]:
                 verbs=_VERBS,
                 short_names=names.short_names,
                 categories=names.categories,
-                subresources=dict(_subresources_of_version(version, names.kind, api_version)),
+                subresources=dict(_subresources_of_crd_version(version, names.kind, api_version)),
                 singular=names.singular,
                 list_kind=names.list_kind,
                 custom=_parse_crd_version(definition, version, api_version),
             )
 
 
-def _subresources_of_version(
+def _subresources_of_crd_version(
     version: _CrdVersion, kind: str, api_version: str
 ) -> Iterator[tuple[str, Subresource]]:
     if version.subresources.status is not None:

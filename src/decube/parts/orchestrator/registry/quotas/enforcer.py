@@ -33,7 +33,7 @@ from decube.parts.orchestrator.model.resource_lists import (
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.quotas.evaluator import (
     matches_scopes,
-    quota_resources_consumed_by_kind,
+    quota_resource_names_for_kind,
     quota_usage_of_object,
 )
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
@@ -155,7 +155,7 @@ def _check_quota_and_add_usage(
     """
     status = quota.get("status", {})
     hard, used = status.get("hard", {}), parse_resources(status.get("used"))
-    names = quota_resources_consumed_by_kind(kind, hard, usage)
+    names = quota_resource_names_for_kind(kind, hard, usage)
     object_name, quota_name = name_of(item), name_of(quota)
     if kind is PODS and (missing := _describe_missing_requests_and_limits(item["spec"], names)):
         raise forbidden(kind, object_name, f"failed quota: {quota_name}: must specify {missing}")

@@ -82,7 +82,7 @@ def quota_usage_of_object(kind: ResourceKind, item: AnyObject, now: datetime) ->
     return counts
 
 
-def quota_resources_consumed_by_kind(
+def quota_resource_names_for_kind(
     kind: ResourceKind, hard: dict[str, str], usage: ResourceList
 ) -> list[str]:
     """Return the resources of a quota's `hard` that a kind consumes, like `MatchingResources`."""

@@ -100,7 +100,7 @@ class ListIterator:
                 raise bad_request("continue key is not valid: it belongs to another list")
             last = self._continue_from.last_key.encode(errors="surrogateescape")
             self._keys = KeyRange(last + b"\0", self._keys.end)
-        elif key := _single_object_storage_key(kind, query):
+        elif key := _storage_key_from_name_selector(kind, query):
             self._keys = KeyRange(key, key + b"\0")
 
     async def next_chunk(self) -> list[KeyValue]:
@@ -120,7 +120,7 @@ class ListIterator:
         rows = []
         for index, row in enumerate(result.kvs):
             view = self._cached_indexed_fields(row)
-            if view is None and not self._check_object_readable(row):
+            if view is None and not self._check_readable_or_record_skip(row):
                 continue
             if selection.matches_everything or self._matches_selectors(row, view):
                 rows.append(row)
@@ -156,7 +156,7 @@ class ListIterator:
             view = decode_indexed_fields(row)
         return self._query.selection.matches(row, view)
 
-    def _check_object_readable(self, row: KeyValue) -> bool:
+    def _check_readable_or_record_skip(self, row: KeyValue) -> bool:
         reason = unreadable_reason(row)
         name = self._query.selection.exact_match_value_of_field("metadata.name")
         if reason and name in ("", self._kind.parse_key(row.key)[1]):
@@ -201,7 +201,7 @@ async def read_list_page(store: Store, kind: ResourceKind, query: ListParameters
     return ListResult(rows, listing.revision, listing.unreadable)
 
 
-def _single_object_storage_key(kind: ResourceKind, query: ListParameters) -> bytes:
+def _storage_key_from_name_selector(kind: ResourceKind, query: ListParameters) -> bytes:
     """Return the object's storage key if a LIST selects just one by `metadata.name`, else b""."""
     name = query.selection.exact_match_value_of_field("metadata.name")
     is_one_object = name and (query.namespace or not kind.is_namespaced)

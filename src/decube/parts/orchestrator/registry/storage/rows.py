@@ -147,10 +147,12 @@ async def read_stored_object(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
     """Read an object's key-value pair. Raises `StatusError` if it is missing or undecodable."""
-    return require_readable_object(kind, await read_raw_stored_object(store, kind, namespace, name))
+    return require_readable_object(
+        kind, await read_possibly_unreadable_object(store, kind, namespace, name)
+    )
 
 
-async def read_raw_stored_object(
+async def read_possibly_unreadable_object(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
     """Read an object's key-value pair, even if undecodable. Raises `StatusError` if missing."""

@@ -72,10 +72,10 @@ def require_readable_object(kind: ResourceKind, row: KeyValue) -> KeyValue:
 
 def unreadable_object_message(kind: ResourceKind, key: bytes, reason: str) -> str:
     """Return the error message for a stored object that cannot be decoded, with the remedy."""
-    return f"{describe_object_at_key(kind, key)} is unreadable ({reason}): {REMEDY}"
+    return f"{resource_and_name_from_key(kind, key)} is unreadable ({reason}): {REMEDY}"
 
 
-def describe_object_at_key(kind: ResourceKind, key: bytes) -> str:
+def resource_and_name_from_key(kind: ResourceKind, key: bytes) -> str:
     """Return the resource, namespace and name in a key, such as `secrets default/db`."""
     return f"{kind.group_resource} {escape_bytes(key[len(kind.key_prefix) :])}"
 
@@ -111,7 +111,7 @@ def _malformed_object_reason(row: KeyValue) -> str:
     if is_pod and not row.value.startswith(containerless_pods.POD_JSON_PREFIX):
         record = _RECORD_DECODER.decode(row.value)
         if not record.spec.containers:
-            return _name_mismatch_reason(record.metadata, path)
+            return _name_and_key_mismatch_reason(record.metadata, path)
     item = _type_checking_decoder_for_kind(
         _built_in_kinds_by_storage_prefix().get(b"/".join(prefix_segments))
     ).decode(row.value)
@@ -122,10 +122,12 @@ def _malformed_object_reason(row: KeyValue) -> str:
         return "it has no containers"
     if metadata.deletionTimestamp and metadata.deletionGracePeriodSeconds is None:
         return "it has a deletionTimestamp without deletionGracePeriodSeconds"
-    return _name_mismatch_reason(metadata, path) or ("" if metadata.uid else "it has no uid")
+    return _name_and_key_mismatch_reason(metadata, path) or (
+        "" if metadata.uid else "it has no uid"
+    )
 
 
-def _name_mismatch_reason(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
+def _name_and_key_mismatch_reason(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
     name = f"{metadata.namespace}/{metadata.name}" if metadata.namespace else metadata.name
     return "" if name and name.encode() == path else "its name or namespace differs from its key"
 

@@ -41,7 +41,7 @@ def store_with_version_conversion(
     return VersionConvertingStore(store, kind, converter)
 
 
-def needs_storage_migration(store: Store) -> bool:
+def has_read_outdated_storage_version(store: Store) -> bool:
     """Return whether an object read through `store` was not in its CRD's storage version."""
     return isinstance(store, VersionConvertingStore) and store.needs_migration
 
@@ -60,7 +60,7 @@ async def convert_dry_run_object_for_response(store: Store, item: Object) -> Obj
     return await store.round_trip_storage_version(item)
 
 
-async def convert_stored_objects(
+async def convert_to_request_version(
     kind: ResourceKind, rows: Sequence[KeyValue], converter: CustomResourceConverter
 ) -> Sequence[KeyValue]:
     """Convert stored custom resources to the API version of `kind`. Raises `StatusError`."""
@@ -156,5 +156,5 @@ class VersionConvertingStore(DelegatingStore):
         )
         if len(rows_of_kind) < len(result.kvs):
             return result
-        rows = await convert_stored_objects(self._kind, result.kvs, self._converter)
+        rows = await convert_to_request_version(self._kind, result.kvs, self._converter)
         return msgspec.structs.replace(result, kvs=tuple(rows))

@@ -28,13 +28,13 @@ from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.claims import validate_claim_spec
 from decube.parts.orchestrator.validation.pod_specs import set_pod_spec_defaults
 from decube.parts.orchestrator.validation.values import (
-    int_or_percent_value,
+    unscaled_int_or_percent,
     validate_at_most_100_percent,
     validate_int_or_percent,
     validate_non_negative_fields,
     validate_string_format,
 )
-from decube.parts.orchestrator.validation.warnings.fields import claim_spec_warnings
+from decube.parts.orchestrator.validation.warnings.fields import fractional_claim_size_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -130,7 +130,7 @@ def _validate_deployment_strategy(
         surge, unavailable = rolling["maxSurge"], rolling["maxUnavailable"]
         validate_int_or_percent(unavailable, f"{field_path}.maxUnavailable", errors)
         validate_int_or_percent(surge, f"{field_path}.maxSurge", errors)
-        if not int_or_percent_value(surge) and not int_or_percent_value(unavailable):
+        if not unscaled_int_or_percent(surge) and not unscaled_int_or_percent(unavailable):
             detail = "may not be 0 when `maxSurge` is 0"
             errors.invalid(f"{field_path}.maxUnavailable", unavailable, detail)
         validate_at_most_100_percent(unavailable, f"{field_path}.maxUnavailable", errors)
@@ -156,14 +156,14 @@ class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
     def prepare_for_create(self, daemon_set: DaemonSet) -> None:
         """Reset a new DaemonSet's status, and set its pod template generation to 1."""
         super().prepare_for_create(daemon_set)
-        _set_template_generation(daemon_set, 1)
+        _set_daemon_set_template_generation(daemon_set, 1)
 
     def prepare_for_update(self, daemon_set: DaemonSet, old: DaemonSet) -> None:
         """Keep a DaemonSet's status, and increment its template generation on a template change."""
         super().prepare_for_update(daemon_set, old)
         generation = int(annotations_of(old).get(DAEMON_SET_GENERATION, "1"))
         is_new = daemon_set["spec"]["template"] != old["spec"]["template"]
-        _set_template_generation(daemon_set, generation + is_new)
+        _set_daemon_set_template_generation(daemon_set, generation + is_new)
 
     def validate(self, daemon_set: DaemonSet, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidateDaemonSetSpec`."""
@@ -175,7 +175,7 @@ class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
         validate_non_negative_fields(spec, ("revisionHistoryLimit",), "spec", errors)
 
 
-def _set_template_generation(daemon_set: DaemonSet, generation: int) -> None:
+def _set_daemon_set_template_generation(daemon_set: DaemonSet, generation: int) -> None:
     daemon_set["metadata"].setdefault("annotations", {})[DAEMON_SET_GENERATION] = f"{generation}"
 
 
@@ -190,10 +190,10 @@ def _validate_daemon_set_update_strategy(
         for validate in (validate_int_or_percent, validate_at_most_100_percent):
             validate(unavailable, f"{field_path}.maxUnavailable", errors)
             validate(surge, f"{field_path}.maxSurge", errors)
-        if int_or_percent_value(unavailable) and int_or_percent_value(surge):
+        if unscaled_int_or_percent(unavailable) and unscaled_int_or_percent(surge):
             detail = "may not be set when maxUnavailable is non-zero"
             errors.invalid(f"{field_path}.maxSurge", surge, detail)
-        elif not int_or_percent_value(unavailable) and not int_or_percent_value(surge):
+        elif not unscaled_int_or_percent(unavailable) and not unscaled_int_or_percent(surge):
             errors.required(f"{field_path}.maxUnavailable", "cannot be 0 when maxSurge is 0")
 
 
@@ -278,7 +278,9 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
         yield from super().warnings(stateful_set)
         spec = stateful_set["spec"]
         for index, claim in enumerate(spec.get("volumeClaimTemplates", ())):
-            yield from claim_spec_warnings(claim["spec"], f"spec.volumeClaimTemplates[{index}]")
+            yield from fractional_claim_size_warnings(
+                claim["spec"], f"spec.volumeClaimTemplates[{index}]"
+            )
         if spec["revisionHistoryLimit"] < 0:
             yield (
                 "spec.revisionHistoryLimit: a negative value retains all historical revisions; "
@@ -318,6 +320,6 @@ def _validate_stateful_set_update_strategy(
         validate_non_negative_fields(rolling, ("partition",), field_path, errors)
         unavailable = rolling["maxUnavailable"]
         validate_int_or_percent(unavailable, f"{field_path}.maxUnavailable", errors)
-        if not int_or_percent_value(unavailable):
+        if not unscaled_int_or_percent(unavailable):
             errors.invalid(f"{field_path}.maxUnavailable", unavailable, "cannot be 0")
         validate_at_most_100_percent(unavailable, f"{field_path}.maxUnavailable", errors)

@@ -138,7 +138,7 @@ class Strategy(Generic[ObjectT]):
         has happened, so a rejected status would stay outdated for ever.
         """
 
-    def prepend_metadata_errors(
+    def validate_metadata_and_merge_errors(
         self, kind: ResourceKind, obj: Object, errors: FieldErrorList, /
     ) -> FieldErrorList:
         """Validate an object's `metadata`, and return those errors followed by `errors`."""

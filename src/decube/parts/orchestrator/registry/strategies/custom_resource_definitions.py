@@ -71,14 +71,14 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
     def prepare_for_create(self, crd: CustomResourceDefinition) -> None:
         """Initialize `status.storedVersions` with the storage version."""
         super().prepare_for_create(crd)
-        _update_stored_versions(crd)
+        _add_storage_version_to_status(crd)
 
     def prepare_for_update(
         self, crd: CustomResourceDefinition, old: CustomResourceDefinition
     ) -> None:
         """Add the storage version to `status.storedVersions`."""
         super().prepare_for_update(crd, old)
-        _update_stored_versions(crd)
+        _add_storage_version_to_status(crd)
 
     def validate(self, crd: CustomResourceDefinition, errors: FieldErrorList) -> None:
         """Validate a CRD's spec, and that its name is `PLURAL.GROUP`."""
@@ -130,7 +130,7 @@ def _validate_api_approval_annotation(
         errors.required(field, approval.message)
 
 
-def _update_stored_versions(crd: CustomResourceDefinition) -> None:
+def _add_storage_version_to_status(crd: CustomResourceDefinition) -> None:
     status = crd["status"]
     stored = status.get("storedVersions") or []
     new = [version["name"] for version in crd["spec"]["versions"] or () if version["storage"]][:1]

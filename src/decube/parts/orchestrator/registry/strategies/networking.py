@@ -28,7 +28,7 @@ from decube.parts.orchestrator.validation.values import (
     validate_required_string_format,
     validate_string_format,
 )
-from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
+from decube.parts.orchestrator.validation.warnings.fields import non_canonical_ipv6_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -269,7 +269,9 @@ class NetworkPolicyStrategy(Strategy[NetworkPolicy]):
             for index, rule in enumerate(cast("Object", policy["spec"]).get(direction, ())):
                 for position, peer in enumerate(rule.get(peers, ())):
                     path = f"spec.{direction}[{index}].{peers}[{position}].ipBlock.cidr"
-                    yield from ip_warnings(peer.get("ipBlock", {}).get("cidr", ""), path)
+                    yield from non_canonical_ipv6_warnings(
+                        peer.get("ipBlock", {}).get("cidr", ""), path
+                    )
 
 
 def _validate_network_policy_port(

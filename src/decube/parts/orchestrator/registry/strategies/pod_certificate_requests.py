@@ -23,8 +23,8 @@ from decube.parts.orchestrator.validation.metadata import validate_conditions
 from decube.parts.orchestrator.validation.signers import (
     POD_CERTIFICATE_LIFETIME_S_MIN,
     pod_certificate_lifetime_s_max,
+    validate_pod_certificate_annotations,
     validate_signer_name,
-    validate_user_annotations,
 )
 from decube.parts.orchestrator.validation.values import validate_string_format
 
@@ -60,7 +60,7 @@ class PodCertificateRequestStrategy(Strategy[PodCertificateRequest]):
         spec = request["spec"]
         validate_signer_name(spec["signerName"], "spec.signerName", errors)
         annotations = spec.get("unverifiedUserAnnotations", {})
-        validate_user_annotations(annotations, "spec.unverifiedUserAnnotations", errors)
+        validate_pod_certificate_annotations(annotations, "spec.unverifiedUserAnnotations", errors)
         for subject, name, uid in (
             ("pod", spec["podName"], spec["podUID"]),
             ("serviceAccount", spec["serviceAccountName"], spec["serviceAccountUID"]),

@@ -58,10 +58,10 @@ class WorkloadStrategy(Strategy[ObjectT]):
         self, workload: ObjectT, old: ObjectT, errors: FieldErrorList
     ) -> None:
         """Validate the counts of replicas in the status."""
-        validate_replica_counts(cast("Object", workload), cast("Object", old), errors)
+        validate_status_replica_counts(cast("Object", workload), cast("Object", old), errors)
 
 
-def validate_replica_counts(
+def validate_status_replica_counts(
     workload: Mapping[str, Any], old: Mapping[str, Any], errors: FieldErrorList
 ) -> None:
     """Validate the counts in a workload's status, like `ValidateDeploymentStatusUpdate`."""

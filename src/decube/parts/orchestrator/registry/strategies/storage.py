@@ -25,7 +25,7 @@ from decube.parts.orchestrator.validation.values import (
 from decube.parts.orchestrator.validation.volume_sources import validate_csi_driver_name
 from decube.parts.orchestrator.validation.warnings.fields import (
     DEPRECATED_NODE_LABELS,
-    node_label_warnings,
+    deprecated_node_label_warnings,
 )
 
 if TYPE_CHECKING:
@@ -52,7 +52,7 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
 
     def validate(self, storage_class: StorageClass, errors: FieldErrorList) -> None:
         """Validate the provisioner, the policies and the allowed topologies."""
-        _validate_provisioner(storage_class["provisioner"], "provisioner", errors)
+        _validate_provisioner_name(storage_class["provisioner"], "provisioner", errors)
         if (policy := storage_class["reclaimPolicy"]) not in ("", *_RECLAIM_POLICIES):
             errors.unsupported("reclaimPolicy", policy, _RECLAIM_POLICIES)
         if (mode := storage_class["volumeBindingMode"]) not in _BINDING_MODES:
@@ -88,7 +88,7 @@ def _allowed_topology_requirements(
             yield f"allowedTopologies[{index}].matchLabelExpressions[{position}]", requirement
 
 
-def _validate_provisioner(name: str, path: str, errors: FieldErrorList) -> None:
+def _validate_provisioner_name(name: str, path: str, errors: FieldErrorList) -> None:
     if name:
         validate_string_format(name.lower(), formats.qualified_name_error, path, errors)
     else:
@@ -108,7 +108,7 @@ class VolumeAttributesClassStrategy(StatuslessStrategy[VolumeAttributesClass]):
 
     def validate(self, attributes: VolumeAttributesClass, errors: FieldErrorList) -> None:
         """Validate a VolumeAttributesClass's `driverName`, and that it has `parameters`."""
-        _validate_provisioner(attributes["driverName"], "driverName", errors)
+        _validate_provisioner_name(attributes["driverName"], "driverName", errors)
         if not attributes.get("parameters"):
             errors.required("parameters", "must contain at least one key/value pair")
 
@@ -249,7 +249,7 @@ class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
         requirements = capacity.get("nodeTopology", {}).get("matchExpressions", ())
         for index, requirement in enumerate(requirements):
             path = f"nodeTopology.matchExpressions[{index}].key"
-            yield from node_label_warnings(requirement["key"], path)
+            yield from deprecated_node_label_warnings(requirement["key"], path)
 
 
 class VolumeAttachmentStrategy(Strategy[VolumeAttachment]):

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.registry.webhooks.service_resolver import (
     ResolvedEndpoint,
     ServiceResolverBackend,
     resolve_host_to_safe_ip,
-    resolve_service,
+    resolve_service_to_endpoint,
 )
 
 if TYPE_CHECKING:
@@ -72,7 +72,7 @@ async def post_review_to_webhook(
     """POST an AdmissionReview or ConversionReview; return the response. Raises `WebhookFailed`."""
     target = await _resolve_webhook_target(config, pool.backend)
     url = f"{target.url}?timeout={timeout_s}s"
-    context = _tls_context(config.get("caBundle") or "")
+    context = _tls_context_for_ca_bundle(config.get("caBundle") or "")
     address, port, _ = target.endpoint
     destination = Destination(
         f"{target.name}:{port}", address, port, "", context, None, target.name
@@ -92,7 +92,7 @@ async def post_review_to_webhook(
 
 
 @lru_cache(_TLS_CONTEXTS_MAX)
-def _tls_context(ca_bundle: str) -> ssl.SSLContext:
+def _tls_context_for_ca_bundle(ca_bundle: str) -> ssl.SSLContext:
     """Return a TLS context that trusts a `caBundle`, or the system's CAs if the bundle is empty."""
     try:
         return client_context(base64.b64decode(ca_bundle).decode())
@@ -120,7 +120,9 @@ async def _resolve_webhook_target(
             name = f"{service['name']}.{service['namespace']}.svc"
             path = _normalize_url_path(service.get("path") or "")
             url = f"https://{name}:{port}{path}"
-            endpoint = await resolve_service(listers, service["namespace"], service["name"], port)
+            endpoint = await resolve_service_to_endpoint(
+                listers, service["namespace"], service["name"], port
+            )
         else:
             parts = urlsplit(url)
             name, path = parts.hostname or "", _normalize_url_path(parts.path)

@@ -68,11 +68,11 @@ class WebhookConnectionPool:
                 if idle := self._pool.take(key):
                     # The webhook may have closed it. Reviews are safe to repeat, as on conflicts.
                     with suppress(*CONNECTION_ERRORS):
-                        return await self._send_and_release(idle, key, message)
+                        return await self._send_and_release_connection(idle, key, message)
                 connection = await self._dialer.connect(destination, endpoint)
-                return await self._send_and_release(connection, key, message)
+                return await self._send_and_release_connection(connection, key, message)
 
-    async def _send_and_release(
+    async def _send_and_release_connection(
         self, connection: Connection, key: object, message: bytes
     ) -> Response:
         try:

@@ -98,7 +98,9 @@ class EndpointDialer:
                 tunnels.dial_pod_port(endpoint.pod, endpoint.port)
             )
             connection = await connect(destination, tunnel)
-            task = asyncio.create_task(_hold_tunnel(connection, stack.pop_all()), name="tunnel")
+            task = asyncio.create_task(
+                _close_tunnel_after_connection(connection, stack.pop_all()), name="tunnel"
+            )
         self._tunnel_tasks[task] = connection
         task.add_done_callback(self._tunnel_tasks.pop)
         return connection
@@ -109,12 +111,12 @@ class EndpointDialer:
         await asyncio.gather(*(task for task, connection in tasks if not connection.is_open))
 
 
-async def _hold_tunnel(connection: Connection, tunnel: AsyncExitStack) -> None:
+async def _close_tunnel_after_connection(connection: Connection, tunnel: AsyncExitStack) -> None:
     async with tunnel:
         await connection.closed.wait()
 
 
-async def resolve_service(
+async def resolve_service_to_endpoint(
     listers: ServiceResolverBackend, namespace: str, name: str, port: int
 ) -> ResolvedEndpoint:
     """Pick a random ready endpoint of a Service's port. Raises `Unavailable`."""
@@ -133,7 +135,7 @@ async def resolve_service(
         for endpoint_slice in await listers.list_objects(ENDPOINT_SLICES, namespace)
         if labels_of(endpoint_slice).get(SERVICE_NAME) == name
     ]
-    ready = list(ready_endpoints(slices, port_name))
+    ready = list(ready_endpoints_for_port(slices, port_name))
     if not ready:
         raise Unavailable(f'no endpoints available for service "{name}"')
     endpoint, target_port = secrets.choice(ready)
@@ -189,7 +191,9 @@ async def _target_pod_of_endpoint(
     return pod if endpoint["addresses"][0] in (status.get("podIP"), *addresses) else None
 
 
-def ready_endpoints(slices: list[EndpointSlice], port_name: str) -> Iterator[tuple[Endpoint, int]]:
+def ready_endpoints_for_port(
+    slices: list[EndpointSlice], port_name: str
+) -> Iterator[tuple[Endpoint, int]]:
     """Yield each ready endpoint with the number of the named port."""
     for endpoint_slice in slices:
         for port in endpoint_slice.get("ports") or ():

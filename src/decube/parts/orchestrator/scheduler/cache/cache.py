@@ -67,7 +67,7 @@ class SchedulerCache:
         """By protocol and port number, and then by row: the host IPs on which the port is used."""
         self.claim_users: dict[ObjectKey, Counter[int]] = {}
         """By claim, and then by row: the number of pods that use the claim."""
-        self.dirty_rows = NodeChangeLog()
+        self.dirty_rows = DirtyNodeLog()
         self.pods_version = 0
         """Rises whenever a pod is added or removed."""
         self.removals = 0
@@ -121,7 +121,7 @@ class SchedulerCache:
     def _account_for_pod_on_node(self, pod: AssignedPod, delta: int) -> None:
         info, nodes = pod.info, self.nodes
         row = nodes.get_or_add_node_index(pod.node)
-        nodes.update_requested(info, row, delta)
+        nodes.add_or_subtract_pod_requests(info, row, delta)
         self.pod_counts.update_pod_counts(info, row, delta)
         for claim in info.claims:
             users = self.claim_users.setdefault((info.namespace, claim), Counter())
@@ -141,7 +141,7 @@ class SchedulerCache:
         self.pods_version += 1
 
 
-class NodeChangeLog:
+class DirtyNodeLog:
     """A bounded log of the nodes whose pods changed, so that plugins can skip unchanged nodes."""
 
     def __init__(self) -> None:

@@ -77,7 +77,7 @@ class NodeTable:
             self.nodes[row]
         ) == _node_fields_affecting_scheduling(node):
             return
-        self._replace_node(row, node)
+        self._set_node_and_index_images(row, node)
         self.exists[row] = True
         allocatable = resource_list_to_integers(parse_resources(node.status.allocatable))
         columns = [self.get_or_add_resource_index(name) for name in allocatable]
@@ -94,10 +94,10 @@ class NodeTable:
         row = self.rows.get(name)
         if row is not None and self.exists[row]:
             self.exists[row] = False
-            self._replace_node(row, _NO_NODE)
+            self._set_node_and_index_images(row, _NO_NODE)
             self._bump_table_version()
 
-    def update_requested(self, pod: PodInfo, row: int, delta: int) -> None:
+    def add_or_subtract_pod_requests(self, pod: PodInfo, row: int, delta: int) -> None:
         """Add a pod's requests to those of its node (`delta` 1), or subtract them (-1)."""
         for name, amount in pod.requests.items():
             if name not in self.columns:
@@ -163,7 +163,7 @@ class NodeTable:
         sums[0] = 0
         return sums[domains].astype(np.int64)
 
-    def _replace_node(self, row: int, node: Node) -> None:
+    def _set_node_and_index_images(self, row: int, node: Node) -> None:
         for name in _image_sizes_by_name(self.nodes[row]):
             del self.image_sizes[name][row]
             if not self.image_sizes[name]:

@@ -32,7 +32,7 @@ class ImageLocalityPlugin:
         """Score each node by the pod's images that it has."""
         return self._scores.get_or_compute(pod, self._nodes.version)
 
-    def _scaled_image_scores(self, name: str) -> NodeValues:
+    def _image_sizes_scaled_by_spread(self, name: str) -> NodeValues:
         """Return an image's size times the share of nodes with it, like `scaledImageScore`."""
         sizes = np.zeros(self._nodes.node_array_length, np.int64)
         by_row = self._nodes.image_sizes[name]
@@ -45,7 +45,7 @@ class ImageLocalityPlugin:
         total = np.zeros(self._nodes.node_array_length, np.int64)
         for name in names:
             if name in self._nodes.image_sizes:
-                total += self._scaled_image_scores(name)
+                total += self._image_sizes_scaled_by_spread(name)
         low, high = _MIN_THRESHOLD, _MAX_THRESHOLD_PER_CONTAINER * len(names)
         return MAX_NODE_SCORE * (np.clip(total, low, high) - low) // (high - low)
 

@@ -176,11 +176,17 @@ def _cpu_memory_balance_score(
 ) -> _Amount:
     """Return 100 if equal fractions of CPU and memory are requested, and less as they differ."""
     all_cpu, all_memory = allocatable[CPU_COLUMN], allocatable[MEMORY_COLUMN]
-    deviation = abs(_used_fraction(cpu, all_cpu) - _used_fraction(memory, all_memory)) / 2
+    deviation = (
+        abs(
+            _requested_fraction_of_capacity(cpu, all_cpu)
+            - _requested_fraction_of_capacity(memory, all_memory)
+        )
+        / 2
+    )
     return (1 - deviation * (all_cpu > 0) * (all_memory > 0)) * MAX_NODE_SCORE // 1
 
 
-def _used_fraction(requested: _Amount, capacity: _Amount) -> _Amount:
+def _requested_fraction_of_capacity(requested: _Amount, capacity: _Amount) -> _Amount:
     return _clamp_to_capacity(requested, capacity) / _nonzero_divisor(capacity)
 
 

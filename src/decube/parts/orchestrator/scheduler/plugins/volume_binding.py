@@ -67,7 +67,7 @@ class VolumeBindingPlugin:
         """Reject the nodes that cannot access a bound volume, or cannot get a missing one."""
         return self._rejections.get_or_compute(pod, self._cache.node_and_storage_generation)
 
-    def claims_to_bind(self, pod: PodInfo, node: str) -> list[ClaimBinding]:
+    def choose_claim_bindings(self, pod: PodInfo, node: str) -> list[ClaimBinding]:
         """Return the pod's unbound claims, each with the smallest suitable volume on a node."""
         if not pod.claims:
             return []

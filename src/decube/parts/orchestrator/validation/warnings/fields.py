@@ -66,7 +66,7 @@ def deprecated_annotation_warnings(obj: AnyObject, deprecated: Mapping[str, str]
             yield f"metadata.annotations[{key}]: {message}"
 
 
-def ip_warnings(address: str, path: str) -> Iterator[str]:
+def non_canonical_ipv6_warnings(address: str, path: str) -> Iterator[str]:
     """Warn about an IPv6 address or CIDR that is not canonical, like `GetWarningsForIP`."""
     if ":" not in address:
         return
@@ -85,7 +85,7 @@ def ip_warnings(address: str, path: str) -> Iterator[str]:
         )
 
 
-def node_label_warnings(key: str, path: str) -> Iterator[str]:
+def deprecated_node_label_warnings(key: str, path: str) -> Iterator[str]:
     """Warn about a field whose value is a deprecated node label."""
     if key in DEPRECATED_NODE_LABELS:
         yield f"{path}: {key} is {DEPRECATED_NODE_LABELS[key]}"
@@ -95,7 +95,7 @@ def node_selector_term_warnings(term: NodeSelectorTerm, path: str) -> Iterator[s
     """Warn about deprecated labels and invalid values, like `GetWarningsForNodeSelectorTerm`."""
     for index, requirement in enumerate(term.get("matchExpressions", ())):
         field_path = f"{path}.matchExpressions[{index}]"
-        yield from node_label_warnings(requirement["key"], f"{field_path}.key")
+        yield from deprecated_node_label_warnings(requirement["key"], f"{field_path}.key")
         for position, value in enumerate(requirement.get("values", ())):
             if problem := formats.label_value(value):
                 yield f"{field_path}.values[{position}]: {value} is invalid, {problem}"
@@ -111,14 +111,14 @@ def fractional_byte_warnings(quantities: Mapping[str, str], path: str) -> Iterat
             )
 
 
-def claim_spec_warnings(spec: PersistentVolumeClaimSpec, path: str) -> Iterator[str]:
+def fractional_claim_size_warnings(spec: PersistentVolumeClaimSpec, path: str) -> Iterator[str]:
     """Warn about the sizes in a claim, like `GetWarningsForPersistentVolumeClaimSpec`."""
     resources = spec.get("resources", {})
     yield from fractional_byte_warnings(resources.get("requests", {}), f"{path}.resources.requests")
     yield from fractional_byte_warnings(resources.get("limits", {}), f"{path}.resources.limits")
 
 
-def volume_source_warnings(volume: Mapping[str, Any], path: str) -> Iterator[str]:
+def deprecated_volume_type_warnings(volume: Mapping[str, Any], path: str) -> Iterator[str]:
     """Warn about a type of volume that Kubernetes has removed."""
     for name in volume.keys() & _REMOVED_VOLUME_SOURCES.keys():
         reported_name = "storageOS" if name == "storageos" else name

@@ -14,12 +14,12 @@ from decube.parts.orchestrator.validation.scheduling import POD_AFFINITIES, PREF
 from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
 from decube.parts.orchestrator.validation.warnings.fields import (
     DEPRECATED_NODE_LABELS,
-    claim_spec_warnings,
+    deprecated_node_label_warnings,
+    deprecated_volume_type_warnings,
     fractional_byte_warnings,
-    ip_warnings,
-    node_label_warnings,
+    fractional_claim_size_warnings,
     node_selector_term_warnings,
-    volume_source_warnings,
+    non_canonical_ipv6_warnings,
 )
 
 if TYPE_CHECKING:
@@ -59,7 +59,9 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
         yield from _node_selector_warnings(spec, spec_path)
         yield from _spread_and_affinity_warnings(spec, spec_path)
     if annotations := pod["metadata"].get("annotations"):
-        yield from _annotation_warnings(annotations, spec, f"{prefix}metadata.annotations")
+        yield from _deprecated_pod_annotation_warnings(
+            annotations, spec, f"{prefix}metadata.annotations"
+        )
     for index, volume in enumerate(spec.get("volumes", ())):
         if not is_token_volume(volume):
             yield from _volume_warnings(volume, f"{spec_path}.volumes[{index}]")
@@ -70,8 +72,8 @@ def pod_warnings(pod: Pod | PodTemplateSpec, path: str = "") -> Iterator[str]:
     if overhead := spec.get("overhead"):
         yield from fractional_byte_warnings(overhead, f"{spec_path}.overhead")
     for container_path, container in containers.items():
-        yield from _container_warnings(container, container_path)
-    yield from _port_warnings(containers)
+        yield from _resource_and_env_warnings(container, container_path)
+    yield from _port_conflict_warnings(containers)
     if spec.get("terminationGracePeriodSeconds", 0) < 0:
         yield (
             f"{spec_path}.terminationGracePeriodSeconds: must be >= 0; negative values are "
@@ -108,7 +110,9 @@ def _spread_and_affinity_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     affinity = spec.get("affinity", {})
     for index, constraint in enumerate(spec.get("topologySpreadConstraints", ())):
         term_path = f"{path}.topologySpreadConstraints[{index}]"
-        yield from node_label_warnings(constraint["topologyKey"], f"{term_path}.topologyKey")
+        yield from deprecated_node_label_warnings(
+            constraint["topologyKey"], f"{term_path}.topologyKey"
+        )
         if "labelSelector" not in constraint:
             yield f"{term_path}.{_NULL_SELECTOR}"
     for name in POD_AFFINITIES:
@@ -121,7 +125,9 @@ def _spread_and_affinity_warnings(spec: PodSpec, path: str) -> Iterator[str]:
                 yield f"{pods_path}.{PREFERRED}[{index}].podAffinityTerm.{_NULL_SELECTOR}"
 
 
-def _annotation_warnings(annotations: Mapping[str, str], spec: PodSpec, path: str) -> Iterator[str]:
+def _deprecated_pod_annotation_warnings(
+    annotations: Mapping[str, str], spec: PodSpec, path: str
+) -> Iterator[str]:
     """Warn about the annotations that are deprecated for this pod spec."""
     deprecated = list(_DEPRECATED_ANNOTATIONS.items())
     pod_context = spec.get("securityContext", {})
@@ -143,9 +149,9 @@ def _host_alias_and_dns_warnings(spec: PodSpec, path: str) -> Iterator[str]:
     for index, address, is_repeated in enumerate_with_duplicate_flag(addresses):
         if is_repeated:
             yield f'{path}.hostAliases[{index}].ip: duplicate ip "{address}"'
-        yield from ip_warnings(address, f"{path}.hostAliases[{index}].ip")
+        yield from non_canonical_ipv6_warnings(address, f"{path}.hostAliases[{index}].ip")
     for index, address in enumerate(spec.get("dnsConfig", {}).get("nameservers", ())):
-        yield from ip_warnings(address, f"{path}.dnsConfig.nameservers[{index}]")
+        yield from non_canonical_ipv6_warnings(address, f"{path}.dnsConfig.nameservers[{index}]")
 
 
 def _image_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str]:
@@ -157,7 +163,7 @@ def _image_pull_secret_warnings(spec: PodSpec, path: str) -> Iterator[str]:
             yield f'{path}.imagePullSecrets[{index}].name: invalid empty name ""'
 
 
-def _container_warnings(container: Container, path: str) -> Iterator[str]:
+def _resource_and_env_warnings(container: Container, path: str) -> Iterator[str]:
     resources = container.get("resources", {})
     if limits := resources.get("limits"):
         yield from fractional_byte_warnings(limits, f"{path}.resources.limits")
@@ -175,7 +181,7 @@ def _container_warnings(container: Container, path: str) -> Iterator[str]:
         names.add(name)
 
 
-def _port_warnings(containers: Mapping[str, Container]) -> Iterator[str]:
+def _port_conflict_warnings(containers: Mapping[str, Container]) -> Iterator[str]:
     """Warn about ports with the same number or name, also in different containers."""
     by_number: dict[tuple[int, str], list[tuple[str, ContainerPort]]] = {}
     path_by_name: dict[str, str] = {}
@@ -215,10 +221,10 @@ def _describe_port_conflict(port: ContainerPort, other: ContainerPort) -> str:
 
 
 def _volume_warnings(volume: Volume, path: str) -> Iterator[str]:
-    yield from volume_source_warnings(volume, path)
+    yield from deprecated_volume_type_warnings(volume, path)
     if template := volume.get("ephemeral", {}).get("volumeClaimTemplate"):
         claim_path = f"{path}.ephemeral.volumeClaimTemplate.spec"
-        yield from claim_spec_warnings(template["spec"], claim_path)
+        yield from fractional_claim_size_warnings(template["spec"], claim_path)
     subject = f'volume "{volume["name"]}"'
     if "projected" in volume:
         sources = volume["projected"].get("sources") or []

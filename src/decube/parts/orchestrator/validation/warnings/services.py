@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Literal
 
 from decube.parts.orchestrator.model.metadata import annotations_of
-from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
+from decube.parts.orchestrator.validation.warnings.fields import non_canonical_ipv6_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -28,8 +28,8 @@ def service_warnings(service: Service) -> Iterator[str]:
         )
     for name in _ADDRESS_LISTS:
         for index, address in enumerate(spec.get(name, ())):
-            yield from ip_warnings(address, f"spec.{name}[{index}]")
-    yield from ip_warnings(spec.get("loadBalancerIP", ""), "spec.loadBalancerIP")
+            yield from non_canonical_ipv6_warnings(address, f"spec.{name}[{index}]")
+    yield from non_canonical_ipv6_warnings(spec.get("loadBalancerIP", ""), "spec.loadBalancerIP")
     yield from _ignored_field_warnings(spec)
     if spec.get("trafficDistribution") == "PreferClose":
         yield 'spec.trafficDistribution: "PreferClose" is deprecated; use "PreferSameZone"'

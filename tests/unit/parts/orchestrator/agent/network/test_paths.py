@@ -22,12 +22,14 @@ from decube.parts.orchestrator.agent.network.paths.mtu import (
 from decube.parts.orchestrator.agent.network.paths.peers import PeerNode, parse_peer_node
 from decube.parts.orchestrator.agent.network.paths.plan import (
     InterNodeRoutingPlan,
-    LocalNode,
+    LocalNodeRoutingConfig,
     plan_routes_to_peers,
 )
 from decube.parts.orchestrator.agent.network.paths.prober import PeerReachabilityState
 
-LOCAL: Final = LocalNode("172.30.0.1", ("10.240.1.0/24",), ("10.240.0.0/12",), "auto", 1450)
+LOCAL: Final = LocalNodeRoutingConfig(
+    "172.30.0.1", ("10.240.1.0/24",), ("10.240.0.0/12",), "auto", 1450
+)
 NEAR: Final = PeerNode("near", ("172.30.0.2",), ("10.240.2.0/24",), "auto")
 FAR: Final = PeerNode("far", ("172.31.0.3",), ("10.240.3.0/24",), "auto")
 HOST: Final = ObservedNetwork(

@@ -40,14 +40,14 @@ def running(*ids: str) -> PodRuntimeState:
 
 def test_a_resize_in_progress_survives_and_can_be_replaced(tmp_path: Path) -> None:
     allocation = AllocationCheckpointFile(tmp_path).read(pod("20"))
-    allocation.start_resize(pod("10"), running("a0", "b0"))
+    allocation.allocate_and_plan_resize(pod("10"), running("a0", "b0"))
     AllocationCheckpointFile(tmp_path).write(allocation)
     allocation = AllocationCheckpointFile(tmp_path).read(pod("99"))
     assert allocation.resources == resources_by_container(pod("10"))
     assert allocation.actuated_resources() == resources_by_container(pod("20"))
     assert allocation.resize.restarting == {"b0"}
     assert allocation.resize.pod_limits_during_resize(Resources(memory_bytes=20)).memory_bytes == 40
-    allocation.start_resize(pod("20"), running("a0", "b1"))
+    allocation.allocate_and_plan_resize(pod("20"), running("a0", "b1"))
     assert (allocation.resize.outdated.keys(), allocation.resize.restarting) == ({"b1"}, {"b1"})
     allocation.drop_exited_containers_from_resize(running("a0", "b2"))
     assert allocation.actuated_resources() == resources_by_container(pod("20"))

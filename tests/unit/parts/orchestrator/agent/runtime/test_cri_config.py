@@ -15,7 +15,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
     ResolvedContainerEnvAndMounts,
     container_config,
     sandbox_config,
-    verify_container_supported,
+    verify_container_features_supported,
 )
 from decube.parts.orchestrator.agent.runtime.dns import (
     host_dns_config,
@@ -180,7 +180,7 @@ def test_pods_ask_the_servers_of_systemd_themselves(tmp_path: Path) -> None:
 )
 def test_unsupported_settings_are_named(target: Pod, name: str) -> None:
     with pytest.raises(PodConfigError, match=name):
-        verify_container_supported(target["spec"]["containers"][0])
+        verify_container_features_supported(target["spec"]["containers"][0])
 
 
 def test_only_a_number_shows_that_a_user_is_not_root() -> None:

@@ -75,7 +75,7 @@ def test_a_bound_volume_decides_the_node(cache: SchedulerCache) -> None:
     add_volume(cache, "disk", "node-1")
     add_claim(cache, "local", volume="disk")
     assert Framework(cache).find_best_node(pod_info()).node == "node-1"
-    assert Framework(cache).volume_binding.claims_to_bind(pod_info(), "node-1") == []
+    assert Framework(cache).volume_binding.choose_claim_bindings(pod_info(), "node-1") == []
 
 
 def test_the_smallest_volume_is_taken(cache: SchedulerCache) -> None:
@@ -83,14 +83,14 @@ def test_the_smallest_volume_is_taken(cache: SchedulerCache) -> None:
         add_volume(cache, name, "node-2", size)
     add_claim(cache, "local")
     assert Framework(cache).find_best_node(pod_info()).node == "node-2"
-    assert Framework(cache).volume_binding.claims_to_bind(pod_info(), "node-2") == [
+    assert Framework(cache).volume_binding.choose_claim_bindings(pod_info(), "node-2") == [
         ClaimBinding("data", "right")
     ]
 
 
 def test_a_new_volume_is_made_for_the_chosen_node(cache: SchedulerCache) -> None:
     add_claim(cache, "disks")
-    assert Framework(cache).volume_binding.claims_to_bind(pod_info(), "node-0") == [
+    assert Framework(cache).volume_binding.choose_claim_bindings(pod_info(), "node-0") == [
         ClaimBinding("data", "")
     ]
     add_claim(cache, "disks", **{SELECTED_NODE: "node-2"})
@@ -124,7 +124,10 @@ def test_a_node_needs_a_volume_for_each_claim(cache: SchedulerCache) -> None:
     copy_claim(cache, "logs")
     framework, pod = Framework(cache), pod_info("data", "logs")
     assert framework.run_filters(pod).feasible[:3].tolist() == [False, True, False]
-    assert framework.volume_binding.claims_to_bind(pod, "node-1") == [("data", "b"), ("logs", "c")]
+    assert framework.volume_binding.choose_claim_bindings(pod, "node-1") == [
+        ("data", "b"),
+        ("logs", "c"),
+    ]
 
 
 def test_a_chosen_volume_is_not_chosen_again_before_it_is_written(cache: SchedulerCache) -> None:

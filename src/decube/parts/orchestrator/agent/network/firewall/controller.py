@@ -15,7 +15,7 @@ from decube.kit.process.subprocesses import run_program
 from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.agent.network.firewall import firewalld, iptables, nftables
 from decube.parts.orchestrator.agent.network.firewall.kernel import HostFirewallReader
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -33,9 +33,9 @@ _RETRY_S_MAX: Final = 60.0
 _SYNC_S_MAX: Final = 120.0
 _READ_FAILURES_MAX: Final = 3
 """A single read also fails when a table is replaced meanwhile."""
-_UNREADABLE: Final = NodeProblem(NETWORK_DEGRADED, "FirewallUnreadable")
-_RULES_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "FirewallRulesFailed")
-_BLOCKED: Final = NodeProblem(NETWORK_DEGRADED, "FirewallBlocksPods")
+_UNREADABLE: Final = NodeProblemType(NETWORK_DEGRADED, "FirewallUnreadable")
+_RULES_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "FirewallRulesFailed")
+_BLOCKED: Final = NodeProblemType(NETWORK_DEGRADED, "FirewallBlocksPods")
 _SERVER_PORTS_REMEDY: Final = (
     "on a server, also open TCP 6443 and 8080 to all machines, and TCP 2379, 2380 and TCP and UDP "
     "7980 to the other servers"
@@ -102,7 +102,7 @@ class FirewallController:
         """Allow pod traffic in the firewalls; return whether one changed. Raises `Unavailable`."""
         try:
             async with asyncio.timeout(_SYNC_S_MAX):
-                has_changed = await sync_firewalls(filters, traffic)
+                has_changed = await sync_pod_traffic_firewall_rules(filters, traffic)
                 closed = await find_chains_blocking_pods(filters, traffic)
         except TimeoutError as error:
             raise Unavailable("its program does not respond") from error
@@ -121,7 +121,9 @@ async def read_host_firewall_state() -> HostFirewallSnapshot:
         raise Unavailable(f"cannot read the firewall: {system_reason(error)}") from error
 
 
-async def sync_firewalls(filters: HostFirewallSnapshot, traffic: AllowedPodTraffic | None) -> bool:
+async def sync_pod_traffic_firewall_rules(
+    filters: HostFirewallSnapshot, traffic: AllowedPodTraffic | None
+) -> bool:
     """Allow pod traffic in all firewalls, or with None remove those rules. Raises `Unavailable`.
 
     Returns whether that changed anything.
@@ -129,15 +131,15 @@ async def sync_firewalls(filters: HostFirewallSnapshot, traffic: AllowedPodTraff
     has_changed = False
     for program, family in iptables.find_iptables_programs(filters):
         table = await iptables.read_filter_table(program, family)
-        has_changed |= await iptables.sync_filter_table(table, traffic)
+        has_changed |= await iptables.sync_pod_traffic_accept_chains(table, traffic)
     if firewalld.is_firewalld_running(filters):
-        has_changed |= await firewalld.sync_zones(traffic)
+        has_changed |= await firewalld.sync_pod_traffic_zone_rules(traffic)
     return has_changed
 
 
 async def remove_firewall_rules() -> None:
     """Remove the agent's rules from all firewalls. Raises `Unavailable`."""
-    await sync_firewalls(await read_host_firewall_state(), None)
+    await sync_pod_traffic_firewall_rules(await read_host_firewall_state(), None)
 
 
 async def find_chains_blocking_pods(
@@ -161,7 +163,9 @@ async def find_chains_blocking_pods(
             continue
         if key not in listings:
             listings[key] = await run_program("nft", "--stateless", "list", "table", *key)
-        closed += filter(None, [nftables.find_chain_blocking_pods(chain, listings[key], traffic)])
+        closed += filter(
+            None, [nftables.describe_chain_if_blocking_pods(chain, listings[key], traffic)]
+        )
     return closed
 
 

@@ -42,7 +42,7 @@ def is_firewalld_running(filters: HostFirewallSnapshot) -> bool:
     return any(chain.table == FIREWALLD_TABLE for chain in filters.chains)
 
 
-async def sync_zones(traffic: AllowedPodTraffic | None) -> bool:
+async def sync_pod_traffic_zone_rules(traffic: AllowedPodTraffic | None) -> bool:
     """Allow pod traffic in firewalld, or with None remove those settings. Raises `Unavailable`.
 
     Returns whether that changed anything.

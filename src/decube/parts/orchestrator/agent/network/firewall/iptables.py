@@ -78,7 +78,9 @@ def parse_filter_table(program: str, family: IpFamily, saved: str) -> FilterTabl
     return FilterTable(program, family, policies, rules)
 
 
-async def sync_filter_table(table: FilterTable, traffic: AllowedPodTraffic | None) -> bool:
+async def sync_pod_traffic_accept_chains(
+    table: FilterTable, traffic: AllowedPodTraffic | None
+) -> bool:
     """Allow pod traffic in iptables, or with None remove the agent's chains. Raises `Unavailable`.
 
     Returns whether that changed anything.

@@ -94,17 +94,20 @@ class HostFirewallReader:
         with suppress(OSError):  # This kernel has no nftables.
             generation = read_nftables_generation_id()
         if generation is not None and generation != self._generation:
-            self._nftables, self._generation = await asyncio.to_thread(_read_nftables), generation
+            self._nftables, self._generation = (
+                await asyncio.to_thread(_read_nftables_filter_chains),
+                generation,
+            )
         legacy = {
             family: found
             for family in IP_FAMILIES
-            if (found := _read_iptables_legacy_table(family))
+            if (found := _iptables_legacy_filter_fingerprint(family))
         }
         digest = hash((self._nftables.digest, *legacy.values()))
         return HostFirewallSnapshot(self._nftables.chains, tuple(legacy), digest)
 
 
-def _read_nftables() -> HostFirewallSnapshot:
+def _read_nftables_filter_chains() -> HostFirewallSnapshot:
     with NetlinkClient(NETLINK_NETFILTER) as kernel:
         payloads = kernel.dump(_NFT_MSG_GETCHAIN, _NFGENMSG.pack(0))
         chains = tuple(filter(None, map(_decode_filter_chain, payloads)))
@@ -131,7 +134,7 @@ def _decode_filter_chain(payload: bytes) -> FilterChain | None:
     return FilterChain(family, table, name, hook, is_policy_drop=not any(policy))
 
 
-def _read_iptables_legacy_table(family: IpFamily) -> bytes:
+def _iptables_legacy_filter_fingerprint(family: IpFamily) -> bytes:
     """Return the layout and the policies of the table `filter`, or b"" if there is none."""
     tables = _LEGACY_TABLES[family]
     names = []

@@ -33,7 +33,7 @@ _POD_LINK: Final = re.compile(r'decube|\b[io]if(?:name)? !=|"\w?\*"|\bmark\b')
 _CIDR: Final = re.compile(r"[0-9a-f.:]+/\d+")
 
 
-def find_chain_blocking_pods(
+def describe_chain_if_blocking_pods(
     chain: FilterChain, listing: str, traffic: AllowedPodTraffic
 ) -> DefaultDropChain | None:
     """Describe `chain` if it drops pod traffic, else return None.

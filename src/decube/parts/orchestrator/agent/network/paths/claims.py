@@ -29,7 +29,7 @@ class PeerNodeConflictChecker:
         """The first and last IP, the CIDR and the owner of each range. No two overlap."""
         self._key_owners: dict[bytes, str] = {}
 
-    def claim_pod_cidrs(self, peer: PeerNode) -> str:
+    def claim_pod_cidrs_or_return_error(self, peer: PeerNode) -> str:
         """Reserve all of a peer node's pod CIDRs, or none. Return a conflict message or ""."""
         for cidr in peer.pod_cidrs:
             first, last = _first_and_last_ip_of_cidr(cidr)
@@ -42,7 +42,7 @@ class PeerNodeConflictChecker:
             insort(self._ranges, (*_first_and_last_ip_of_cidr(cidr), cidr, peer.name))
         return ""
 
-    def claim_wireguard_key(self, peer: PeerNode) -> str:
+    def claim_wireguard_key_or_return_error(self, peer: PeerNode) -> str:
         """Reserve a WireGuard key for a peer node. Return the conflict message, "" if none."""
         if not peer.public_key:
             remedy = "its conditions say why" if peer.mode else "start or upgrade its agent"

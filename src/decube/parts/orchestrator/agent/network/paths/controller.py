@@ -16,14 +16,14 @@ from decube.parts.orchestrator.agent.network.cni_config import BRIDGE
 from decube.parts.orchestrator.agent.network.paths import mtu
 from decube.parts.orchestrator.agent.network.paths.plan import (
     WIREGUARD_LINK,
-    LocalNode,
+    LocalNodeRoutingConfig,
     plan_routes_to_peers,
     tunnel_port,
 )
 from decube.parts.orchestrator.agent.network.paths.prober import PeerReachabilityProber
 from decube.parts.orchestrator.agent.network.paths.wireguard import WireGuardDevice
 from decube.parts.orchestrator.agent.network.reconciler import DesiredNetworkProvider
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -37,9 +37,9 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.pod_tunnel import TunnelMode
     from decube.parts.orchestrator.node_state.problems import NodeProblemTracker
 
-_ROUTES_FAILED: Final = NodeProblem(NETWORK_DEGRADED, "RoutesFailed")
-_NO_PATH: Final = NodeProblem(NETWORK_DEGRADED, "NoPathToNodes")
-_UNREACHABLE: Final = NodeProblem(NETWORK_DEGRADED, "NodesUnreachable")
+_ROUTES_FAILED: Final = NodeProblemType(NETWORK_DEGRADED, "RoutesFailed")
+_NO_PATH: Final = NodeProblemType(NETWORK_DEGRADED, "NoPathToNodes")
+_UNREACHABLE: Final = NodeProblemType(NETWORK_DEGRADED, "NodesUnreachable")
 _log = structlog.get_logger("decube.agent")
 
 
@@ -132,7 +132,7 @@ class InterNodeRouteController:
         inputs = self._inputs
         if inputs is None or inputs.mode is None or not inputs.pod_cidrs:
             return None
-        local = LocalNode(
+        local = LocalNodeRoutingConfig(
             self._local_tunnel_endpoint_ip,
             inputs.pod_cidrs,
             self._networks.pod_cidrs,
@@ -150,7 +150,7 @@ class InterNodeRouteController:
             return
         self._prober.set_targets(plan.probe_targets)
         errors = {f"node {name}": error for name, error in plan.errors.items()}
-        self._problems.report_per_object_errors(_NO_PATH, errors)
+        self._problems.report_or_clear_object_errors(_NO_PATH, errors)
         await self._update_pod_interface_mtu(observed)
         if not any(link.name == WIREGUARD_LINK for link in plan.network.links):
             return
@@ -190,4 +190,4 @@ class InterNodeRouteController:
             if name in peers and peers[name].is_ready
         }
         remedy = f"allow UDP port {tunnel_port(self._tunnel_mode or 'auto')} between the nodes"
-        self._problems.report_per_object_errors(_UNREACHABLE, silent, remedy)
+        self._problems.report_or_clear_object_errors(_UNREACHABLE, silent, remedy)

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.pod_tunnel import (
     TUNNEL_MODES,
     WIREGUARD_KEY_ANNOTATION,
 )
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblemType
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -35,9 +35,9 @@ if TYPE_CHECKING:
 
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=3.0)
 _OLD_SERVER_RETRY_S: Final = 30.0
-_INVALID_ADDRESS: Final = NodeProblem(NETWORK_DEGRADED, "NodeAddressInvalid")
-_INVALID_MODE: Final = NodeProblem(NETWORK_DEGRADED, "TunnelModeInvalid")
-_NOT_PUBLISHED: Final = NodeProblem(NETWORK_DEGRADED, "TunnelNotPublished")
+_INVALID_ADDRESS: Final = NodeProblemType(NETWORK_DEGRADED, "NodeAddressInvalid")
+_INVALID_MODE: Final = NodeProblemType(NETWORK_DEGRADED, "TunnelModeInvalid")
+_NOT_PUBLISHED: Final = NodeProblemType(NETWORK_DEGRADED, "TunnelNotPublished")
 
 
 class PeerNodeTracker:
@@ -67,7 +67,7 @@ class PeerNodeTracker:
         self._invalid_nodes: dict[str, str] = {}
         self._is_publication_due = asyncio.Event()
 
-    def publish_public_key(self, key: bytes) -> None:
+    def publish_own_wireguard_key(self, key: bytes) -> None:
         """Have this node's WireGuard public key written to its Node's annotation."""
         if key != self._public_key:
             self._public_key = key
@@ -78,7 +78,7 @@ class PeerNodeTracker:
         await run_all(
             self._watch_peer_nodes(),
             self._watch_tunnel_mode_config_map(),
-            self._publish_node_annotations(),
+            self._publish_own_tunnel_annotations(),
         )
 
     async def _watch_peer_nodes(self) -> None:
@@ -94,7 +94,7 @@ class PeerNodeTracker:
                     peers[name] = peer
                 else:
                     peers.pop(name, None)
-            self._problems.report_per_object_errors(_INVALID_ADDRESS, self._invalid_nodes)
+            self._problems.report_or_clear_object_errors(_INVALID_ADDRESS, self._invalid_nodes)
             self._has_listed_nodes = True
             if peers != before:
                 self.peers = before = dict(sorted(peers.items()))
@@ -151,7 +151,7 @@ class PeerNodeTracker:
             self._is_publication_due.set()
             self._on_change()
 
-    async def _publish_node_annotations(self) -> None:
+    async def _publish_own_tunnel_annotations(self) -> None:
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
             await self._is_publication_due.wait()

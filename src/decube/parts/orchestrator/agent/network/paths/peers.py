@@ -45,7 +45,7 @@ def parse_peer_node(node: Node) -> PeerNode:
         tuple(_parse_ip(entry.get("address", "")) for entry in internal),
         tuple(str(ip_network(cidr)) for cidr in pod_cidrs),
         annotations.get(TUNNEL_MODE_ANNOTATION, ""),
-        _parse_public_key(annotations.get(WIREGUARD_KEY_ANNOTATION, "")),
+        _parse_wireguard_public_key(annotations.get(WIREGUARD_KEY_ANNOTATION, "")),
         ready_condition_status(node) == "True",
         node["metadata"].get("creationTimestamp") or "",
     )
@@ -57,7 +57,7 @@ def _parse_ip(text: str) -> str:
     return str(ip_address(text))
 
 
-def _parse_public_key(text: str) -> bytes:
+def _parse_wireguard_public_key(text: str) -> bytes:
     """Decode a WireGuard key. An invalid one counts as missing."""
     try:
         key = base64.b64decode(text, validate=True)

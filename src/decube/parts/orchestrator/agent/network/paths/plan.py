@@ -46,7 +46,7 @@ _VXLAN_ID: Final = 1
 _LINK_LOCAL_PREFIX: Final = 0xFE80 << 112
 
 
-class LocalNode(NamedTuple):
+class LocalNodeRoutingConfig(NamedTuple):
     """This node's tunnel source IP, pod CIDRs, tunnel mode and MTU, and the cluster CIDRs."""
 
     address: str
@@ -67,7 +67,7 @@ class ReachabilityProbeAddresses(NamedTuple):
     peer_source: str
 
 
-class ProbeTarget(NamedTuple):
+class PeerNodeProbeTarget(NamedTuple):
     """The reachability probes to send to one peer node."""
 
     control: ReachabilityProbeAddresses
@@ -88,7 +88,7 @@ class InterNodeRoutingPlan(NamedTuple):
     """The routes, tunnel devices, WireGuard peers and probe targets for reaching other nodes."""
 
     network: DesiredNetwork
-    probe_targets: dict[str, ProbeTarget]
+    probe_targets: dict[str, PeerNodeProbeTarget]
     wireguard_peers: dict[bytes, WireGuardPeer]
     """By public key."""
     errors: dict[str, str]
@@ -96,7 +96,7 @@ class InterNodeRoutingPlan(NamedTuple):
 
 
 def plan_routes_to_peers(
-    local: LocalNode,
+    local: LocalNodeRoutingConfig,
     peers: Sequence[PeerNode],
     is_direct_working: Mapping[str, bool],
     observed: ObservedNetwork,
@@ -108,13 +108,15 @@ def plan_routes_to_peers(
     errors, claims, reachable = {}, PeerNodeConflictChecker(local.pod_cidrs), []
     uplink = HostIpConflictChecker([local.address], observed)
     for peer in sorted(peers, key=lambda peer: (peer.creation_timestamp, peer.name)):
-        if error := _admit_peer_node(local, peer, claims, uplink):
+        if error := _admit_peer_or_return_error(local, peer, claims, uplink):
             errors[peer.name] = error
         else:
             reachable.append(peer)
     if local.mode == "wireguard":
-        return _plan_wireguard(local, reachable, observed)._replace(errors=errors)
-    return _plan_vxlan(local, reachable, is_direct_working, observed)._replace(errors=errors)
+        return _plan_wireguard_routes(local, reachable, observed)._replace(errors=errors)
+    return _plan_direct_and_vxlan_routes(local, reachable, is_direct_working, observed)._replace(
+        errors=errors
+    )
 
 
 def tunnel_port(mode: TunnelMode) -> int:
@@ -122,8 +124,8 @@ def tunnel_port(mode: TunnelMode) -> int:
     return WIREGUARD_PORT if mode == "wireguard" else VXLAN_PORT
 
 
-def _admit_peer_node(
-    local: LocalNode,
+def _admit_peer_or_return_error(
+    local: LocalNodeRoutingConfig,
     peer: PeerNode,
     claims: PeerNodeConflictChecker,
     uplink: HostIpConflictChecker,
@@ -134,14 +136,14 @@ def _admit_peer_node(
         if not _is_within_cluster_cidrs(cidr, local.cluster_cidrs):
             return f"its podCIDR {cidr} is outside of orchestrator.pod_network"
     # Before the other checks: a peer without a path still owns its range.
-    if conflict := claims.claim_pod_cidrs(peer):
+    if conflict := claims.claim_pod_cidrs_or_return_error(peer):
         return conflict
     if not _peer_tunnel_endpoint_ip(peer, local):
         return f"it has no {ip_family_of(local.address)} address"
     for cidr in peer.pod_cidrs:
-        if conflict := uplink.find_cidr_conflict(cidr):
+        if conflict := uplink.cidr_conflict_message(cidr):
             return f"its podCIDR {conflict}"
-    return claims.claim_wireguard_key(peer) if local.mode == "wireguard" else ""
+    return claims.claim_wireguard_key_or_return_error(peer) if local.mode == "wireguard" else ""
 
 
 @lru_cache(4096)
@@ -153,8 +155,8 @@ def _is_within_cluster_cidrs(pod_cidr: str, cluster_cidrs: tuple[str, ...]) -> b
     )
 
 
-def _plan_vxlan(
-    local: LocalNode,
+def _plan_direct_and_vxlan_routes(
+    local: LocalNodeRoutingConfig,
     peers: Sequence[PeerNode],
     is_direct_working: Mapping[str, bool],
     observed: ObservedNetwork,
@@ -177,14 +179,14 @@ def _plan_vxlan(
         endpoint, mac = _peer_tunnel_endpoint_ip(peer, local), _vtep_mac(peer.pod_cidrs)
         if peer.mode and (peer.is_ready or endpoint not in live_ips):
             control = ReachabilityProbeAddresses(local.address, endpoint, endpoint, endpoint)
-            targets[peer.name] = ProbeTarget(
+            targets[peer.name] = PeerNodeProbeTarget(
                 control, tuple(_probe_addresses_per_pod_cidr(local, gateways))
             )
             if not is_direct_working.get(peer.name, in_tunnel.isdisjoint(gateways)):
                 # Reverse path filters would drop the probes that find out when it works again.
                 routes += (
                     Route(
-                        _host_route_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source),
+                        _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source),
                         gateway=gateway,
                     )
                     for cidr, gateway in gateways.items()
@@ -215,8 +217,8 @@ def _plan_vxlan(
     return InterNodeRoutingPlan(network, targets, {}, {})
 
 
-def _plan_wireguard(
-    local: LocalNode, peers: Sequence[PeerNode], observed: ObservedNetwork
+def _plan_wireguard_routes(
+    local: LocalNodeRoutingConfig, peers: Sequence[PeerNode], observed: ObservedNetwork
 ) -> InterNodeRoutingPlan:
     # Without a path, pod traffic must not take the default route, where it is not encrypted.
     routes = [Route(cidr, is_unreachable=True) for cidr in local.cluster_cidrs]
@@ -231,7 +233,7 @@ def _plan_wireguard(
         )
         bridges = {cidr: _reserved_ips_of_pod_cidr(cidr).bridge for cidr in peer.pod_cidrs}
         if control := next(_probe_addresses_per_pod_cidr(local, bridges), None):
-            targets[peer.name] = ProbeTarget(control)
+            targets[peer.name] = PeerNodeProbeTarget(control)
     network = DesiredNetwork(
         links=(Link(WIREGUARD_LINK, "wireguard", mtu=local.tunnel_mtu),),
         addresses=_vtep_addresses(local, WIREGUARD_LINK) if has_link else (),
@@ -279,7 +281,7 @@ def _reserved_ips_of_pod_cidr(pod_cidr: str) -> _ReservedPodCidrIps:
 
 
 def _probe_addresses_per_pod_cidr(
-    local: LocalNode, next_hops: Mapping[str, str]
+    local: LocalNodeRoutingConfig, next_hops: Mapping[str, str]
 ) -> Iterator[ReachabilityProbeAddresses]:
     """Yield the IPs with which to probe the direct route to each pod CIDR of a peer node."""
     for cidr, next_hop in next_hops.items():
@@ -290,23 +292,23 @@ def _probe_addresses_per_pod_cidr(
             )
 
 
-def _unreachable_routes_for_probe_ips(local: LocalNode) -> Iterator[Route]:
+def _unreachable_routes_for_probe_ips(local: LocalNodeRoutingConfig) -> Iterator[Route]:
     """Yield `unreachable` routes that keep ICMPv6 replies to probes off the pod bridge."""
     for cidr in filter(is_ipv6, local.pod_cidrs):
         yield Route(
-            _host_route_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source), is_unreachable=True
+            _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source), is_unreachable=True
         )
 
 
-def _peer_tunnel_endpoint_ip(peer: PeerNode, local: LocalNode) -> str:
+def _peer_tunnel_endpoint_ip(peer: PeerNode, local: LocalNodeRoutingConfig) -> str:
     return first_of_family(peer.addresses, ip_family_of(local.address))
 
 
-def _vtep_addresses(local: LocalNode, link: str) -> tuple[Address, ...]:
+def _vtep_addresses(local: LocalNodeRoutingConfig, link: str) -> tuple[Address, ...]:
     """Return the IPv4 addresses of this node's tunnel device. IPv6 uses the bridge's address."""
     cidrs = (cidr for cidr in local.pod_cidrs if not is_ipv6(cidr))
     return tuple(
-        Address(link, _host_route_cidr(_reserved_ips_of_pod_cidr(cidr).vtep)) for cidr in cidrs
+        Address(link, _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).vtep)) for cidr in cidrs
     )
 
 
@@ -326,5 +328,5 @@ def _vtep_link_local_ip(mac: str) -> str:
     return str(IPv6Address(_LINK_LOCAL_PREFIX | int(mac.replace(":", ""), 16)))
 
 
-def _host_route_cidr(ip: str) -> str:
+def _single_ip_cidr(ip: str) -> str:
     return f"{ip}/{128 if is_ipv6(ip) else 32}"

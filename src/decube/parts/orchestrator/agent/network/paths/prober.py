@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.paths.plan import (
-        ProbeTarget,
+        PeerNodeProbeTarget,
         ReachabilityProbeAddresses,
     )
 
@@ -51,7 +51,7 @@ _NONCE_BYTES: Final = 8
 class PeerReachabilityState:
     """The results so far of the reachability probes to one peer node."""
 
-    target: ProbeTarget
+    target: PeerNodeProbeTarget
     heard_at_s: float
     is_direct_working: bool | None = None
     responses: set[ReachabilityProbeAddresses] = field(default_factory=set)
@@ -88,7 +88,7 @@ class PeerReachabilityProber:
         self._by_source: dict[str, tuple[PeerReachabilityState, ReachabilityProbeAddresses]] = {}
         self._has_urgent_peer = asyncio.Event()
 
-    def set_targets(self, targets: Mapping[str, ProbeTarget]) -> None:
+    def set_targets(self, targets: Mapping[str, PeerNodeProbeTarget]) -> None:
         """Replace the peer nodes to probe. Those that remain keep their probe results."""
         self._peers = {name: peer for name, peer in self._peers.items() if name in targets}
         self._by_source = {}

@@ -79,7 +79,9 @@ class WireGuardDevice:
             self._private_key, self.public_key = device.private_key, device.public_key
             for public_key in (*(device.peers.keys() - peers.keys()), *peers):
                 if (peer := peers.get(public_key)) != device.peers.get(public_key):
-                    _configure_wireguard_device(kernel, family, _encode_peer(public_key, peer))
+                    _configure_wireguard_device(
+                        kernel, family, _encode_peer_update_or_removal(public_key, peer)
+                    )
 
 
 def _resolve_netlink_family_id(kernel: NetlinkClient) -> int:
@@ -128,7 +130,7 @@ def _decode_peer(fields: Mapping[int, bytes]) -> WireGuardPeer:
     return WireGuardPeer(str(ip_address(packed)), int.from_bytes(endpoint[2:4], "big"), cidrs)
 
 
-def _encode_peer(public_key: bytes, peer: WireGuardPeer | None) -> bytes:
+def _encode_peer_update_or_removal(public_key: bytes, peer: WireGuardPeer | None) -> bytes:
     """Encode a peer to add or change, or with None one to remove."""
     flags = _WGPEER_F_REMOVE_ME if peer is None else _WGPEER_F_REPLACE_ALLOWEDIPS
     fields = [

@@ -10,7 +10,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     GENERATION,
     STATE,
     is_local_path_volume,
-    node_name_of_volume,
+    node_name_of_local_volume,
 )
 from decube.parts.orchestrator.model.metadata import (
     AnyObject,
@@ -78,7 +78,7 @@ def admit_node_restriction(attributes: AdmissionAttributes) -> None:
                 "status.conditions"
             )
     elif resource == "persistentvolumes":
-        violation = _volume_write_denial_reason(node, attributes)
+        violation = _pv_write_denial_reason(node, attributes)
     elif resource == "pods":
         violation = _pod_write_denial_reason(node, attributes)
     if violation:
@@ -96,11 +96,11 @@ async def validate_pod_certificate_request(
     if user is None or attributes.new is None or not (node := node_name_of_user(user)):
         return
     request = cast("PodCertificateRequest", attributes.new)
-    if violation := await _certificate_request_denial_reason(node, request, listers):
+    if violation := await _pod_certificate_denial_reason(node, request, listers):
         raise forbidden(attributes.kind, attributes.name, violation)
 
 
-async def _certificate_request_denial_reason(
+async def _pod_certificate_denial_reason(
     node: str, request: PodCertificateRequest, listers: ObjectLister
 ) -> str:
     spec, namespace = request["spec"], namespace_of(request)
@@ -158,7 +158,7 @@ def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:
     return ""
 
 
-def _volume_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
+def _pv_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
     """Return why a node may not make an update to a PersistentVolume, or "" if it may."""
     new = cast("PersistentVolume | None", attributes.new)
     old = cast("PersistentVolume | None", attributes.old)
@@ -166,7 +166,7 @@ def _volume_write_denial_reason(node: str, attributes: AdmissionAttributes) -> s
         new is None
         or old is None
         or not is_local_path_volume(old)
-        or node_name_of_volume(old) != node
+        or node_name_of_local_volume(old) != node
     ):
         return f'node "{node}" can only update its own local volumes'
     if _pv_without_node_writable_fields(new) != _pv_without_node_writable_fields(old):

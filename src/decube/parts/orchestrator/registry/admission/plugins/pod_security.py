@@ -99,14 +99,14 @@ async def validate_pod_security(
     labels = labels_of(decode_stored_object(NAMESPACES, row.value, 0))
     await offload(
         await estimate_validation_cpu_cost(attributes.kind, item),
-        _evaluate_pod_security_modes,
+        _apply_enforce_warn_audit_modes,
         attributes,
         item,
         labels,
     )
 
 
-def _evaluate_pod_security_modes(
+def _apply_enforce_warn_audit_modes(
     attributes: AdmissionAttributes, item: Object, labels: Mapping[str, str]
 ) -> None:
     """Check a pod in its namespace's `enforce`, `warn` and `audit` modes. Raises `StatusError`."""

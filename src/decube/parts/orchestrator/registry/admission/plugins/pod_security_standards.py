@@ -70,7 +70,7 @@ class _PodSecurityInspector:
             if value is not None and is_forbidden(value)
         }
         names = ["pod"] * len(values) + (
-            [_pluralize_and_quote_names("container", forbidden)] if forbidden else []
+            [_format_noun_with_quoted_names("container", forbidden)] if forbidden else []
         )
         return names, [*values, *forbidden.values()]
 
@@ -90,7 +90,7 @@ class _PodSecurityInspector:
         self, is_forbidden: Callable[[Container | EphemeralContainer], object]
     ) -> str:
         """Name the containers that match a predicate, as in `containers "a", "b"`; "" for none."""
-        return _pluralize_and_quote_names(
+        return _format_noun_with_quoted_names(
             "container",
             [container["name"] for container in self.containers if is_forbidden(container)],
         )
@@ -117,12 +117,12 @@ def _join_quoted_names(names: Iterable[str]) -> str:
     return ", ".join(f'"{name}"' for name in names)
 
 
-def _pluralize_and_quote_names(noun: str, names: Iterable[str]) -> str:
+def _format_noun_with_quoted_names(noun: str, names: Iterable[str]) -> str:
     listed = list(names)
     return f"{noun}{'s' * (len(listed) > 1)} {_join_quoted_names(listed)}" if listed else ""
 
 
-def _append_use_or_uses(subject: str) -> str:
+def _append_verb_use_or_uses(subject: str) -> str:
     """Append the verb to a message's subject: `container "a" uses`, `containers "a", "b" use`."""
     return f"{subject} use" if subject.partition(" ")[0].endswith("s") else f"{subject} uses"
 
@@ -180,7 +180,9 @@ def _check_host_namespaces(pod: _PodSecurityInspector) -> Iterator[PodSecurityVi
 
 def _check_host_path_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     if names := [volume["name"] for volume in pod.spec.get("volumes", ()) if "hostPath" in volume]:
-        yield PodSecurityViolation("hostPath volumes", _pluralize_and_quote_names("volume", names))
+        yield PodSecurityViolation(
+            "hostPath volumes", _format_noun_with_quoted_names("volume", names)
+        )
 
 
 def _check_host_ports(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
@@ -193,12 +195,12 @@ def _check_host_ports(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolati
         noun = f"hostPort{'s' * (len(host_ports) > 1)}"
         yield PodSecurityViolation(
             "hostPort",
-            f"{_append_use_or_uses(pod.describe_matching_containers(ports))} "
+            f"{_append_verb_use_or_uses(pod.describe_matching_containers(ports))} "
             f"{noun} {', '.join(host_ports)}",
         )
 
 
-def _check_probe_hosts(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
+def _check_probe_and_lifecycle_hosts(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]:
     def hosts(container: Container | EphemeralContainer) -> list[str]:
         probes = ("livenessProbe", "readinessProbe", "startupProbe")
         handlers = (*probes, "lifecycle.postStart", "lifecycle.preStop")
@@ -213,8 +215,8 @@ def _check_probe_hosts(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolat
         reason = "probe or lifecycle host"
         yield PodSecurityViolation(
             reason,
-            f"{_append_use_or_uses(pod.describe_matching_containers(hosts))} "
-            f"{_pluralize_and_quote_names(reason, names)}",
+            f"{_append_verb_use_or_uses(pod.describe_matching_containers(hosts))} "
+            f"{_format_noun_with_quoted_names(reason, names)}",
         )
 
 
@@ -240,7 +242,7 @@ def _check_selinux(pod: _PodSecurityInspector) -> Iterator[PodSecurityViolation]
         ),
     )
     if setters:
-        types = _pluralize_and_quote_names(
+        types = _format_noun_with_quoted_names(
             "type", sorted({option.get("type", "") for option in options} - allowed)
         )
         names = [name for name in ("user", "role") if any(option.get(name) for option in options)]
@@ -302,14 +304,14 @@ def _check_restricted_volumes(pod: _PodSecurityInspector) -> Iterator[PodSecurit
         volume["name"]: volume.keys() - _RESTRICTED_VOLUME_FIELDS
         for volume in pod.spec.get("volumes", ())
     }
-    if volumes := _pluralize_and_quote_names(
+    if volumes := _format_noun_with_quoted_names(
         "volume", [name for name, types in forbidden_types.items() if types]
     ):
-        used = _pluralize_and_quote_names(
+        used = _format_noun_with_quoted_names(
             "restricted volume type", sorted(set().union(*forbidden_types.values()))
         )
         yield PodSecurityViolation(
-            "restricted volume types", f"{_append_use_or_uses(volumes)} {used}"
+            "restricted volume types", f"{_append_verb_use_or_uses(volumes)} {used}"
         )
 
 
@@ -342,7 +344,7 @@ _BASELINE: Final = (
     (_check_host_namespaces, 0),
     (_check_host_path_volumes, 0),
     (_check_host_ports, 0),
-    (_check_probe_hosts, 34),
+    (_check_probe_and_lifecycle_hosts, 34),
     (_check_privileged, 0),
     (_check_proc_mount, 0),
     (_check_selinux, 0),

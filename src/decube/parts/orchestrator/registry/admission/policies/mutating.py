@@ -115,11 +115,11 @@ class MutatingPolicyDispatcher:
             if not is_first_pass and invocation.reinvocation_key not in reinvocation.to_reinvoke:
                 continue
             previous = attributes.new
-            if not await self._apply_policy(invocation, attributes, failures):
+            if not await self._apply_policy_if_conditions_match(invocation, attributes, failures):
                 continue
             if attributes.new != previous:
                 is_changed = True
-                reinvocation.mark_object_mutated()
+                reinvocation.schedule_reinvocation()
             if invocation.policy.source["spec"].get("reinvocationPolicy") == "IfNeeded":
                 reinvocation.invoked.add(invocation.reinvocation_key)
         reinvocation.set_last_invocation_output(attributes.new)
@@ -150,12 +150,12 @@ class MutatingPolicyDispatcher:
                     )
                 except PolicyBindingMisconfigured as error:
                     message = f"failed to configure binding: {error}"
-                    _add_policy_failure(failures, policy, name, message, "Forbidden")
+                    _add_failure_unless_ignored(failures, policy, name, message, "Forbidden")
                     continue
                 invocations += [_PolicyInvocation(policy, name, param, kind) for param in params]
         return invocations
 
-    async def _apply_policy(
+    async def _apply_policy_if_conditions_match(
         self,
         invocation: _PolicyInvocation,
         attributes: AdmissionAttributes,
@@ -169,7 +169,9 @@ class MutatingPolicyDispatcher:
             conditions, inputs
         )
         if error:
-            _add_policy_failure(failures, invocation.policy, invocation.binding, error, "Invalid")
+            _add_failure_unless_ignored(
+                failures, invocation.policy, invocation.binding, error, "Invalid"
+            )
         if not is_match:
             return False
         for mutation in spec["mutations"]:
@@ -179,7 +181,7 @@ class MutatingPolicyDispatcher:
             except StatusError as status_error:
                 raise internal_error(status_error.message) from status_error
             except (ValueError, TypeError) as failure:
-                _add_policy_failure(
+                _add_failure_unless_ignored(
                     failures, invocation.policy, invocation.binding, str(failure), "Invalid"
                 )
         return True
@@ -220,7 +222,7 @@ class MutatingPolicyDispatcher:
         )
 
 
-def _add_policy_failure(
+def _add_failure_unless_ignored(
     failures: list[_Failure], policy: _Policy, binding: str, message: str, reason: Reason
 ) -> None:
     """Append a policy's error to `failures`, unless its `failurePolicy` is `Ignore`."""

@@ -124,11 +124,11 @@ async def _evaluate_policy(policy: _Policy, inputs: dict[str, Any]) -> list[_Pol
         else:
             message = messages.get(rule.get("messageExpression") or "")
             violations.append(_build_policy_violation(rule, message.value if message else ""))
-    errors = await _log_audit_annotations(policy, inputs)
+    errors = await _evaluate_and_log_audit_annotations(policy, inputs)
     return list(dict.fromkeys([*violations, *_evaluation_errors_to_violations(policy, errors)]))
 
 
-async def _log_audit_annotations(policy: _Policy, inputs: dict[str, Any]) -> list[str]:
+async def _evaluate_and_log_audit_annotations(policy: _Policy, inputs: dict[str, Any]) -> list[str]:
     """Evaluate and log a policy's `auditAnnotations`, and return their errors."""
     annotations = policy.source["spec"].get("auditAnnotations") or ()
     sources = [annotation["valueExpression"] for annotation in annotations]

@@ -86,12 +86,14 @@ class WebhookDispatcher:
             kind, converted = await self._match_and_convert_request(webhook, attributes)
             if kind is None:
                 continue
-            response = await self._invoke_webhook(webhook, converted, kind, is_mutating=True)
+            response = await self._call_webhook_and_raise_if_denied(
+                webhook, converted, kind, is_mutating=True
+            )
             if response is not None and await self._apply_webhook_patch(
                 webhook, attributes, converted, response
             ):
                 is_changed = True
-                reinvocation.mark_object_mutated()
+                reinvocation.schedule_reinvocation()
             if cast("MutatingWebhook", webhook.source).get("reinvocationPolicy") == "IfNeeded":
                 reinvocation.invoked.add(webhook.key)
         reinvocation.set_last_invocation_output(attributes.new)
@@ -104,7 +106,7 @@ class WebhookDispatcher:
             for webhook in await self._validating.list_webhooks()
         ]
         calls = [
-            self._invoke_webhook(webhook, converted, kind, is_mutating=False)
+            self._call_webhook_and_raise_if_denied(webhook, converted, kind, is_mutating=False)
             for webhook, kind, converted in matches
             if kind
         ]
@@ -133,7 +135,7 @@ class WebhookDispatcher:
             raise forbidden(attributes.kind, attributes.name, error)
         return kind if is_match else None, converted
 
-    async def _invoke_webhook(
+    async def _call_webhook_and_raise_if_denied(
         self,
         webhook: _WebhookWithMatcher,
         attributes: AdmissionAttributes,

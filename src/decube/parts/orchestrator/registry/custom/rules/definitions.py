@@ -127,7 +127,7 @@ class _CelRuleChecker:
         try:
             checked, program = compile_expression(rule, field, schema)
         except InvalidRuleExpression as error:
-            self.errors.invalid(path, _format_rule_for_error(rule), str(error))
+            self.errors.invalid(path, _rule_with_go_field_names(rule), str(error))
             return None
         cost = min(checked.estimate_cost(schema.estimate_field_size) * count_max, UNBOUNDED)
         self._costs[path] = cost
@@ -165,7 +165,7 @@ def _cost_budget_exceeded_message(name: str, factor: float) -> str:
     )
 
 
-def _format_rule_for_error(rule: Object) -> Object:
+def _rule_with_go_field_names(rule: Object) -> Object:
     """Rename a CEL rule's keys to Go's field names, to match upstream's error messages."""
     defaults = {
         "rule": "",

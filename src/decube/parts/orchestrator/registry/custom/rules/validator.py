@@ -145,12 +145,14 @@ class CelRuleValidator:
                     ratchet = None if not path and name in ("apiVersion", "kind") else field.ratchet
                     child_path = shorten_for_message(f"{path}{step}".removeprefix("."))
                     self._validate_field_recursively(
-                        _build_child_field(child_path, child, item, old_fields.get(name), ratchet)
+                        _child_field_to_validate(
+                            child_path, child, item, old_fields.get(name), ratchet
+                        )
                     )
         elif isinstance(value, list) and (child := schema.items) and child.has_cel_rules:
             for index, old_item in enumerate(match_old_list_items_by_key(value, old, schema)):
                 self._validate_field_recursively(
-                    _build_child_field(
+                    _child_field_to_validate(
                         f"{path}[{index}]", child, value[index], old_item, field.ratchet
                     )
                 )
@@ -258,7 +260,7 @@ class CelRuleValidator:
         )
 
 
-def _build_child_field(
+def _child_field_to_validate(
     path: str,
     schema: StructuralSchema,
     value: JsonValue,

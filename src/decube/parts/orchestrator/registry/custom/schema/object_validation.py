@@ -60,7 +60,7 @@ class SchemaValidator:
         if old is not NO_OLD_VALUE and old == value and type(old) is type(value):
             return
         path, enum = shorten_for_message(path), schema.get("enum") or ()
-        self._charge_validation_cost(
+        self._count_steps_and_check_limit(
             1 + (len(enum) + len(schema.get("required", ()))) // _ENTRIES_PER_STEP
         )
         if mismatch := _find_type_mismatch(value, schema):
@@ -84,7 +84,7 @@ class SchemaValidator:
         if isinstance(value, dict):
             self._validate_object(value, schema, path, old)
 
-    def _charge_validation_cost(self, steps: int) -> None:
+    def _count_steps_and_check_limit(self, steps: int) -> None:
         """Add to the work spent on validating this object. Raises `StatusError` over the limit."""
         self._steps += steps
         if self._steps > _STEPS_MAX:
@@ -102,7 +102,7 @@ class SchemaValidator:
     def _validate_string(self, value: str, schema: Object, path: str) -> None:
         field, max_length = self._field_path_for_error(path), schema.get("maxLength")
         min_length, pattern = schema.get("minLength", 0), schema.get("pattern")
-        self._charge_validation_cost(
+        self._count_steps_and_check_limit(
             len(value) * (compiled_regex_size(pattern) if pattern else 1) // _BYTES_PER_STEP
         )
         if max_length is not None and len(value) > max_length:
@@ -139,7 +139,7 @@ class SchemaValidator:
 
     def _validate_object(self, value: Object, schema: Object, path: str, old: JsonValue) -> None:
         size, old_fields = len(value), old if isinstance(old, dict) else {}
-        self._charge_validation_cost(size // _ENTRIES_PER_STEP)
+        self._count_steps_and_check_limit(size // _ENTRIES_PER_STEP)
         min_properties, max_properties = schema.get("minProperties", 0), schema.get("maxProperties")
         if size < min_properties:
             detail = f"{path} in body should have at least {min_properties} properties"
@@ -154,7 +154,7 @@ class SchemaValidator:
                 self.validate(item, child, child_path, old_fields.get(name, NO_OLD_VALUE))
         for name in schema.get("required", ()):
             if name not in value:
-                self._charge_validation_cost(1)
+                self._count_steps_and_check_limit(1)
                 self._errors.required(self._field_path_for_error(f"{path}.{name}"))
 
     def _validate_schema_combinators(self, value: JsonValue, schema: Object, path: str) -> None:

@@ -276,7 +276,7 @@ def _validate_list_type(schema: Object, path: str, errors: FieldErrorList) -> No
             errors.invalid(f"{path}.{_LIST_TYPE}", list_type, detail)
     if list_type is None:
         return
-    _require_array_type(schema.get("type"), path, errors)
+    _validate_list_type_is_on_array(schema.get("type"), path, errors)
     items = schema.get("items")
     if list_type not in ("atomic", "set", "map"):
         errors.unsupported(f"{path}.{_LIST_TYPE}", list_type, ["atomic", "set", "map"])
@@ -291,7 +291,9 @@ def _validate_list_type(schema: Object, path: str, errors: FieldErrorList) -> No
         _validate_set_items_are_atomic(items, path, errors)
 
 
-def _require_array_type(schema_type: str | None, path: str, errors: FieldErrorList) -> None:
+def _validate_list_type_is_on_array(
+    schema_type: str | None, path: str, errors: FieldErrorList
+) -> None:
     detail = f"must be array if {_LIST_TYPE} is specified"
     if not schema_type:
         errors.required(f"{path}.type", detail)

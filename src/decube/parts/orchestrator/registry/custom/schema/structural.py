@@ -152,14 +152,14 @@ def prune_and_default_object(
 
     Adds pruned fields to `unknown`. Raises `JsonUnmarshalError` for bad metadata, and `TooLarge`.
     """
-    return _PrunerAndDefaulter(unknown).prune_object(value, schema)
+    return _PrunerAndDefaulter(unknown).prune_and_default_resource(value, schema)
 
 
 def prune_and_default(
     value: JsonValue, schema: StructuralSchema | None, unknown: UnknownFieldCollector
 ) -> JsonValue:
     """Prune unknown fields and apply defaults. Raises `JsonUnmarshalError`, `TooLarge`."""
-    return _PrunerAndDefaulter(unknown).prune_value(value, schema)
+    return _PrunerAndDefaulter(unknown).prune_and_default_value(value, schema)
 
 
 class _PrunerAndDefaulter:
@@ -169,7 +169,7 @@ class _PrunerAndDefaulter:
         self._unknown = unknown
         self._default_bytes = 0
 
-    def prune_object(self, value: Object, schema: StructuralSchema | None) -> Object:
+    def prune_and_default_resource(self, value: Object, schema: StructuralSchema | None) -> Object:
         implicit = {name: value[name] for name in IMPLICIT_FIELDS if name in value}
         if "metadata" in implicit:
             unknown_count = len(self._unknown)
@@ -178,16 +178,20 @@ class _PrunerAndDefaulter:
             )
             self._unknown.prefix_paths_with_parent(unknown_count, "metadata")
         rest = {name: item for name, item in value.items() if name not in IMPLICIT_FIELDS}
-        return implicit | self._prune_fields(rest, schema)
+        return implicit | self._prune_and_default_fields(rest, schema)
 
-    def prune_value(self, value: JsonValue, schema: StructuralSchema | None) -> JsonValue:
+    def prune_and_default_value(
+        self, value: JsonValue, schema: StructuralSchema | None
+    ) -> JsonValue:
         if type(value) is dict:
             if schema is not None and schema.is_embedded_resource:
-                return self.prune_object(value, schema)
-            return self._prune_fields(value, schema)
-        return self._prune_list_items(value, schema) if type(value) is list else value
+                return self.prune_and_default_resource(value, schema)
+            return self._prune_and_default_fields(value, schema)
+        return self._prune_and_default_items(value, schema) if type(value) is list else value
 
-    def _prune_list_items(self, value: list[Any], schema: StructuralSchema | None) -> list[Any]:
+    def _prune_and_default_items(
+        self, value: list[Any], schema: StructuralSchema | None
+    ) -> list[Any]:
         child, unknown = schema and schema.items, self._unknown
         if schema is not None and schema.preserves_unknown and child is None:
             return list(value)
@@ -197,12 +201,12 @@ class _PrunerAndDefaulter:
                 pruned.append(self._copy_default_value(child))
                 continue
             unknown_count = len(unknown)
-            pruned.append(self.prune_value(item, child))
+            pruned.append(self.prune_and_default_value(item, child))
             if len(unknown) > unknown_count:
                 unknown.prefix_paths_with_parent(unknown_count, f"[{index}]")
         return pruned
 
-    def _prune_fields(self, value: Object, schema: StructuralSchema | None) -> Object:
+    def _prune_and_default_fields(self, value: Object, schema: StructuralSchema | None) -> Object:
         pruned: Object = {}
         unknown = self._unknown
         for name, item in value.items():
@@ -218,7 +222,7 @@ class _PrunerAndDefaulter:
                     pruned[name] = self._copy_default_value(child)
             else:
                 unknown_count = len(unknown)
-                pruned[name] = self.prune_value(item, child)
+                pruned[name] = self.prune_and_default_value(item, child)
                 if len(unknown) > unknown_count:
                     unknown.prefix_paths_with_parent(unknown_count, name)
         for name, child in schema.properties_with_defaults.items() if schema is not None else ():

@@ -39,10 +39,10 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
 from decube.parts.orchestrator.registry.patches.managed.typed_values import (
     AppliedFieldCollector,
     diff_fields,
-    ensure_named_fields_are_members,
     merge_apply_configuration,
     remove_fields,
     to_field_set,
+    with_parent_fields_as_members,
     without_unmanaged_fields,
     without_unmanaged_paths,
 )
@@ -169,16 +169,16 @@ def _prune_fields_no_longer_applied(
 ) -> Object:
     """Remove the fields that a field manager no longer applies, unless another one owns them."""
     last, present = (
-        ensure_named_fields_are_members(last, shape),
-        ensure_named_fields_are_members(to_field_set(item, shape), shape),
+        with_parent_fields_as_members(last, shape),
+        with_parent_fields_as_members(to_field_set(item, shape), shape),
     )
     kept = remove_fields(item, last, shape)
     kept_fields = union(
-        ensure_named_fields_are_members(to_field_set(kept, shape), shape),
-        ensure_named_fields_are_members(owned, shape),
+        with_parent_fields_as_members(to_field_set(kept, shape), shape),
+        with_parent_fields_as_members(owned, shape),
     )
     kept = remove_fields(item, difference(present, kept_fields), shape)
-    lost = difference(present, ensure_named_fields_are_members(to_field_set(kept, shape), shape))
+    lost = difference(present, with_parent_fields_as_members(to_field_set(kept, shape), shape))
     pruned: Object = remove_fields(item, intersection(lost, last), shape)
     return pruned
 

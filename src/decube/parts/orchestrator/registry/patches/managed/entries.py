@@ -110,7 +110,7 @@ def sorted_managed_fields(managers: Managers) -> list[ManagedEntry]:
     )
 
 
-def cap_update_managers(managers: Managers) -> None:
+def merge_oldest_update_managers(managers: Managers) -> None:
     """Merge the oldest `Update` entries into `ancient-changes`, like `capManagersManager`."""
     updates = [name for name, entry in managers.items() if entry["operation"] == UPDATE]
     extra = len(updates) - _UPDATES_MAX
@@ -176,7 +176,7 @@ def set_managed_fields_on_update(
     managers = index_managed_fields_by_manager(old_entries) if managers is None else managers
     if managers:
         _take_field_ownership(managers, diff, writer)
-        cap_update_managers(managers)
+        merge_oldest_update_managers(managers)
     if managers:
         metadata["managedFields"] = sorted_managed_fields(managers)
 

@@ -94,14 +94,14 @@ def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
         root = roots.get(step)
         if root is None:
             result[step] = node
-        elif not includes_own_path(root) and (
+        elif not includes_field_itself(root) and (
             rest := recursive_difference(node or _EXPLICIT_MEMBER, root)
         ):
             result[step] = _drop_redundant_dot_key(rest)
     return result
 
 
-def includes_own_path(node: FieldSet) -> bool:
+def includes_field_itself(node: FieldSet) -> bool:
     """Return whether a `FieldsV1` node includes the field itself, and not just its children.
 
     That is the case if the node is empty or has the key `.`.
@@ -153,7 +153,7 @@ def format_paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
     prefix = shorten_for_message(prefix)
     steps = sorted((step for step in fields if step != SELF), key=_path_element_sort_key)
     for step in steps:
-        if includes_own_path(fields[step]):
+        if includes_field_itself(fields[step]):
             yield f"{prefix}{_format_path_element(step)}"
     for step in steps:
         yield from format_paths(fields[step], f"{prefix}{_format_path_element(step)}")

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     FieldSet,
     difference,
     format_paths,
-    includes_own_path,
+    includes_field_itself,
     recursive_difference,
     union,
 )
@@ -157,7 +157,7 @@ def to_field_set(value: JsonValue, shape: MergeSchema) -> FieldSet:
     return AppliedFieldCollector().collect_fields(value, shape)
 
 
-def ensure_named_fields_are_members(fields: FieldSet, shape: MergeSchema) -> FieldSet:
+def with_parent_fields_as_members(fields: FieldSet, shape: MergeSchema) -> FieldSet:
     """Return a `FieldsV1` set plus the parent fields, like `EnsureNamedFieldsAreMembers`."""
     result: FieldSet = {}
     for step, node in fields.items():
@@ -166,7 +166,7 @@ def ensure_named_fields_are_members(fields: FieldSet, shape: MergeSchema) -> Fie
             continue
         prefix, _, name = step.partition(":")
         field = shape.field_schemas.get(name) if prefix == "f" else None
-        child_fields = ensure_named_fields_are_members(node, field or shape.item_schema)
+        child_fields = with_parent_fields_as_members(node, field or shape.item_schema)
         result[step] = (
             {SELF: MEMBER, **child_fields} if child_fields and field is not None else child_fields
         )
@@ -187,11 +187,11 @@ def merge_apply_configuration(live: JsonValue, config: JsonValue, shape: MergeSc
             )
         return merged
     if types == {list} and shape.keys is not None:
-        return _merge_lists(live or [], config or [], shape)
+        return _merge_associative_lists(live or [], config or [], shape)
     return config
 
 
-def _merge_lists(live: list[Any], config: list[Any], shape: MergeSchema) -> list[Any]:
+def _merge_associative_lists(live: list[Any], config: list[Any], shape: MergeSchema) -> list[Any]:
     """Merge associative lists by key, in the order of the applied configuration.
 
     An item that is only in the live list keeps its place after the live item that precedes it.
@@ -246,7 +246,7 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
             if (node := nodes[name]) is None
             else remove_fields(item, node, children[name])
             for name, item in value.items()
-            if (node := nodes[name]) is None or not includes_own_path(node)
+            if (node := nodes[name]) is None or not includes_field_itself(node)
         } or None
     if shape.keys is None:
         return None
@@ -254,5 +254,5 @@ def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeSchema) -> Jso
     return [
         item if node is None else remove_fields(item, node, shape.item_schema)
         for item, node in with_nodes
-        if node is None or not includes_own_path(node)
+        if node is None or not includes_field_itself(node)
     ] or None

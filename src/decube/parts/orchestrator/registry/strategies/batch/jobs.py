@@ -79,7 +79,7 @@ class JobStrategy(Strategy[Job]):
         """Set the defaults of the spec, like `SetDefaults_Job`."""
         set_job_spec_defaults(job["spec"])
         if "selector" in job["spec"]:
-            _set_default_job_labels(job)
+            _default_job_labels_from_template(job)
 
     def prepare_for_create(self, job: Job) -> None:
         """Generate a Job's selector and pod labels from its uid, unless `manualSelector` is set."""
@@ -94,7 +94,7 @@ class JobStrategy(Strategy[Job]):
                 labels.setdefault(name, value)
         selected = spec.setdefault("selector", {}).setdefault("matchLabels", {})
         selected.setdefault(JOB_UID_LABELS[1], metadata["uid"])
-        _set_default_job_labels(job)
+        _default_job_labels_from_template(job)
 
     def validate_create(self, job: Job, errors: FieldErrorList) -> None:
         """Validate a new Job, including its generated selector and labels."""
@@ -138,7 +138,7 @@ class JobStrategy(Strategy[Job]):
                 detail = "can only be modified in tandem with spec.parallelism"
                 errors.invalid("spec.completions", spec["completions"], detail)
         validate_immutable_fields(spec, old_spec, ("selector",), errors)
-        if spec["template"] != _copy_mutable_template_fields(job, old):
+        if spec["template"] != _old_template_with_allowed_changes(job, old):
             errors.invalid("spec.template", spec["template"], IMMUTABLE)
         validate_immutable_fields(spec, old_spec, _IMMUTABLE_FIELDS, errors)
 
@@ -246,14 +246,14 @@ def _validate_restart_policy(spec: JobSpec, path: str, errors: FieldErrorList) -
         errors.invalid(path, policy, detail)
 
 
-def _set_default_job_labels(job: Job) -> None:
+def _default_job_labels_from_template(job: Job) -> None:
     """Default a Job's labels to those of its pod template."""
     labels = job["spec"]["template"]["metadata"].get("labels")
     if labels and not job["metadata"].get("labels"):
         job["metadata"]["labels"] = dict(labels)
 
 
-def _copy_mutable_template_fields(job: Job, old: Job) -> PodTemplateSpec:
+def _old_template_with_allowed_changes(job: Job, old: Job) -> PodTemplateSpec:
     """Return a Job's old pod template with its mutable fields copied from the updated Job.
 
     Fields are mutable only while the Job is suspended and has no active pods: the template's

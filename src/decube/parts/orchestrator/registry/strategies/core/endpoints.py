@@ -15,7 +15,7 @@ from decube.parts.orchestrator.validation.values import (
     validate_port,
     validate_string_format,
 )
-from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
+from decube.parts.orchestrator.validation.warnings.fields import non_canonical_ipv6_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -62,7 +62,9 @@ class EndpointsStrategy(StatuslessStrategy[Endpoints]):
         for index, subset in enumerate(endpoints.get("subsets", ())):
             for name in _ADDRESS_FIELDS:
                 for position, address in enumerate(subset.get(name, ())):
-                    yield from ip_warnings(address["ip"], f"subsets[{index}].{name}[{position}].ip")
+                    yield from non_canonical_ipv6_warnings(
+                        address["ip"], f"subsets[{index}].{name}[{position}].ip"
+                    )
 
 
 def _validate_endpoint_address(address: EndpointAddress, path: str, errors: FieldErrorList) -> None:

@@ -9,7 +9,7 @@ from decube.parts.orchestrator.model.taints import TAINT_NOT_READY
 from decube.parts.orchestrator.registry.strategies.base import CoreV1BaseStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.resources import (
-    set_resource_list_defaults,
+    round_up_quantities_to_milli,
     validate_quantity,
 )
 from decube.parts.orchestrator.validation.scheduling import TAINT_EFFECTS
@@ -20,7 +20,7 @@ from decube.parts.orchestrator.validation.values import (
     validate_one_per_ip_family,
     validate_string_format,
 )
-from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
+from decube.parts.orchestrator.validation.warnings.fields import non_canonical_ipv6_warnings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -45,7 +45,7 @@ class NodeStrategy(CoreV1BaseStrategy[Node]):
         if "capacity" in status:
             status.setdefault("allocatable", dict(status["capacity"]))
         for name in _RESOURCE_FIELDS:
-            set_resource_list_defaults(status.get(name))
+            round_up_quantities_to_milli(status.get(name))
         if spec.get("podCIDR"):
             spec.setdefault("podCIDRs", [spec["podCIDR"]])
         elif spec.get("podCIDRs"):
@@ -95,7 +95,7 @@ class NodeStrategy(CoreV1BaseStrategy[Node]):
         if "externalID" in spec:
             yield "spec.externalID: this field is deprecated, and is unused by Kubernetes"
         for index, cidr in enumerate(spec.get("podCIDRs", ())):
-            yield from ip_warnings(cidr, f"spec.podCIDRs[{index}]")
+            yield from non_canonical_ipv6_warnings(cidr, f"spec.podCIDRs[{index}]")
 
 
 def _validate_pod_cidrs(node: Node, errors: FieldErrorList) -> None:

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.resources import (
     QUOTA_RESOURCES,
-    set_resource_list_defaults,
+    round_up_quantities_to_milli,
     validate_container_resource_name,
     validate_quantity,
     validate_resource_name,
@@ -76,7 +76,7 @@ class ResourceQuotaStrategy(CoreV1BaseStrategy[ResourceQuota]):
         """Round a ResourceQuota's quantities up to thousandths."""
         status = quota["status"]
         for quantities in (quota["spec"].get("hard"), status.get("hard"), status.get("used")):
-            set_resource_list_defaults(quantities)
+            round_up_quantities_to_milli(quantities)
 
     def validate(self, quota: ResourceQuota, errors: FieldErrorList) -> None:
         """Validate `spec.hard`, the scopes and the scope selector."""
@@ -199,7 +199,7 @@ class LimitRangeStrategy(StatuslessStrategy[LimitRange]):
                 if requests:
                     limit["defaultRequest"] = requests
             for name in _LIMIT_FIELDS:
-                set_resource_list_defaults(limit.get(name))
+                round_up_quantities_to_milli(limit.get(name))
 
     def validate(self, limit_range: LimitRange, errors: FieldErrorList) -> None:
         """Validate each limit of a LimitRange, and that their types are unique."""

@@ -10,7 +10,7 @@ from decube.parts.orchestrator.registry.strategies.base import (
     StatuslessStrategy,
 )
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
-    validate_replica_counts,
+    validate_status_replica_counts,
     validate_template_always_restarts,
 )
 from decube.parts.orchestrator.validation.pod_specs import (
@@ -84,7 +84,7 @@ class ReplicationControllerStrategy(CoreV1BaseStrategy[ReplicationController]):
         self, controller: ReplicationController, old: ReplicationController, errors: FieldErrorList
     ) -> None:
         """Validate that the replica counts are consistent with each other."""
-        validate_replica_counts(controller, old, errors)
+        validate_status_replica_counts(controller, old, errors)
 
     def warnings(self, controller: ReplicationController) -> Iterator[str]:
         """Return the API warnings for a ReplicationController's pod template."""

@@ -49,7 +49,7 @@ def default_and_validate_ip_families(
     _validate_cluster_ips(spec, errors)
     if errors:
         return
-    _release_secondary_ip_family(spec, old, errors)
+    _drop_second_family_if_single_stack(spec, old, errors)
     families = _infer_ip_families_from_cluster_ips(spec, cluster_families, errors)
     if errors:
         return
@@ -117,7 +117,7 @@ def _validate_cluster_ips(spec: ServiceSpec, errors: FieldErrorList) -> None:
             errors.invalid(f"{_IPS_PATH}[{index}]", address, detail)
 
 
-def _release_secondary_ip_family(
+def _drop_second_family_if_single_stack(
     spec: ServiceSpec, old: ServiceSpec, errors: FieldErrorList
 ) -> None:
     """Drop a Service's second cluster IP and IP family when an update makes it `SingleStack`.

@@ -82,7 +82,7 @@ class ServiceStrategy(CoreV1BaseStrategy[Service]):
     def prepare_for_create(self, service: Service) -> None:
         """Reset the status, and default `clusterIPs`."""
         service["status"] = {"loadBalancer": {}}
-        _set_default_cluster_ips(service["spec"])
+        _default_cluster_ips_from_cluster_ip(service["spec"])
 
     def prepare_for_update(self, service: Service, old: Service) -> None:
         """Keep a Service's cluster IPs and node ports, and drop fields of its previous `type`."""
@@ -97,7 +97,7 @@ class ServiceStrategy(CoreV1BaseStrategy[Service]):
                 spec.setdefault("healthCheckNodePort", old_spec["healthCheckNodePort"])
         if spec["type"] != "LoadBalancer":
             service["status"] = {"loadBalancer": {}}
-        _set_default_cluster_ips(spec)
+        _default_cluster_ips_from_cluster_ip(spec)
 
     def init_ip_families(
         self, service: Service, old: Service | None, networks: ClusterNetworks
@@ -138,7 +138,7 @@ class ServiceStrategy(CoreV1BaseStrategy[Service]):
         return service_warnings(service)
 
 
-def _set_default_cluster_ips(spec: ServiceSpec) -> None:
+def _default_cluster_ips_from_cluster_ip(spec: ServiceSpec) -> None:
     if spec.get("clusterIP"):
         spec.setdefault("clusterIPs", [spec["clusterIP"]])
 

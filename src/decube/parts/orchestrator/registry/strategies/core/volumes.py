@@ -26,7 +26,7 @@ from decube.parts.orchestrator.validation.claims import (
     validate_access_modes,
     validate_claim_spec,
 )
-from decube.parts.orchestrator.validation.resources import set_resource_list_defaults
+from decube.parts.orchestrator.validation.resources import round_up_quantities_to_milli
 from decube.parts.orchestrator.validation.scheduling import validate_node_selector
 from decube.parts.orchestrator.validation.values import (
     validate_path_has_no_backsteps,
@@ -40,10 +40,10 @@ from decube.parts.orchestrator.validation.volume_sources import (
     validate_volume_source,
 )
 from decube.parts.orchestrator.validation.warnings.fields import (
-    claim_spec_warnings,
     deprecated_annotation_warnings,
+    deprecated_volume_type_warnings,
+    fractional_claim_size_warnings,
     node_selector_term_warnings,
-    volume_source_warnings,
 )
 
 if TYPE_CHECKING:
@@ -90,7 +90,7 @@ class PersistentVolumeStrategy(CoreV1BaseStrategy[PersistentVolume]):
         spec.setdefault("persistentVolumeReclaimPolicy", "Retain")
         spec.setdefault("volumeMode", "Filesystem")
         set_volume_source_defaults(spec)
-        set_resource_list_defaults(spec.get("capacity"))
+        round_up_quantities_to_milli(spec.get("capacity"))
         volume["status"].setdefault("phase", "Pending")
 
     def prepare_for_create(self, volume: PersistentVolume) -> None:
@@ -165,7 +165,7 @@ class PersistentVolumeStrategy(CoreV1BaseStrategy[PersistentVolume]):
         for index, term in enumerate(terms or ()):
             path = f"spec.nodeAffinity.required.nodeSelectorTerms[{index}]"
             yield from node_selector_term_warnings(term, path)
-        yield from volume_source_warnings(spec, "spec")
+        yield from deprecated_volume_type_warnings(spec, "spec")
 
 
 def _validate_volume_attributes_class(spec: PersistentVolumeSpec, errors: FieldErrorList) -> None:
@@ -238,18 +238,18 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
         set_claim_spec_defaults(claim["spec"])
         status = claim["status"]
         status.setdefault("phase", "Pending")
-        set_resource_list_defaults(status.get("capacity"))
-        set_resource_list_defaults(status.get("allocatedResources"))
+        round_up_quantities_to_milli(status.get("capacity"))
+        round_up_quantities_to_milli(status.get("allocatedResources"))
 
     def prepare_for_create(self, claim: PersistentVolumeClaim) -> None:
         """Reset a new claim's status to `Pending`, and sync `dataSource` and `dataSourceRef`."""
         claim["status"] = {"phase": "Pending"}
-        _normalize_data_sources(claim["spec"], {})
+        _sync_data_source_and_ref(claim["spec"], {})
 
     def prepare_for_update(self, claim: PersistentVolumeClaim, old: PersistentVolumeClaim) -> None:
         """Keep a claim's stored status on an update, and sync `dataSource` and `dataSourceRef`."""
         copy_or_remove_field(claim, old, "status")
-        _normalize_data_sources(claim["spec"], old["spec"])
+        _sync_data_source_and_ref(claim["spec"], old["spec"])
 
     def validate(self, claim: PersistentVolumeClaim, errors: FieldErrorList) -> None:
         """Validate a PersistentVolumeClaim's spec."""
@@ -291,7 +291,7 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
     def warnings(self, claim: PersistentVolumeClaim) -> Iterator[str]:
         """Warn about a claim's deprecated annotation, and about a fractional storage size."""
         yield from deprecated_annotation_warnings(claim, _DEPRECATED_CLAIM_ANNOTATIONS)
-        yield from claim_spec_warnings(claim["spec"], "spec")
+        yield from fractional_claim_size_warnings(claim["spec"], "spec")
 
 
 def _with_storage_request(
@@ -300,7 +300,7 @@ def _with_storage_request(
     return {**resources, "requests": {**resources.get("requests", {}), "storage": size}}
 
 
-def _normalize_data_sources(
+def _sync_data_source_and_ref(
     spec: PersistentVolumeClaimSpec, old_spec: PersistentVolumeClaimSpec
 ) -> None:
     """Fill `dataSource` and `dataSourceRef` from each other, like `NormalizeDataSources`."""
