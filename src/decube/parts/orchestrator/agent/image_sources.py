@@ -118,7 +118,10 @@ class ImageRegistryAndArchiveManager:
     async def _import_changed_archives(
         self, on_change: Callable[[], None], *, is_retry: bool
     ) -> None:
-        """Import changed image archives, and with `is_retry` failed ones. Raises `OSError`."""
+        """Import new and changed image archives into the container runtime. Raises `OSError`.
+
+        With `is_retry`, also retries the archives whose import failed earlier.
+        """
         changed, present = await self._directory.poll()
         before = msgspec.json.encode(self._imports)
         names = set(map(self._directory.name_of, present))

@@ -190,9 +190,10 @@ def select_node_addresses(
     previous: Sequence[str],
     interfaces: Mapping[str, str],
 ) -> tuple[str, ...]:
-    """Return a node's addresses. `interfaces` names the interface that each `--ip` last had.
+    """Select the node's IPs from the host's addresses, at most one per IP family.
 
-    An address outside the cluster's IP families is used only if it is configured or the only one.
+    `interfaces` maps each `--ip` address to the interface on which it was last seen. An IP outside
+    the cluster's IP families is selected only if it was given with `--ip` or there is no other.
     """
     selected: dict[IpFamily, str] = {}
     for family in IP_FAMILIES:

@@ -25,7 +25,7 @@ def default_node_name() -> str:
 
 
 def determine_node_name(kubeconfig: Path, data_directory: Path) -> str:
-    """Return the name in a node's certificate, else that of the last start, else the host name."""
+    """Return the node name from the client certificate, else the saved name, else the hostname."""
     return (
         _node_name_from_certificate(kubeconfig)
         or _read_saved_node_name(data_directory)

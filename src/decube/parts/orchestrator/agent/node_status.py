@@ -318,7 +318,7 @@ class NodeStatusUpdater:
 
 
 def _merge_external_node_addresses(own: list[NodeAddress], node: Node) -> list[NodeAddress]:
-    """Return the agent's `own` addresses, plus the Node's of other types, such as `ExternalIP`."""
+    """Return `own` plus the Node addresses that the agent does not manage, such as `ExternalIP`."""
     reported = node.get("status", {}).get("addresses") or ()
     return [*own, *(entry for entry in reported if entry["type"] not in _OWN_ADDRESS_TYPES)]
 

@@ -302,7 +302,7 @@ def _diagnose_runtime_error(message: str) -> PreflightFailure:
 
 
 def find_cgroup_problem(root: Path) -> PreflightFailure | None:
-    """Check that cgroups (v1 or v2) below `root` have the needed controllers and are writable."""
+    """Return a failure if cgroups lack a required controller or are not writable, else None."""
     v2_controllers = root / "cgroup.controllers"
     if v2_controllers.exists():
         controllers = v2_controllers.read_text().split()

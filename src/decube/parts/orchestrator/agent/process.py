@@ -367,9 +367,10 @@ async def _try_initial_node_registration(
     manifests: StaticPodManifestReader,
     certificates: ClientCertificateManager,
 ) -> None:
-    """Try to register the Node; if that fails, the status loop retries. Raises `DecubeError`.
+    """Try to register the Node at startup. Raises `DecubeError`.
 
-    An unreachable API server is tolerated. So are rejected credentials, if there are static pods.
+    Only logs a warning if the API server is unreachable, or if it rejects the credentials of a node
+    with static pods. The node status loop then retries.
     """
     try:
         await node_status.register()

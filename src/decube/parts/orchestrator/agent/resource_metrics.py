@@ -80,9 +80,9 @@ async def report_resource_usage_periodically(
 async def sample_container_usage(
     runtime: ContainerRuntime, clock: Clock
 ) -> dict[str, ContainerUsageSample]:
-    """Return the usage of the running containers of pods, by id. Raises `DecubeError`.
+    """Return the CPU and memory usage of running pod containers, by id. Raises `DecubeError`.
 
-    The runtime reports on those without a cgroup here, as in a virtual machine or a simulation.
+    Reads cgroups, and falls back to CRI stats for containers without a host cgroup, as in a VM.
     """
     running = {
         instance.id: instance

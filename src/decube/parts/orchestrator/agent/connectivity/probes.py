@@ -175,7 +175,10 @@ async def _connect_from_pod(
 async def probe_existing_pod_network(
     network: CniNetwork, networks: ClusterNetworks
 ) -> list[ConnectivityResult]:
-    """Run all probes in the network that the node's agent has set up. Raises `Unavailable`."""
+    """Test pod, Service, DNS and API server connectivity in the node's live pod network.
+
+    Raises `Unavailable`.
+    """
     async with temporary_client_and_server_pods(network) as (client, server):
         attempts = (
             probe_pod_to_pod_connection(client, server),

@@ -172,7 +172,11 @@ class CsiMounter:
     async def _service_account_tokens_for_driver(
         self, pod: Pod, driver: CSIDriver | None
     ) -> tuple[dict[str, str], dict[str, str]]:
-        """Return the tokens that a CSIDriver requests, as (volume attributes, CSI secrets)."""
+        """Fetch a pod's service account tokens for a CSIDriver's `tokenRequests`.
+
+        Returns (volume attributes, secrets); `serviceAccountTokenInSecrets` selects which holds
+        them.
+        """
         tokens = {}
         for audience, expiration_s in driver_token_requests(driver):
             token = await self._references.get_service_account_token(pod, audience, expiration_s)

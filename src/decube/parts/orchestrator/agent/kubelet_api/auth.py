@@ -95,7 +95,7 @@ class DelegatingAuthorizer:
             raise Exhausted(message, retry_after_s=wait_s)
 
     def _user_of_certificate(self, certificate: Mapping[str, Any] | None) -> UserInfo | None:
-        """Return the `UserInfo` of a client certificate, which can expire on an open connection."""
+        """Return a client certificate's `UserInfo`; None if it is missing, expired or invalid."""
         now_s = self._clock.now().timestamp()
         if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) <= now_s:
             return None

@@ -29,10 +29,11 @@ class VxlanConfig(Struct, frozen=True):
 
 
 class Link(Struct, frozen=True):
-    """A network device. In a desired link, an empty `mac`, `mtu` or `alias` accepts any value.
+    """A network interface of the host, either observed or desired.
 
-    `kind` is the type of `ip link add`, such as "bridge", "vxlan" or "wireguard". A link with
-    another `kind` or `vxlan` is recreated. `master` is the bridge of which it is a port.
+    `kind` is its `ip link` type, such as "bridge", and `master` is the bridge it is attached to. In
+    desired state, an unset `mac`, `mtu` or `alias` matches any value. Changing `kind` or `vxlan`
+    recreates the interface.
     """
 
     name: str
@@ -124,7 +125,7 @@ class Sysctl(Struct, frozen=True):
 
 
 class ConfigFile(Struct, frozen=True):
-    """A file that belongs to the network, such as the CNI configuration."""
+    """The path and desired content of a network configuration file, such as the CNI config."""
 
     path: Path
     content: str

@@ -36,7 +36,10 @@ _IPV6_DEFAULT_METRIC: Final = 1024
 
 
 class NetworkChange(NamedTuple):
-    """A change to the host's network. `create` is only for links; `set` adds or replaces."""
+    """One operation on an object of the host's network, such as an interface, address or route.
+
+    The verb `create` applies only to interfaces; `set` adds or replaces an object.
+    """
 
     verb: Literal["create", "set", "delete"]
     target: NetworkObject

@@ -50,7 +50,10 @@ class HostPortMapping(NamedTuple):
 
 
 def list_host_port_mappings(spec: PodSpec, pod_ips: Sequence[str]) -> Iterator[HostPortMapping]:
-    """Yield the mappings of a pod. As with `portmap`, a `hostIP` selects its own IP family."""
+    """Yield a mapping for each `hostPort` and IP of a pod.
+
+    As in the CNI plugin `portmap`, a port with a `hostIP` maps only to the pod IP of that family.
+    """
     for port in host_ports_of(spec):
         host_ip, families = "", set(IP_FAMILIES)
         if text := port.get("hostIP"):
@@ -72,7 +75,7 @@ def list_host_port_mappings(spec: PodSpec, pod_ips: Sequence[str]) -> Iterator[H
 def host_port_nft_script(
     mappings: Collection[HostPortMapping], networks: ClusterNetworks
 ) -> list[str]:
-    """Return the `nft` commands that replace the `hostPort` tables, leaving no empty one."""
+    """Return the `nft` commands that replace the `hostPort` tables, and delete unused ones."""
     script = []
     for family in networks.families:
         script.append(nft_delete_table_script(family, TABLE_NAME))

@@ -84,7 +84,7 @@ class HostPortController:
         )
 
     def track_pod(self, pod: Pod, ips: Sequence[str]) -> None:
-        """Set the sandbox IPs to which a pod's host ports are forwarded; no IPs closes them."""
+        """Forward a pod's host ports to its `ips`, or stop forwarding them if `ips` is empty."""
         uid, mappings = uid_of(pod), frozenset(list_host_port_mappings(pod["spec"], ips))
         if mappings != self._mappings_by_pod.get(uid, frozenset()):
             self._needs_sync.set()

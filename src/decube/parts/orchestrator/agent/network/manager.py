@@ -175,7 +175,10 @@ class NetworkManager:
             recovery.cancel()
 
     async def _set_up_host_network(self, *, has_pod_network: bool) -> None:
-        """Add the node's own network to the reconciler, and reconcile for the first time."""
+        """Set up the pod bridge, its sysctls, and the DNS and API cluster IPs on the host.
+
+        Skips the bridge and sysctls unless `has_pod_network`. The reconciler repairs later drift.
+        """
         if has_pod_network:
             # Until then, the cluster's networks may be only a guess.
             await self._pod_cidrs.wait_for_change(())

@@ -97,7 +97,7 @@ class NetworkOverlapDetector:
     def report_overlaps(
         self, observed: ObservedNetwork, pod_cidrs: Sequence[str], node_addresses: Sequence[str]
     ) -> None:
-        """Compare the host's networks with the cluster's, and with this node's `pod_cidrs`."""
+        """Report on the Node which of the host's subnets overlap a pod or Service CIDR."""
         overlaps = find_cidr_overlaps(self._networks, list_host_subnets(observed))
         if not self._problems.owns_network:
             # The devices and routes of another CNI plugin look like networks of the machine.
@@ -124,7 +124,10 @@ class NetworkOverlapDetector:
 
 
 def _is_ordinary_non_agent_subnet(link: str, cidr: str) -> bool:
-    """Return False for the agent's interfaces, loopback, link-local and catch-all CIDRs."""
+    """Return whether a subnet belongs to the host's own network, not to an agent's interface.
+
+    Loopback, IPv6 link-local and catch-all CIDRs do not count.
+    """
     return (
         link not in ("", "lo")
         and not link.startswith(OWN_INTERFACE_PREFIX)

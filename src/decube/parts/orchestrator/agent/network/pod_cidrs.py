@@ -33,7 +33,10 @@ _log = structlog.get_logger("decube.agent")
 
 
 class PodCidrTracker:
-    """Tracks the Node's `spec.podCIDRs`, and keeps the last if the Node is absent or has none."""
+    """Tracks this Node's `spec.podCIDRs`.
+
+    Keeps the last known CIDRs while the Node is missing or has none.
+    """
 
     def __init__(self, cni: CniPaths, problems: NodeProblemTracker) -> None:
         self.cidrs = read_configured_pod_cidrs(cni) if problems.owns_network else ()
@@ -76,8 +79,8 @@ class PodCidrTracker:
     def detect_outdated_pod_ips(self, pod_ips: Sequence[str]) -> bool:
         """Return whether a sandbox has an IP from a pod CIDR that the node no longer has.
 
-        That is a node problem until the IP is released. The IPs of another CNI plugin never count,
-        because a new sandbox would get them again.
+        If so, reports that on the Node until the IP is released. Ignores IPs from a third-party CNI
+        plugin, because recreating the sandbox would not change them.
         """
         outdated = set(filter(self._is_ip_from_former_pod_cidr, pod_ips))
         if outdated and not self._outdated_ips:

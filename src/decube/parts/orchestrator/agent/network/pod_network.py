@@ -54,7 +54,7 @@ _IGNORE_PODS_AS_ROUTERS: Final = Sysctl(f"net/ipv6/conf/{BRIDGE}/accept_ra", "0"
 
 
 class PodNetworkConfig(NamedTuple):
-    """The pod CIDRs, cluster networks, CNI paths and MTU for a node's bridge and CNI file."""
+    """The CIDRs, paths and MTU needed to set up a node's pod bridge and CNI configuration."""
 
     pod_cidrs: tuple[str, ...]
     """The node's own, one for each IP family."""

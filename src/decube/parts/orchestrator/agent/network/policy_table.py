@@ -203,7 +203,10 @@ class NetworkPolicyNftablesTable:
         self._chains, self._sets = chains, sets
 
     def _verdict_map_commands(self, desired: PodChains) -> Iterator[str]:
-        """Yield `nft` commands that update the maps from pod IPs to chains, and the hairpin set."""
+        """Yield the `nft` commands that update the verdict maps from pod IP to policy chain.
+
+        They also update the set that allows a pod's traffic to itself.
+        """
         pod_elements = {
             name: {ip: f"{ip} : goto {chain.name}" for ip, chain in by_ip.items()}
             for name, by_ip in desired.items()
@@ -245,7 +248,7 @@ async def remove_network_policy_tables() -> None:
 
 
 def _nft_empty_table_script(family: IpFamily) -> str:
-    """Return the `nft` script that recreates the table, with no isolated pods."""
+    """Return the `nft` script that recreates the NetworkPolicy table without any per-pod rules."""
     ip, address = NFTABLES_SYNTAX[family].ip, NFTABLES_SYNTAX[family].address_type
     link_local_rules = _LINK_LOCAL_RULES if family == IPV6 else ""
     common_rules = f"""{link_local_rules}\

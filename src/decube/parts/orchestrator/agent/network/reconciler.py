@@ -80,7 +80,10 @@ class HostNetworkReconciler:
         self._links_with_neighbours: set[int] = set()
 
     def add_desired_state_provider(self, contribution: DesiredNetworkProvider) -> None:
-        """Register a provider of desired network state, replacing any with the same `problem`."""
+        """Register a provider of desired network state, and request a sync.
+
+        Replaces any provider that reports its failures with the same Node condition (`problem`).
+        """
         self._contributions[contribution.problem] = contribution
         self.request_sync()
 
@@ -127,7 +130,10 @@ class HostNetworkReconciler:
     async def _run_provider_configure_hook(
         self, part: DesiredNetworkProvider, errors: list[str]
     ) -> None:
-        """Run a provider's `configure` hook, then report its errors on the Node or clear them."""
+        """Run a network component's `configure` hook, and set or clear its failure condition.
+
+        The Node condition is set if the hook fails or there are earlier `errors`.
+        """
         if part.configure is not None:
             try:
                 await part.configure(self.observed)
@@ -140,7 +146,7 @@ class HostNetworkReconciler:
             self._problems.clear(part.problem)
 
     def _update_watched_files_and_interfaces(self, outcomes: Iterable[_NetworkDiff]) -> None:
-        """Record which files to poll for changes, and on which links to watch neighbour entries."""
+        """Record which files, and which interfaces' ARP/NDP and FDB entries, to watch for drift."""
         self._polled_contents, self._links_with_neighbours = {}, set()
         for outcome in outcomes:
             self._polled_contents |= outcome.contents

@@ -29,7 +29,10 @@ async def relay_api_connections(
     servers: FailoverList,
     on_rejection: Callable[[str], None] = lambda _: None,
 ) -> None:
-    """Relay connections until cancelled, and then close the socket. See `TcpRelay` for limits."""
+    """Relay TCP connections from `listener` to an API server until cancelled, then close it.
+
+    `TcpRelay` limits the connections.
+    """
     relay = TcpRelay(on_rejection)
     accept = partial(relay.accept, lambda _: _connect_to_any_api_server(servers))
     server = await asyncio.start_server(accept, sock=listener, backlog=_BACKLOG)

@@ -38,7 +38,10 @@ class InheritedListeningSockets(NamedTuple):
 
 
 def request_sockets_from_standby() -> InheritedListeningSockets | None:
-    """Get the DNS and API sockets from the standby process; None if there is none. Blocks."""
+    """Get the DNS and API proxy sockets from the process that serves them while no agent runs.
+
+    Returns None if there is no such process. Blocks.
+    """
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     connection.settimeout(_TIMEOUT_S)
     with suppress(OSError):

@@ -127,9 +127,10 @@ class DnsAndApiProxyManager:
                 await self._clock.sleep(_RETRY_S)
 
     async def _supervise_idle_standby_process(self) -> None:
-        """Run the standby DNS and API proxy until it dies or its sockets or servers change.
+        """Start and monitor the process that takes over DNS and the API proxy if the agent exits.
 
-        Raises `OSError`.
+        Kills it and returns when the listening sockets or the API server addresses change. Raises
+        `OSError` if it dies or cannot start.
         """
         loop, control = asyncio.get_running_loop(), self._listen_for_socket_handover()
         self._is_standby_outdated.clear()
@@ -189,9 +190,10 @@ class DnsAndApiProxyManager:
     def _get_or_bind_listening_socket(
         self, kind: socket.SocketKind, address: str, port: int
     ) -> socket.socket:
-        """Return a `dup` of a socket shared with the standby process. Raises `OSError`.
+        """Return a duplicate of an address's listening socket, binding the socket if needed.
 
-        The first call for an address binds the socket, unless it was inherited.
+        The original stays open for the process that serves it while the agent is down. Raises
+        `OSError`.
         """
         if (kind, address, port) not in self._sockets:
             self._sockets[kind, address, port] = bind_socket(kind, address, port)

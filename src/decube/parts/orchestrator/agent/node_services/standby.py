@@ -116,7 +116,10 @@ class _StandbyDnsAndApiProxy:
                 self._is_dismissed.set()
 
     async def _wait_until_no_longer_needed(self) -> None:
-        """Wait until the node has no pods, or an agent starts that does not take the sockets."""
+        """Wait until the node has no pods, or a new agent runs without requesting a handover.
+
+        In a handover, an agent inherits this process's DNS and API proxy sockets.
+        """
         checks_with_other_agent = 0
         while node_has_pods(self._directory) and checks_with_other_agent <= 1:
             await _CLOCK.sleep(_CHECK_INTERVAL_S)
@@ -126,7 +129,10 @@ class _StandbyDnsAndApiProxy:
 
 
 def _pids_holding_file_lock(file: Path) -> set[int]:
-    """Return the processes with a `flock` on a file. Trying to take it could disturb an agent."""
+    """Return the PIDs of the processes that hold a `flock` on a file.
+
+    Reads `/proc/locks`, because testing the lock by taking it could lock out a starting agent.
+    """
     try:
         inode, locks = file.stat().st_ino, Path("/proc/locks").read_text().splitlines()
     except OSError:

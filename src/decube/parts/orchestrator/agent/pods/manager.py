@@ -143,7 +143,7 @@ class PodManager:
         return [self._workers[uid_of(victim)] for victim in victims]
 
     def _reason_to_defer_resize(self, pod: Pod) -> str:
-        """Return why a pod's desired resources do not fit next to the other pods, or ""."""
+        """Return why a pod's in-place resize does not fit on the node now, or "" if it fits."""
         allocations = [
             PodWithAllocatedRequests(worker.pod, pod_requests_with_pod_count(worker.allocated_pod))
             for worker in self._workers.values()

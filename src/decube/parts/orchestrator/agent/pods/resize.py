@@ -94,7 +94,11 @@ class PodResizer:
         return pod_status_with_resize_state(status, state, rfc3339(self._node.clock.now()))
 
     async def sync(self, pod: Pod, state: PodRuntimeState) -> float | None:
-        """Allocate and actuate a pod's desired resources. Return the delay until the next try."""
+        """Admit and apply a pod's in-place resize, if it has one.
+
+        Returns the seconds until a failed or deferred resize is retried, None if no retry is
+        needed.
+        """
         clock = self._node.clock
         self._admit_or_defer_resize(pod, state)
         self._allocation.drop_exited_containers_from_resize(state)

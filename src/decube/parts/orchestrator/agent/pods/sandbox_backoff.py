@@ -15,7 +15,10 @@ _RESET_AFTER_S: Final = 60.0
 
 
 class SandboxBackoff:
-    """The backoff (1 to 30 s) between a pod's sandbox starts, reset when one lasts a minute."""
+    """The backoff (1 to 30 s) between attempts to start a pod's sandbox.
+
+    It resets after a minute without an attempt.
+    """
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock

@@ -72,9 +72,10 @@ class StaticPodManager:
         }
 
     def static_pod_for_mirror_pod(self, pod: Pod) -> Pod | None:
-        """Return a mirror pod's static pod with the mirror's status; None without a manifest.
+        """Translate a mirror pod to its static pod, keeping the mirror pod's status.
 
-        Returns a pod that is not a mirror pod unchanged.
+        Returns None if the static pod no longer exists. Any other kind of pod is returned
+        unchanged.
         """
         if (uid := static_pod_uid_of_mirror(pod)) is None:
             return pod

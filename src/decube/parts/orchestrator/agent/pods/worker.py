@@ -232,9 +232,10 @@ class PodWorker:
         return "/".join(key_of(self.pod))
 
     async def _read_runtime_state(self) -> PodRuntimeState:
-        """Return the pod's runtime state, and sync its host ports with it.
+        """Read the pod's sandboxes and containers from the runtime, and sync its `hostPort` rules.
 
-        Unless the pod is static, adds the containers that only its status still lists.
+        For a non-static pod, the result includes containers in `pod.status` that the runtime has
+        lost.
         """
         state = await self._node.read_pod_runtime_state(uid_of(self.pod))
         state = self._resizer.mark_containers_to_restart(state)
@@ -250,7 +251,10 @@ class PodWorker:
         self._node.host_ports.track_pod(self.pod, ips)
 
     async def _sync_pod(self) -> float | None:
-        """Sync the pod once. Return the requeue delay, None for no requeue, or `_REMOVED`."""
+        """Sync the pod once, and return the seconds until the next sync.
+
+        Returns None if no requeue is needed, and `_REMOVED` once the pod is completely removed.
+        """
         state = await self._read_runtime_state()
         if self.is_stopping:
             return await self._sync_stopping_pod(state)
@@ -415,7 +419,10 @@ class PodWorker:
     async def _execute_sync_plan(
         self, actions: Sequence[PodAction], state: PodRuntimeState
     ) -> float | None:
-        """Start and stop the planned containers. If some cannot start, return the retry delay."""
+        """Execute the planned starts and stops of the pod's sandbox and containers.
+
+        Returns the seconds until a failed start is retried, or None if no start failed.
+        """
         retry_after_s: float | None = None
         ips = await self._determine_pod_ips(state)
         for action in actions:

@@ -35,7 +35,7 @@ _DOMAIN_LENGTH_MAX: Final = 253
 
 
 def _pod_fqdn_and_hostname(pod: Pod, domain: str) -> list[str]:
-    """Return a pod's FQDN, if it has a `subdomain`, and its hostname."""
+    """Return `[FQDN, hostname]` for a pod, or only `[hostname]` if it has no FQDN."""
     metadata, spec = pod["metadata"], pod["spec"]
     if name := spec.get("hostnameOverride"):
         return [name]
@@ -83,7 +83,10 @@ def pod_dns_config(
 
 
 def _limit_search_domains(domains: tuple[str, ...]) -> tuple[str, ...]:
-    """Omit duplicates, and what exceeds the limits of resolvers, like `formDNSSearchFitsLimits`."""
+    """Deduplicate DNS search domains and fit them to resolver limits.
+
+    Like the kubelet's `formDNSSearchFitsLimits`.
+    """
     unique = list(dict.fromkeys(domains))[:_SEARCH_DOMAINS_MAX]
     searches = [domain for domain in unique if len(domain) <= _DOMAIN_LENGTH_MAX]
     while len(" ".join(searches)) > _SEARCH_LINE_LENGTH_MAX:

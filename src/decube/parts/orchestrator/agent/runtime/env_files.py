@@ -69,7 +69,10 @@ def _read_file_in_volume(volume: Path, path: str) -> str:
 
 
 def _find_env_file_value(text: str, key: str) -> str:
-    """Return the first value of a key, like `envutil.ParseEnv`; or "". Raises `ValueError`."""
+    """Return a key's first value in an env file, or "" if it is absent, like `envutil.ParseEnv`.
+
+    Raises `ValueError` for a malformed line.
+    """
     text, position = text.replace("\r\n", "\n") + "\n", 0
     while position < len(text):
         if (entry := _ENTRY.match(text, position)) is None:

@@ -32,7 +32,7 @@ def termination_message_from_log(log: Path) -> str:
 
 
 def offset_of_last_lines(file: BinaryIO, lines: int | None) -> int:
-    """Return the offset at which the last `lines` lines of a file start; 0 for None."""
+    """Return the offset at which a file's last `lines` lines start, or 0 if `lines` is None."""
     if lines is None:
         return 0
     end = offset = file.seek(0, os.SEEK_END)

@@ -34,7 +34,7 @@ def restore_containers_from_api_status(
 ) -> PodRuntimeState:
     """Return `state` plus the containers that `pod.status` lists but the runtime no longer has.
 
-    One that was reported as running, and that the runtime lacks, has exited with `STATUS_UNKNOWN`.
+    A missing container last reported as running is added as exited with `ContainerStatusUnknown`.
     """
     instances = {(instance.name, instance.attempt): instance for instance in state.containers}
     status = pod.get("status", {})

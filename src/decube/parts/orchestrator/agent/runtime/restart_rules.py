@@ -32,7 +32,10 @@ class RestartAllContainersRound(NamedTuple):
     """The instance whose exit has begun this round, until a container has started in it."""
 
     def includes_container(self, instance: ContainerInstance) -> bool:
-        """Return whether a container instance started in this `RestartAllContainers` round."""
+        """Return whether a container instance belongs to this generation of the pod's containers.
+
+        Each `RestartAllContainers` action begins a new generation.
+        """
         return _restart_all_round_of_container(instance) == self.number
 
     def without_pre_restart_containers(self, state: PodRuntimeState) -> PodRuntimeState:
@@ -41,7 +44,10 @@ class RestartAllContainersRound(NamedTuple):
 
 
 def current_restart_all_round(pod: Pod, state: PodRuntimeState) -> RestartAllContainersRound:
-    """Return a pod's `RestartAllContainers` round, like `ShouldAllContainersRestart`."""
+    """Return how many times a pod has triggered the restart rule `RestartAllContainers`.
+
+    Includes a restart that a container's exit has just made due, like `ShouldAllContainersRestart`.
+    """
     latest = RestartAllContainersRound(
         max(map(_restart_all_round_of_container, state.containers), default=0)
     )

@@ -81,7 +81,10 @@ def has_strict_supplemental_groups(pod: Pod) -> bool:
 
 
 def common_run_as_user(pod: Pod) -> int:
-    """Return the `runAsUser` that all containers of a pod have, or -1. Like `FsUserFrom`."""
+    """Return the `runAsUser` shared by all of a pod's containers, like `FsUserFrom`.
+
+    Returns -1 if it is unset or differs between containers.
+    """
     containers = init_and_regular_containers(pod["spec"])
     users = {_merged_security_context(pod, item).get("runAsUser", -1) for item in containers}
     return users.pop() if len(users) == 1 else -1
@@ -129,7 +132,7 @@ def _seccomp_profile_name(profile: SeccompProfile | None) -> str:
 def _app_armor_profile_name(pod: Pod, container: Container) -> str:
     """Return a container's AppArmor profile, "" if it has none, like `apparmor.GetProfile`.
 
-    The deprecated annotation counts after the container's field, and before the pod's.
+    The precedence is: the container's field, the deprecated annotation, the pod's field.
     """
     if "appArmorProfile" not in container.get("securityContext", {}):
         annotations = pod["metadata"].get("annotations", {})

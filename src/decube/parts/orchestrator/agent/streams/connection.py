@@ -107,7 +107,11 @@ class ApiServerStreamConnection:
     async def send_response_headers(
         self, status: int, headers: Sequence[tuple[str, str]], *, is_framed: bool = False
     ) -> None:
-        """Send the status and headers. With `is_framed`, finish with `send_end_of_body_frame`."""
+        """Send the response's HTTP status and headers to the API server.
+
+        With `is_framed`, the body is sent in length-prefixed frames, and `send_end_of_body_frame`
+        must end it.
+        """
         self._has_sent_head, self._is_framed = True, is_framed
         head = (status, headers, is_framed) if is_framed else (status, headers)
         self.writer.write(msgspec.json.encode(head) + b"\n")

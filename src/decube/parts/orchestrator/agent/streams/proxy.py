@@ -87,7 +87,10 @@ def _encode_proxied_request_head(request: PodStreamRequest) -> bytes:
 async def _read_backend_response_headers(
     request: PodStreamRequest, reader: asyncio.StreamReader
 ) -> tuple[int, Headers]:
-    """Read a response's head, after any interim ones like 103. Raises `Unavailable`."""
+    """Read a backend's HTTP status and headers, skipping interim responses.
+
+    Raises `Unavailable`.
+    """
     try:
         async with asyncio.timeout(_HEAD_S_MAX):
             while True:
@@ -105,7 +108,10 @@ async def _read_backend_response_headers(
 async def _relay_response_body(
     reader: asyncio.StreamReader, headers: Headers, connection: ApiServerStreamConnection
 ) -> None:
-    """Relay a response body. If it is truncated, omit the final frame, so the API server aborts."""
+    """Relay the body of a proxied HTTP response to the API server.
+
+    If the body is truncated, omits the end marker, so that the API server aborts its response too.
+    """
     with suppress(OSError, EOFError, MalformedMessage):
         async for data in read_response_body(reader, headers):
             await connection.send_response_bytes(data)

@@ -48,10 +48,10 @@ def block_device_of_local_volume(
 def format_if_blank_and_mount(
     device: MountableBlockDevice, target: Path, *, is_read_only: bool
 ) -> None:
-    """Mount a device unless it is mounted, and format it if it is blank.
+    """Mount a block device unless it is already mounted, formatting it first if it is blank.
 
-    The mount itself is writable, because all mounts of a device share that state, and the runtime
-    makes a container's read-only. Raises `DecubeError` and `OSError`.
+    `is_read_only` only forbids formatting: all mounts of a device share the read-only flag, so the
+    container runtime sets it per container instead. Raises `DecubeError` and `OSError`.
     """
     if is_mount_point(target):
         return

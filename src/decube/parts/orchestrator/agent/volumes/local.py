@@ -162,7 +162,7 @@ class LocalPathVolumeManager:
         self._problems.report_or_clear_object_errors(_FAILED, self._failures)
 
     async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
-        """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""
+        """Fetch a PersistentVolume from the API server, and reconcile its local directory."""
         async with self._locks.setdefault(name, asyncio.Lock()):
             for _ in range(_CONFLICTS_MAX):
                 with suppress(Conflict):

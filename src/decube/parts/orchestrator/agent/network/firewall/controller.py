@@ -124,9 +124,9 @@ async def read_host_firewall_state() -> HostFirewallSnapshot:
 async def sync_pod_traffic_firewall_rules(
     filters: HostFirewallSnapshot, traffic: AllowedPodTraffic | None
 ) -> bool:
-    """Allow pod traffic in all firewalls, or with None remove those rules. Raises `Unavailable`.
+    """Allow pod traffic in iptables and firewalld, and return whether any rule changed.
 
-    Returns whether that changed anything.
+    Removes the agent's rules instead if `traffic` is None. Raises `Unavailable`.
     """
     has_changed = False
     for program, family in iptables.find_iptables_programs(filters):

@@ -43,9 +43,9 @@ def is_firewalld_running(filters: HostFirewallSnapshot) -> bool:
 
 
 async def sync_pod_traffic_zone_rules(traffic: AllowedPodTraffic | None) -> bool:
-    """Allow pod traffic in firewalld, or with None remove those settings. Raises `Unavailable`.
+    """Sync the firewalld settings that allow pod traffic, and return whether anything changed.
 
-    Returns whether that changed anything.
+    Removes the settings if `traffic` is None. Raises `Unavailable`.
     """
     zones = parse_zones(await run_program("firewall-cmd", "--list-all-zones"))
     default = (await run_program("firewall-cmd", "--get-default-zone")).strip()

@@ -81,9 +81,9 @@ def parse_filter_table(program: str, family: IpFamily, saved: str) -> FilterTabl
 async def sync_pod_traffic_accept_chains(
     table: FilterTable, traffic: AllowedPodTraffic | None
 ) -> bool:
-    """Allow pod traffic in iptables, or with None remove the agent's chains. Raises `Unavailable`.
+    """Sync the iptables chains that allow pod traffic, and return whether anything changed.
 
-    Returns whether that changed anything.
+    Removes the chains if `traffic` is None. Raises `Unavailable`.
     """
     if commands := plan_iptables_restore_lines(table, traffic):
         script = "\n".join(("*filter", *commands, "COMMIT\n"))

@@ -135,7 +135,10 @@ def _decode_filter_chain(payload: bytes) -> FilterChain | None:
 
 
 def _iptables_legacy_filter_fingerprint(family: IpFamily) -> bytes:
-    """Return the layout and the policies of the table `filter`, or b"" if there is none."""
+    """Return the raw header and chain policies of the `iptables-legacy` table `filter`.
+
+    Returns empty bytes if the table does not exist.
+    """
     tables = _LEGACY_TABLES[family]
     names = []
     with suppress(FileNotFoundError):

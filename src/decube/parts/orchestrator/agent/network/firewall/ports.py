@@ -141,7 +141,11 @@ class _FirewallSimulator:
         return "return"
 
     def _match_rule_against_port(self, rule: str, port: Port) -> tuple[str, bool]:
-        """Return a rule's target, or "" if it cannot match, and whether it certainly matches."""
+        """Evaluate a firewall rule for a connection to `port`, and return (target, is_certain).
+
+        The target, such as `ACCEPT`, is "" if the rule does not apply. The match is uncertain if
+        the rule has conditions that cannot be simulated.
+        """
         syntax = self._syntax
         rule = re.sub(syntax.ignored, "", rule)
         if re.search(syntax.other_traffic, rule):

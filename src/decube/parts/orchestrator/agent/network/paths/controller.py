@@ -97,7 +97,7 @@ class InterNodeRouteController:
         self._reconciler.request_sync()
 
     async def run(self) -> None:
-        """Probe the peers until cancelled."""
+        """Probe the reachability of the other nodes until cancelled."""
         await self._prober.run()
 
     def pod_mtu(self, observed: ObservedNetwork) -> int:
@@ -145,7 +145,10 @@ class InterNodeRouteController:
         return self._plan.network
 
     async def _configure_after_route_sync(self, observed: ObservedNetwork) -> None:
-        """Update probe targets, pod MTU and WireGuard once routes are set. Raises `Unavailable`."""
+        """After routes are synced, update the nodes to probe, the pod MTU and the WireGuard peers.
+
+        Raises `Unavailable`.
+        """
         if (plan := self._plan) is None:
             return
         self._prober.set_targets(plan.probe_targets)

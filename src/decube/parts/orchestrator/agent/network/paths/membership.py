@@ -41,7 +41,10 @@ _NOT_PUBLISHED: Final = NodeProblemType(NETWORK_DEGRADED, "TunnelNotPublished")
 
 
 class PeerNodeTracker:
-    """Tracks the tunnel mode and the peer nodes, and calls `on_change` when they change."""
+    """Watches the other Nodes and the cluster's tunnel mode for pod traffic, such as WireGuard.
+
+    Calls `on_change` when either changes.
+    """
 
     def __init__(
         self,
@@ -131,7 +134,10 @@ class PeerNodeTracker:
                 await backoff.pause()
 
     def _update_tunnel_mode(self) -> None:
-        """Choose the tunnel mode. A missing or invalid setting never turns encryption off."""
+        """Adopt the inter-node tunnel mode, such as `wireguard`, from the cluster's ConfigMap.
+
+        A missing or invalid value keeps the current mode, so that it cannot turn encryption off.
+        """
         configured = self._configured_mode
         if configured is None or not self._has_listed_nodes:
             return

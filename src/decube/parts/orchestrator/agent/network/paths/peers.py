@@ -58,7 +58,7 @@ def _parse_ip(text: str) -> str:
 
 
 def _parse_wireguard_public_key(text: str) -> bytes:
-    """Decode a WireGuard key. An invalid one counts as missing."""
+    """Decode a base64 WireGuard public key. Return empty bytes if it is invalid."""
     try:
         key = base64.b64decode(text, validate=True)
     except ValueError:

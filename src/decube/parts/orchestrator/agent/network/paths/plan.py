@@ -59,7 +59,10 @@ class LocalNodeRoutingConfig(NamedTuple):
 
 
 class ReachabilityProbeAddresses(NamedTuple):
-    """The IPs of a reachability probe to a peer node, and the source IP of that peer's probes."""
+    """The source, destination and next-hop IPs of a reachability probe to another node.
+
+    `peer_source` is the source IP of the probes that the other node sends.
+    """
 
     source: str
     destination: str
@@ -101,9 +104,10 @@ def plan_routes_to_peers(
     is_direct_working: Mapping[str, bool],
     observed: ObservedNetwork,
 ) -> InterNodeRoutingPlan:
-    """Plan direct or tunnel routes to all peer nodes. A peer not yet probed keeps its route.
+    """Plan a direct or tunnel route to the pod CIDRs of every other node.
 
-    Of two peers with overlapping pod CIDRs or the same WireGuard key, only the older gets a path.
+    A node whose reachability is not known yet keeps its current route. If two nodes have
+    overlapping pod CIDRs or the same WireGuard key, only the older one gets routes.
     """
     errors, claims, reachable = {}, PeerNodeConflictChecker(local.pod_cidrs), []
     uplink = HostIpConflictChecker([local.address], observed)
@@ -130,7 +134,10 @@ def _admit_peer_or_return_error(
     claims: PeerNodeConflictChecker,
     uplink: HostIpConflictChecker,
 ) -> str:
-    """Validate and reserve a peer's pod CIDRs and WireGuard key. Return an error message or ""."""
+    """Validate another node's pod CIDRs and WireGuard key, and reserve them for that node.
+
+    Returns why no route to the node can be set up, or "" on success.
+    """
     for cidr in peer.pod_cidrs:
         # A node can register with any podCIDR, such as 0.0.0.0/0.
         if not _is_within_cluster_cidrs(cidr, local.cluster_cidrs):
@@ -255,7 +262,7 @@ class _DirectlyConnectedSubnets:
         }
 
     def direct_gateways_for_peer(self, peer: PeerNode) -> dict[str, str]:
-        """Return the peer's IP for each of its pod CIDRs that can be routed directly."""
+        """Map a peer node's pod CIDRs to its node IPs, for the IPs on a subnet of this host."""
         gateways = {}
         for cidr in peer.pod_cidrs:
             if ip := first_of_family(peer.addresses, ip_family_of(cidr)):
@@ -266,7 +273,7 @@ class _DirectlyConnectedSubnets:
 
 
 class _ReservedPodCidrIps(NamedTuple):
-    """The IPs in a node's pod CIDR that no pod gets."""
+    """The IPs of a pod CIDR reserved for the tunnel device, the bridge and node-to-node probes."""
 
     vtep: str
     bridge: str
@@ -293,7 +300,10 @@ def _probe_addresses_per_pod_cidr(
 
 
 def _unreachable_routes_for_probe_ips(local: LocalNodeRoutingConfig) -> Iterator[Route]:
-    """Yield `unreachable` routes that keep ICMPv6 replies to probes off the pod bridge."""
+    """Yield an `unreachable` route for the IPv6 address from which this node probes other nodes.
+
+    That address is in the pod CIDR, so ICMPv6 replies would otherwise go to the pod bridge.
+    """
     for cidr in filter(is_ipv6, local.pod_cidrs):
         yield Route(
             _single_ip_cidr(_reserved_ips_of_pod_cidr(cidr).probe_source), is_unreachable=True

@@ -57,7 +57,7 @@ class ProbeSocket:
         self._open = ExitStack()
 
     def send(self, route: ReachabilityProbeAddresses, probe: ReachabilityProbeMessage) -> None:
-        """Send a probe, opening its IP family's sockets first. Raises `OSError` if that fails."""
+        """Send a reachability probe to a node. Raises `OSError` if a socket cannot be opened."""
         family = socket_family_of(route.source)
         sender = self._senders.get(family) or self._open_sockets(family)
         with suppress(OSError):  # No route, or a firewall: the probe is lost like any other.
@@ -92,7 +92,7 @@ class ProbeSocket:
 
 
 def _attach_probe_bpf_filter(receiver: socket.socket) -> None:
-    """Attach a classic BPF filter, so that the kernel drops all other UDP datagrams."""
+    """Attach a BPF filter to a raw socket, so that it receives only node reachability probes."""
     is_ipv4 = receiver.family == socket.AF_INET
     program = (
         # X = the length of the IP header, which only IPv4 sockets receive.

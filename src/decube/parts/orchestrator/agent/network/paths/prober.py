@@ -76,7 +76,10 @@ class PeerReachabilityState:
 
 
 class PeerReachabilityProber:
-    """Probes the peers, responds to their probes, and calls `on_round` after each round."""
+    """Sends UDP probes to test which other nodes are reachable, and responds to their probes.
+
+    Calls `on_round` after each round of probes.
+    """
 
     def __init__(self, on_round: Callable[[], None], clock: Clock) -> None:
         self._on_round = on_round

@@ -131,7 +131,7 @@ def _decode_peer(fields: Mapping[int, bytes]) -> WireGuardPeer:
 
 
 def _encode_peer_update_or_removal(public_key: bytes, peer: WireGuardPeer | None) -> bytes:
-    """Encode a peer to add or change, or with None one to remove."""
+    """Encode the netlink attribute that sets a WireGuard peer, or removes it if `peer` is None."""
     flags = _WGPEER_F_REMOVE_ME if peer is None else _WGPEER_F_REPLACE_ALLOWEDIPS
     fields = [
         encode_attribute(_WGPEER_A_PUBLIC_KEY, public_key),
