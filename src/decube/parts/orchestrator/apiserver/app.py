@@ -27,7 +27,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     warning_headers,
     with_warnings,
 )
-from decube.parts.orchestrator.apiserver.http.websockets import watch_over_websocket_sender
+from decube.parts.orchestrator.apiserver.http.websockets import wrap_send_for_websocket_watch
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.schema.protobuf import MEDIA_TYPE
@@ -143,7 +143,7 @@ class KubernetesApi:
         if audit is not None:
             send = audit.wrap_send_for_audit(send, is_long_running=is_long_running)
         if isinstance(response, ChunkedResponse) and response.is_endless:
-            send = watch_over_websocket_sender(request, send)
+            send = wrap_send_for_websocket_watch(request, send)
             await self._stream_watch_response(request, response, revocation, send)
         else:
             await _send_chunked_or_hijacked_response(response, revocation, request, send)

@@ -36,13 +36,11 @@ def diagnose_service(view: UserScopedLister, service: api.Service) -> Finding | 
     subject, spec = DiagnosedObjectRef.from_object(kinds.SERVICES, service), service["spec"]
     if not (selector := spec.get("selector")) or spec.get("type") == "ExternalName":
         return None
-    pod = next(
-        view.pods_by_selector_and_readiness(subject.namespace, selector, is_ready=True), None
-    )
+    pod = next(view.list_active_pods_matching(subject.namespace, selector, is_ready=True), None)
     if pod is not None:
         return _diagnose_target_ports(service, pod)
     finding = Finding(subject, "NoEndpoints", "has no endpoints")
-    unready = view.pods_by_selector_and_readiness(subject.namespace, selector, is_ready=False)
+    unready = view.list_active_pods_matching(subject.namespace, selector, is_ready=False)
     if (pod := next(unready, None)) is not None:
         if spec.get("publishNotReadyAddresses"):
             return _diagnose_target_ports(service, pod)

@@ -114,7 +114,7 @@ class UserScopedLister:
         """Return an owner's active pods that are not ready."""
         return _active_pods_with_readiness(self._owned_cache_entries(PODS, owner), is_ready=False)
 
-    def pods_by_selector_and_readiness(
+    def list_active_pods_matching(
         self, namespace: str, selector: Mapping[str, str], *, is_ready: bool
     ) -> Iterator[Pod]:
         """Return the active pods that match a label selector and whose readiness is `is_ready`."""

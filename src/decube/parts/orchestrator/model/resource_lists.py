@@ -60,7 +60,7 @@ def add_resources(left: ResourceList, right: ResourceList) -> ResourceList:
     return sums
 
 
-def subtract_resources_non_negative(left: ResourceList, right: ResourceList) -> ResourceList:
+def positive_resource_difference(left: ResourceList, right: ResourceList) -> ResourceList:
     """Return `left` minus `right`, only for the resources where the difference is positive."""
     differences = {}
     for name, quantity in left.items():

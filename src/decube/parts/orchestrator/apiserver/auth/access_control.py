@@ -65,7 +65,7 @@ class ApiServerAccessControl:
     async def authenticate_request(self, request: ApiRequest) -> User:
         """Set and return `request.user`, after any impersonation. Raises `StatusError`."""
         try:
-            user = await self._authenticate_credential(_request_credential(request))
+            user = await self._authenticate_credential(_credentials_from_request(request))
         except Unauthenticated as error:
             raise StatusError("Unauthorized", error.message) from error
         request.user = user
@@ -76,7 +76,7 @@ class ApiServerAccessControl:
 
     def stream_reauthorization_callbacks(self, request: ApiRequest) -> Permit:
         """Return callbacks that repeat authentication and authorization while a stream is open."""
-        scope, credential = cast("Scope", request.scope), _request_credential(request)
+        scope, credential = cast("Scope", request.scope), _credentials_from_request(request)
         user = request.user or ANONYMOUS
         registration = self._node_authorizer.node_create_revision(user)
 
@@ -177,7 +177,7 @@ class ApiServerAccessControl:
             raise StatusError("Forbidden", message) from error
 
 
-def _request_credential(request: ApiRequest) -> RequestCredentials | None:
+def _credentials_from_request(request: ApiRequest) -> RequestCredentials | None:
     """Return a request's credentials; None on the local admin Unix socket, which needs none."""
     authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
     if is_owner(scope):

@@ -56,7 +56,7 @@ def validate_handshake_and_extract_token(request: ApiRequest) -> None:
     request.replace_headers({name: value for name, value in headers.items() if value})
 
 
-def watch_over_websocket_sender(request: ApiRequest, send: Send) -> Send:
+def wrap_send_for_websocket_watch(request: ApiRequest, send: Send) -> Send:
     """Wrap the ASGI `send` to send watch events as WebSocket text messages, if requested."""
     if not (offered := _offered_subprotocols(request)):
         return send
@@ -64,7 +64,7 @@ def watch_over_websocket_sender(request: ApiRequest, send: Send) -> Send:
     return StreamSocket(scope, send, offered[0], WebSocket.send_lines).send
 
 
-def log_over_websocket_sender(request: ApiRequest, send: Send) -> Send:
+def wrap_send_for_websocket_log(request: ApiRequest, send: Send) -> Send:
     """Wrap the ASGI `send` to stream a log over WebSocket if requested, like `wsstream.Reader`."""
     if (protocol := select_log_subprotocol(request)) is None:
         return send

@@ -17,8 +17,8 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     path_not_found_error,
 )
 from decube.parts.orchestrator.apiserver.http.websockets import (
-    log_over_websocket_sender,
     select_log_subprotocol,
+    wrap_send_for_websocket_log,
 )
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
     pod_reference_for_agent,
@@ -117,7 +117,7 @@ class PodStreamHandler:
         if target.subresource == "log":
             return HijackedResponse(
                 lambda scope, send: relay_agent_response_to_client(
-                    link, scope, log_over_websocket_sender(request, send)
+                    link, scope, wrap_send_for_websocket_log(request, send)
                 )
             )
         return HijackedResponse(partial(relay_agent_response_to_client, link))

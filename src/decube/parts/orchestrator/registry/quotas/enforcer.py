@@ -28,7 +28,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     parse_resources,
     pod_limits,
     pod_requests,
-    subtract_resources_non_negative,
+    positive_resource_difference,
 )
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.quotas.evaluator import (
@@ -110,7 +110,7 @@ class QuotaEnforcer:
         increase = (
             usage
             if old is None
-            else subtract_resources_non_negative(usage, quota_usage_of_object(kind, old, now))
+            else positive_resource_difference(usage, quota_usage_of_object(kind, old, now))
         )
         changed: list[ResourceQuota] = []
         for quota in quotas:

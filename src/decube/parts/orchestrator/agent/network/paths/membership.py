@@ -102,7 +102,7 @@ class PeerNodeTracker:
             if peers != before:
                 self.peers = before = dict(sorted(peers.items()))
                 self._on_change()
-            self._update_tunnel_mode()
+            self._adopt_tunnel_mode_from_config_map()
 
     def _parse_peer_node(self, name: str, node: Node | None) -> PeerNode | None:
         """Parse a Node as a peer; None if it is simulated, invalid, or lacks IPs or pod CIDRs."""
@@ -123,17 +123,17 @@ class PeerNodeTracker:
                 async for found in watch_object(self._api, CONFIG_MAPS, *TUNNEL_CONFIG_MAP):
                     backoff.reset()
                     self._configured_mode = (found or {}).get("data", {}).get(TUNNEL_MODE_KEY, "")
-                    self._update_tunnel_mode()
+                    self._adopt_tunnel_mode_from_config_map()
             except Denied:  # The server predates the setting.
                 self._configured_mode = self._configured_mode or ""
-                self._update_tunnel_mode()
+                self._adopt_tunnel_mode_from_config_map()
                 await self._clock.sleep(_OLD_SERVER_RETRY_S)
             except Unauthenticated:
                 raise
             except DecubeError:
                 await backoff.pause()
 
-    def _update_tunnel_mode(self) -> None:
+    def _adopt_tunnel_mode_from_config_map(self) -> None:
         """Adopt the inter-node tunnel mode, such as `wireguard`, from the cluster's ConfigMap.
 
         A missing or invalid value keeps the current mode, so that it cannot turn encryption off.
