@@ -58,6 +58,7 @@ if TYPE_CHECKING:
 
 _READY_S_MAX: Final = 10.0
 _INITIAL_SYNC_S_MAX: Final = 3.0
+_RESTORING: Final = "a snapshot is being restored: try again in a moment"
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.access")
 _RECHECK_S: Final = 10.0
@@ -284,7 +285,7 @@ class AccessControl:
         if self.authenticator is None:
             raise Unavailable("access control cannot start yet: the log of this server says why")
         if self._watcher.is_paused:
-            raise Unavailable("a snapshot is being restored: try again in a moment")
+            raise Unavailable(_RESTORING)
         needs_sync = self.is_standby() or not self._initial_sync_ended.is_set()
         if needs_sync and (credentials.authorization or credentials.certificate):
             return self._sync_and_authenticate(self.authenticator, credentials)
@@ -299,6 +300,8 @@ class AccessControl:
         if self.authorizer is not None:
             syncs.append(self.authorizer.compare())
         await asyncio.gather(*syncs)
+        if self._watcher.is_paused:
+            raise Unavailable(_RESTORING)
         user = authenticator.authenticate(credentials)
         return user if isinstance(user, User) else await user
 
