@@ -12,7 +12,7 @@ from contextlib import ExitStack, asynccontextmanager, closing, contextmanager, 
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.client.http_connection import CONNECTION_ERRORS, ConnectionPool, connect, proxy_headers
+from decube.client.http_connection import ConnectionPool, connect, proxy_headers
 from decube.client.responses import failure_reason, unexpected_response
 from decube.client.tls import handshake_error
 from decube.kit.errors import Unavailable
@@ -148,7 +148,7 @@ class HttpClient:
 
     async def _send_on_any_connection(self, message: bytes) -> Response:
         while idle := self._pool.take(server := self._current_server()):
-            with suppress(*CONNECTION_ERRORS):
+            with suppress(OSError, EOFError):
                 return await self._send_and_release(idle, server, message)
         self.close()  # Any that remain lead to a server from which another client has switched.
         return await self._send_and_release(*await self._connect(), message)

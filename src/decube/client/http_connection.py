@@ -40,6 +40,15 @@ _DEAD_PEER_TIMEOUT_S: Final = 20
 _WITHOUT_BODY: Final = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
+class _Reader(asyncio.StreamReader):
+    _buffer: bytearray
+
+    @property
+    def is_idle(self) -> bool:
+        """Whether nothing is left to read, not even the end of the stream."""
+        return not self._buffer and not self.at_eof()
+
+
 class Connection(asyncio.StreamReaderProtocol):
     """A connection for one request at a time. Its I/O raises `CONNECTION_ERRORS`.
 
@@ -49,7 +58,7 @@ class Connection(asyncio.StreamReaderProtocol):
     transport: asyncio.Transport
 
     def __init__(self) -> None:
-        self._reader = asyncio.StreamReader(HEAD_BYTES_MAX)
+        self._reader = _Reader(HEAD_BYTES_MAX)
         super().__init__(self._reader)
         self.status = 0
         self.headers: Headers = []
@@ -70,7 +79,7 @@ class Connection(asyncio.StreamReaderProtocol):
     def is_reusable(self) -> bool:
         """Whether the last response was read completely, and the server accepts another request."""
         is_complete = self._keeps_alive and not self._has_unread_body
-        return is_complete and self.is_open and not self._reader.at_eof()
+        return is_complete and self.is_open and self._reader.is_idle
 
     @property
     def body_length(self) -> int | None:

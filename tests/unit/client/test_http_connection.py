@@ -47,6 +47,7 @@ async def responded(
         (b"GET", CHUNKED + CHUNKS, ([b"a\nc"], True)),
         (b"GET", b"HTTP/1.1 103 Early Hints\r\n\r\n" + OK + SIZED, ([b"abc"], True)),
         (b"GET", b"HTTP/1.1 304 Not Modified\r\n\r\n", ([], True)),
+        (b"GET", OK + SIZED + OK + SIZED, ([b"abc"], False)),
         (b"HEAD", CHUNKED, ([], True)),
         (b"GET", OK + b"Connection: Close\r\n" + SIZED, ([b"abc"], False)),
         (b"GET", b"HTTP/1.0 200 OK\r\n" + SIZED, ([b"abc"], False)),
@@ -81,6 +82,15 @@ async def test_a_reset_fails_only_a_body_without_framing(response: bytes) -> Non
         else:
             with pytest.raises(ConnectionResetError):
                 await connection.read_body()
+
+
+@pytest.mark.parametrize(
+    "headers", [b"content-length: -1\r\n\r\n", b"content-length: 2\r\n" + SIZED]
+)
+async def test_an_invalid_length_is_rejected(headers: bytes) -> None:
+    with pytest.raises(MalformedMessage):
+        async with responded(OK + headers):
+            pass
 
 
 async def test_a_chunk_without_a_size_is_rejected() -> None:

@@ -61,6 +61,9 @@ async def read_final_response_head(reader: asyncio.StreamReader) -> tuple[int, H
         version, status = await _read_status_line(reader)
         headers = [(name.lower(), value) for name, value in await _read_headers(reader)]
         if status >= HTTPStatus.OK or status == HTTPStatus.SWITCHING_PROTOCOLS:
+            lengths = {value for name, value in headers if name == "content-length"}
+            if len(lengths) > 1 or not all(map(_LENGTH.fullmatch, lengths)):
+                raise MalformedMessage("the response has an invalid Content-Length")
             options = dict(headers).get("connection", "").lower()
             keeps_alive = "keep-alive" in options if version == b"1.0" else "close" not in options
             return status, headers, keeps_alive
