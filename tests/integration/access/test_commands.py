@@ -231,3 +231,4 @@ def test_the_first_administrator_learns_what_others_prepared(
     assert "tokens from before become valid, for mallory" in said
     assert "view to system:unauthenticated; edit to bob in web" in said
     assert "everybody keeps access to " in said
+    assert "problems" not in said, "every user may list them, but only with a token"

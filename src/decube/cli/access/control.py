@@ -25,7 +25,7 @@ User = Annotated[str, Parameter(help="The name of the administrator.")]
 _NAMED_MAX: Final = 10
 # Every user may ask these groups about its own permissions, and use signed tokens.
 _REVIEW_GROUPS: Final = {"authentication.k8s.io", "authorization.k8s.io"}
-_COMMON_RESOURCES: Final = {"signedtokens", "signedtokens/verify"}
+_COMMON_RESOURCES: Final = {"problems", "signedtokens", "signedtokens/verify"}
 
 
 def init(
