@@ -55,7 +55,7 @@ def parse_run_id(run: str, pointer: str = "") -> str:
     run_id = RUN.parse(run)
     if not (run_id.isascii() and run_id.isdigit()):
         raise Invalid(
-            f'"{run}" is not the id of a run: it has 19 digits',
+            f'"{run}" is not the id of a run: ids have 19 digits',
             field="run",
             hint=join_hints("`decube jobs runs` shows the ids", pointer_for_command(pointer)),
         )

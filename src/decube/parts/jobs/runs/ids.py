@@ -52,7 +52,7 @@ def is_run_id(text: str) -> bool:
 def validate_run_id(run_id: str) -> Name:
     """Return `run_id` if it is a well-formed run id, or raise `Invalid`."""
     if not is_run_id(run_id):
-        raise Invalid(f"{quoted(run_id)} is not the id of a run: it has 19 digits", field="run")
+        raise Invalid(f"{quoted(run_id)} is not the id of a run: ids have 19 digits", field="run")
     return Name(run_id)
 
 

@@ -167,7 +167,7 @@ def _is_cpu_utilization_metric(metric: Object, side: str) -> bool:
 def _hpa_metric_to_v1(metric: Object, side: str) -> Object:
     """Convert an HPA metric from `autoscaling/v2` to `autoscaling/v1`.
 
-    `side` is "target" for a metric in the spec, and "current" for one in the status.
+    `side` is "target" for a metric in the spec, and "current" if it is in the status.
     """
     metric_type = metric["type"]
     field = f"{metric_type[:1].lower()}{metric_type[1:]}"
