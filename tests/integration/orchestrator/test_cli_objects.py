@@ -34,6 +34,18 @@ spec:
     spec:
       containers: [{name: web, image: "web:1", args: [-p, 22:22]}]
 """
+WIDGETS = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: widgets.example.com}
+spec:
+  group: example.com
+  scope: Namespaced
+  names: {plural: widgets, kind: Widget}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+---
+{apiVersion: example.com/v1, kind: Widget, metadata: {name: a}}
+"""
 
 
 @pytest.fixture(scope="module")
@@ -62,6 +74,17 @@ def test_objects_are_applied_and_changed(cli: InnerCli) -> None:
     found = json.loads(cli("get", "deploy/web", "-o", "json").stdout)
     (container,) = found["spec"]["template"]["spec"]["containers"]
     assert (container["image"], container["args"]) == ("web:2", ["-p", "22:22"])
+
+
+def test_a_custom_resource_may_follow_its_definition(cli: InnerCli) -> None:
+    """The unknown kind rejected the whole file, so that a second attempt failed, too."""
+    rejected = cli("apply", "-f", "-", typed=WIDGETS.replace("storage: true", "storage: false"))
+    assert (rejected.returncode, rejected.stdout) == (2, "")
+    assert "+kind: Widget" in cli("diff", "-f", "-", typed=WIDGETS).stdout
+    for flags, result in ((["--dry-run"], "created (dry run)"), ([], "created"), ([], "unchanged")):
+        applied = cli("apply", "-f", "-", *flags, typed=WIDGETS)
+        assert applied.stdout.endswith(f"widget.example.com/a {result}\n"), applied.stderr
+    assert cli("delete", "-f", "-", "--ignore-not-found", "--yes", typed=WIDGETS).returncode == 0
 
 
 def test_objects_are_shown_and_deleted(cli: InnerCli) -> None:

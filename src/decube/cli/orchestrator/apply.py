@@ -18,7 +18,7 @@ from decube.cli.parsing.declarations import App, Parameter
 from decube.cli.terminal.diffs import color_diff_line
 from decube.cli.terminal.errors import report_error
 from decube.cli.terminal.output import as_yaml, print_line, print_object
-from decube.kit.errors import Conflict, DecubeError, NotFound
+from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 
 app = App(name="apply")
 _APPLY_PATCH: Final = "application/apply-patch+yaml"
+_ESTABLISHED_S_MAX: Final = 10
+_POLL_S: Final = 0.05
 FIELD_MANAGER: Final = "decube"
 DryRun = Annotated[
     bool, Parameter(negative=(), help="The server checks everything, and changes nothing.")
@@ -152,6 +154,10 @@ async def apply_manifest(
     api: "KubernetesClient", manifest: Manifest, *, force: bool, dry_run: bool
 ) -> "Object":
     """Apply one manifest with server-side apply, and return the resulting object."""
+    if manifest.crd is not None:
+        if dry_run:
+            return manifest.obj  # The server cannot validate a kind that it does not serve.
+        await _wait_until_established(api, manifest.crd)
     query = {
         "fieldManager": FIELD_MANAGER,
         "fieldValidation": "Strict",
@@ -161,6 +167,23 @@ async def apply_manifest(
         query["dryRun"] = "All"
     path = f"{manifest.path}?{urlencode(query)}"
     return cast("Object", await api.call("PATCH", path, manifest.obj, media_type=_APPLY_PATCH))
+
+
+async def _wait_until_established(api: "KubernetesClient", crd: Manifest) -> None:
+    """Wait until the server serves a CRD. Raises `NotFound` if it was rejected."""
+    import asyncio
+
+    from decube.parts.orchestrator.model.conditions import is_condition_true
+
+    for _ in range(round(_ESTABLISHED_S_MAX / _POLL_S)):
+        status = (await api.call("GET", crd.path)).get("status", {})
+        if is_condition_true(status.get("conditions"), "Established"):
+            return
+        await asyncio.sleep(_POLL_S)
+    raise Unavailable(
+        f"its definition is not established after {_ESTABLISHED_S_MAX} s",
+        hint=f"`decube get crd {crd.name} -o yaml` shows its conditions",
+    )
 
 
 def describe_apply_result(old: dict[str, Any] | None, new: dict[str, Any], *, dry_run: bool) -> str:

@@ -34,6 +34,8 @@ class Manifest(NamedTuple):
     namespace: str
     obj: "Object"
     source: str
+    crd: "Manifest | None" = None
+    """The earlier manifest that defines its kind, if the server does not serve that yet."""
 
     @property
     def name(self) -> str:
@@ -92,9 +94,14 @@ def resolve_manifests(
 
     `explicit` is the value of `--namespace`; `default` applies to objects without a namespace.
     """
+    from decube.client.kubernetes.discovery import resources_of_crd
+
     manifests = []
+    defined: dict[tuple[str, str], tuple[ApiResource, Manifest]] = {}
     for source, obj in objects:
-        kind = kinds.of(obj)
+        kind, crd = kinds.of(obj), None
+        if kind is None:
+            kind, crd = defined.get((obj["apiVersion"], obj["kind"]), (None, None))
         if kind is None:
             raise Invalid(
                 f"{source}: the server has no {obj['kind']} in {obj['apiVersion']}",
@@ -107,7 +114,10 @@ def resolve_manifests(
                 hint="change the file, or leave --namespace out",
             )
         namespace = (namespace or explicit or default) if kind.is_namespaced else ""
-        manifests.append(Manifest(kind, namespace, obj, source))
+        manifests.append(Manifest(kind, namespace, obj, source, crd))
+        if kind.name == "CustomResourceDefinition":
+            for custom in resources_of_crd(obj):
+                defined[custom.resource.api_version, custom.name] = custom, manifests[-1]
     return manifests
 
 

@@ -100,6 +100,20 @@ async def discover_resources(api: KubernetesClient) -> ResourceMapper:
     return ResourceMapper(kinds)
 
 
+def resources_of_crd(crd: Object) -> list[ApiResource]:
+    """Return the resources that a CRD's manifest defines, or none if it is malformed."""
+    try:
+        spec, names = crd["spec"], crd["spec"]["names"]
+        entry = {"resource": names["plural"], "responseKind": names, "scope": spec["scope"]}
+        return [
+            _parse_resource(f"{spec['group']}/{version['name']}", {**entry, "verbs": ()})
+            for version in spec["versions"]
+            if version["served"]
+        ]
+    except (AttributeError, KeyError, TypeError):
+        return []
+
+
 def _parse_resource(api_version: str, entry: dict[str, Any]) -> ApiResource:
     name = entry["responseKind"]["kind"]
     names = {entry["resource"], entry.get("singularResource"), name.lower()}
