@@ -15,6 +15,7 @@ reconciled concurrently, but each key by only one worker at a time.
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import TYPE_CHECKING, Generic, TypeVar
 
 import structlog
@@ -69,41 +70,43 @@ class ReconcileLoop(Generic[K]):
         self.queue.add(key, after_s=after_s)
 
     async def run(self) -> None:
-        """Run the workers that reconcile queued keys, until cancelled or the store is closed."""
+        """Reconcile queued keys, `workers` at a time, until cancelled or the store is closed."""
         self._status.queue_depth = self.queue.depth
-        async with asyncio.TaskGroup() as tasks:
-            workers = [
-                tasks.create_task(self._run_worker(), name=f"{self._name}-{index}")
-                for index in range(self._workers)
-            ]
-            await asyncio.wait(workers, return_when=asyncio.FIRST_COMPLETED)
-            for worker in workers:
-                worker.cancel()
+        # A task for each key instead of each worker: most controllers are idle most of the time.
+        free_workers = asyncio.Semaphore(self._workers)
 
-    async def _run_worker(self) -> None:
-        while True:
-            key = await self.queue.take()
-            started_s = self._clock.monotonic_s()
-            try:
-                requeue_after_s = await self._reconcile(key)
-            except Closed:
-                return
-            except asyncio.CancelledError as error:
-                if is_being_cancelled():
-                    raise
-                requeue_after_s = self._handle_error(key, error)  # an awaited task was cancelled
-            except Exception as error:  # noqa: BLE001 - one key must not stop the controller
-                requeue_after_s = self._handle_error(key, error)
-            else:
-                self._backoffs.pop(key, None)
-                self._status.record_success(key)
-            finally:
-                self.queue.done(key)
-            self._status.record_duration(self._clock.monotonic_s() - started_s)
-            if requeue_after_s is not None:
-                self.queue.add(key, after_s=requeue_after_s)
-            # A reconciliation that only reads a cache never yields to the event loop.
-            await asyncio.sleep(0)
+        def finish(key: K, _: asyncio.Task[None]) -> None:
+            self.queue.done(key)
+            free_workers.release()
+
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                while True:
+                    await free_workers.acquire()
+                    key = await self.queue.take()
+                    task = tasks.create_task(self._process_key(key), name=self._name)
+                    task.add_done_callback(partial(finish, key))
+        except* Closed:
+            pass
+
+    async def _process_key(self, key: K) -> None:
+        started_s = self._clock.monotonic_s()
+        try:
+            requeue_after_s = await self._reconcile(key)
+        except Closed:
+            raise
+        except asyncio.CancelledError as error:
+            if is_being_cancelled():
+                raise
+            requeue_after_s = self._handle_error(key, error)  # an awaited task was cancelled
+        except Exception as error:  # noqa: BLE001 - one key must not stop the controller
+            requeue_after_s = self._handle_error(key, error)
+        else:
+            self._backoffs.pop(key, None)
+            self._status.record_success(key)
+        self._status.record_duration(self._clock.monotonic_s() - started_s)
+        if requeue_after_s is not None:
+            self.queue.add(key, after_s=requeue_after_s)
 
     def _handle_error(self, key: K, error: BaseException) -> float:
         """Record and log an error, and return the backoff before the retry."""

@@ -33,8 +33,6 @@ class WorkQueue(Generic[K]):
         self._processing: set[K] = set()
         # Set whenever the head of the heap changes.
         self._changed = asyncio.Event()
-        # Only one worker waits for the next key. Otherwise each key would wake all of them.
-        self._taker_lock = asyncio.Lock()
 
     def __len__(self) -> int:
         return len(self._due_s)
@@ -55,13 +53,12 @@ class WorkQueue(Generic[K]):
 
     async def take(self) -> K:
         """Wait for the next due key. The caller must call `done` afterwards."""
-        async with self._taker_lock:
-            while (wait_s := self._next_key_due_in_s()) is None or wait_s > 0:
-                await self._wait_for_queue_change(wait_s)
-            _, _, key = heapq.heappop(self._heap)
-            del self._due_s[key]
-            self._processing.add(key)
-            return key
+        while (wait_s := self._next_key_due_in_s()) is None or wait_s > 0:
+            await self._wait_for_queue_change(wait_s)
+        _, _, key = heapq.heappop(self._heap)
+        del self._due_s[key]
+        self._processing.add(key)
+        return key
 
     def done(self, key: K) -> None:
         """Mark a key as processed, so that it can be handed out again."""

@@ -106,6 +106,22 @@ async def test_two_workers_never_have_the_same_key() -> None:
     assert reconciler.running_most == 2
 
 
+async def test_only_busy_workers_have_a_task() -> None:
+    reconciler, tasks_before = Reconciler(), len(asyncio.all_tasks())
+    reconciler.may_continue.clear()
+    controller = ReconcileLoop("test", reconciler.reconcile, workers=3, clock=ManualClock())
+    async with running(controller):
+        await asyncio.sleep(0)
+        assert len(asyncio.all_tasks()) == tasks_before + 1
+        for key in "abcde":
+            controller.add(key)
+        await reconciler.wait_for_calls(3)
+        assert controller.queue.depth() == 2
+        reconciler.may_continue.set()
+        await reconciler.wait_for_calls(5)
+    assert reconciler.running_most == 3
+
+
 @pytest.mark.parametrize("workers", [1, 3])
 async def test_a_closed_store_ends_the_loop(workers: int) -> None:
     """With several workers, those without a key waited forever."""

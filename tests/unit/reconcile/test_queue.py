@@ -67,27 +67,6 @@ async def test_a_later_time_does_not_delay_a_key_that_is_due(queue: WorkQueue[st
     assert await take(queue) == "a"
 
 
-async def test_a_key_waits_for_no_worker_that_is_busy_with_another(
-    queue: WorkQueue[str], clock: ManualClock
-) -> None:
-    """An idle worker missed a key if another one looked at the queue in the same moment.
-
-    The second worker reset the event that the key had set for the first one.
-    """
-    first = asyncio.create_task(queue.take())
-    asyncio.get_running_loop().call_soon(
-        lambda: [queue.add("a", after_s=1), queue.add("b", after_s=2)]
-    )
-    second = asyncio.create_task(queue.take())
-    await wait_until_asleep(clock)
-    await clock.advance(1)
-    done, _ = await asyncio.wait({first, second}, return_when=asyncio.FIRST_COMPLETED)
-    assert [task.result() for task in done] == ["a"]
-    await wait_until_asleep(clock)
-    await clock.advance(1)
-    assert {await asyncio.wait_for(each, WAIT_S_MAX) for each in (first, second)} == {"a", "b"}
-
-
 async def test_a_queue_stays_as_small_as_its_keys(queue: WorkQueue[str]) -> None:
     """Each early reconciliation of a delayed key left an entry until the end of the delay."""
     for _ in range(10_000):
@@ -95,17 +74,3 @@ async def test_a_queue_stays_as_small_as_its_keys(queue: WorkQueue[str]) -> None
         queue.add("a")
         queue.done(await take(queue))
     assert len(queue._heap) < 2_000
-
-
-async def test_only_one_of_many_idle_workers_waits_for_the_next_key(
-    queue: WorkQueue[str], clock: ManualClock
-) -> None:
-    """Each delayed key woke all workers of a controller, and each began two tasks to wait again."""
-    queue.add("late", after_s=60)
-    async with asyncio.TaskGroup() as tasks:
-        workers = [tasks.create_task(queue.take()) for _ in range(16)]
-        await wait_until_asleep(clock)
-        await asyncio.sleep(0)
-        assert clock.sleepers == 1
-        for worker in workers:
-            worker.cancel()
