@@ -1,8 +1,9 @@
 """Suggests what to type instead of an unknown command."""
 
-import difflib
 from collections.abc import Collection, Sequence
 from typing import Final
+
+from decube.kit.text import closest_match
 
 _KUBECTL_COMMANDS: Final = frozenset(
     {"annotate", "api-resources", "attach", "autoscale", "cp", "debug", "edit", "explain"}
@@ -44,10 +45,9 @@ def suggest_command(group: Sequence[str], word: str, commands: Collection[str]) 
         return f'use kubectl {word}, after eval "$(decube kubeconfig)"'
     synonyms = [_SYNONYMS[word]] if not group and word in _SYNONYMS else []
     verbs = [verb for verbs in _VERB_SYNONYMS if word in verbs for verb in verbs]
-    candidates = (
-        synonyms
-        or [verb for verb in verbs if verb in commands]
-        or difflib.get_close_matches(word, commands, n=1, cutoff=_SIMILARITY_MIN)
-        or [command for command in commands if len(word) > 1 and command.startswith(word)]
+    known = synonyms or [verb for verb in verbs if verb in commands]
+    completions = (command for command in commands if len(word) > 1 and command.startswith(word))
+    command = (known[0] if known else closest_match(word, commands, _SIMILARITY_MIN)) or next(
+        completions, ""
     )
-    return f"did you mean `{' '.join(['decube', *group, candidates[0]])}`?" if candidates else ""
+    return f"did you mean `{' '.join(['decube', *group, command])}`?" if command else ""

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import difflib
 import functools
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, get_args, get_origin, get_type_hints
@@ -13,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any, get_args, get_origin, get_type
 import msgspec
 
 from decube.config.settings import Settings
+from decube.kit.text import closest_match
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -90,9 +90,8 @@ def setting_value(settings: Settings, path: str) -> object:
 def closest_valid_name(wrong: str, valid: Iterable[str]) -> str | None:
     """Return the valid name closest to a misspelled one, for a "did you mean" hint."""
     candidates = list(valid)
-    matches = difflib.get_close_matches(wrong, candidates, n=1, cutoff=0.6)
-    if matches:
-        return matches[0]
+    if match := closest_match(wrong, candidates):
+        return match
     # A correct name in the wrong section: `rest.address` for `api.rest.address`.
     tails = [name for name in candidates if name.endswith("." + wrong.rpartition(".")[2])]
     return tails[0] if len(tails) == 1 else None

@@ -1,4 +1,4 @@
-"""Conversions between bytes and text: text files, stdout and stderr, and printable keys."""
+"""Text: files, stdout and stderr, printable keys, and misspelled words."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable
     from pathlib import Path
 
 _NAME: Final = "decube-output"
@@ -32,6 +33,13 @@ def decode(data: bytes) -> str:
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         raise ValueError(f"line {line} is not valid UTF-8: save the file as UTF-8") from error
+
+
+def closest_match(word: str, candidates: Iterable[str], similarity_min: float = 0.6) -> str:
+    """Return the candidate that a misspelled word most likely means, or "" if none is similar."""
+    import difflib  # noqa: PLC0415 - only after a mistake
+
+    return "".join(difflib.get_close_matches(word, candidates, n=1, cutoff=similarity_min))
 
 
 def escape_unencodable_output() -> None:

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import difflib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.client.kubernetes.resource import Object, Resource
 from decube.kit.errors import NotFound
+from decube.kit.text import closest_match
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -65,12 +65,10 @@ class ResourceMapper:
         if in_category := [kind for kind in self._kinds if name in kind.categories and not group]:
             return in_category
         aliases = sorted(name for kind in self._kinds for name in kind.names)
-        similar = difflib.get_close_matches(name, aliases, n=1)
+        similar = closest_match(name, aliases)
         raise NotFound(
             f'the server has no resource type "{argument}"',
-            hint=f"did you mean {similar[0]}?"
-            if similar
-            else "`decube get all` shows the usual ones",
+            hint=f"did you mean {similar}?" if similar else "`decube get all` shows the usual ones",
         )
 
     def of(self, item: Object) -> ApiResource | None:

@@ -10,7 +10,6 @@ order, with the sizes and hashes of the manifest. The manifest is written after 
 from __future__ import annotations
 
 import hashlib
-import tarfile
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Final
 
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
     from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.reader import SnapshotReader
 
-_BLOCK: Final = tarfile.BLOCKSIZE
+_BLOCK: Final = 512
 _END: Final = bytes(2 * _BLOCK)
 
 
@@ -145,6 +144,8 @@ class _TarReader:
 
     async def header(self) -> tuple[str, int]:
         """Read a member's name and size."""
+        import tarfile  # noqa: PLC0415 - most servers never need it
+
         block = b"".join([piece async for piece in self._read_bytes(_BLOCK)])
         try:
             info = tarfile.TarInfo.frombuf(block, "utf-8", "strict")
@@ -174,6 +175,8 @@ class _TarReader:
 
 
 def _tar_header(name: str, size: int) -> bytes:
+    import tarfile  # noqa: PLC0415 - most servers never need it
+
     info = tarfile.TarInfo(name)
     info.size = size
     info.mode = 0o600

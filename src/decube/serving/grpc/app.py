@@ -6,12 +6,12 @@ A handler is cancelled at the call's deadline, and when the client cancels or di
 from __future__ import annotations
 
 import asyncio
-import difflib
 import re
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unimplemented
 from decube.kit.grpc.status import StatusCode
+from decube.kit.text import closest_match
 from decube.model.names import quoted
 from decube.serving.grpc.context import CallContext
 from decube.serving.grpc.errors import to_call_error
@@ -91,6 +91,6 @@ def _unknown_call_message(path: str, paths: Collection[str]) -> str:
     # Without the package first: a frequent cause is a client that was generated for another one.
     name = path.rpartition("/")[2]
     same_name = [valid_path for valid_path in paths if valid_path.endswith(f"/{name}")]
-    closest = same_name or difflib.get_close_matches(path, paths, n=1)
-    hint = f"did you mean {closest[0]}?" if closest else "reflection lists all calls"
+    closest = same_name[0] if same_name else closest_match(path, paths)
+    hint = f"did you mean {closest}?" if closest else "reflection lists all calls"
     return f"there is no call {quoted(path)}: {hint}"

@@ -10,12 +10,12 @@ unknown or repeated query parameter is rejected. Spaces around a value are ignor
 
 from __future__ import annotations
 
-import difflib
 from dataclasses import KW_ONLY, dataclass
 from typing import TYPE_CHECKING, Annotated, Any, Final
 from urllib.parse import parse_qsl
 
 from decube.kit.errors import Invalid
+from decube.kit.text import closest_match
 from decube.model.names import quoted
 from decube.objects.pagination import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX
 
@@ -133,7 +133,6 @@ def spelling_hint(unknown: str, valid_names: Sequence[str]) -> str:
     """Suggest the valid name that is closest to a misspelled one, or else list all of them."""
     # A comparison takes time in proportion to the name, which can be a whole request body.
     is_comparable = len(unknown) <= 2 * max(map(len, valid_names), default=0)
-    closest = difflib.get_close_matches(unknown, valid_names, n=1) if is_comparable else []
-    if closest:
-        return f"did you mean {closest[0]}?"
+    if is_comparable and (closest := closest_match(unknown, valid_names)):
+        return f"did you mean {closest}?"
     return f"known are {', '.join(valid_names) or 'none'}"
