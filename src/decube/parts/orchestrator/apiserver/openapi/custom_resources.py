@@ -82,10 +82,13 @@ def custom_resource_schemas(kind: ResourceKind) -> dict[str, Any]:
     return {name: _custom_resource_schema(kind), list_name: _custom_resource_list_schema(kind)}
 
 
-def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any]:
-    """Return the OpenAPI v3 document of one group version, such as `apis/example.com/v1`."""
-    _, group, version = path.split("/")
-    kinds = [kind for kind in catalogue.groups()[group].by_version[version] if kind.custom]
+def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any] | None:
+    """Return the OpenAPI v3 document of a path such as `apis/example.com/v1`, if CRDs define it."""
+    group = catalogue.groups().get(path.removeprefix("apis/").partition("/")[0])
+    custom_kinds = () if group is None else group.custom_kinds
+    kinds = [kind for kind in custom_kinds if path == f"apis/{kind.api_version}"]
+    if not kinds:
+        return None
     schemas = {**_meta_v1_schemas()}
     paths: dict[str, Any] = {}
     for kind in kinds:

@@ -45,8 +45,8 @@ def openapi_v3_response(
     if not path.startswith(_V3_PATH):
         return None
     name = path.removeprefix(_V3_PATH).strip("/")
-    custom = crd_openapi_hashes(catalogue)
     if not name:
+        custom = crd_openapi_hashes(catalogue)
         paths = {
             name: {"serverRelativeURL": f"{_V3_PATH}/{name}?hash={digest}"}
             for name, digest in sorted(
@@ -55,7 +55,8 @@ def openapi_v3_response(
         }
         return json_response({"paths": paths})
     if name not in _built_in_document_hashes():
-        return json_response(crd_openapi_document(catalogue, name)) if name in custom else None
+        document = crd_openapi_document(catalogue, name)
+        return None if document is None else json_response(document)
     file = schema.DIRECTORY.joinpath("openapi", f"{name.replace('/', '_')}{_SUFFIX}")
     content = file.read_bytes()
     cached = (b"cache-control", b"public, max-age=31536000")
