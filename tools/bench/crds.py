@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 from decube.client.kubernetes.client import KubernetesClient
@@ -25,30 +26,36 @@ COUNTS = (10, 200)
 PER_GROUP, FIELDS = 10, 50
 RATIO_MAX = 1.1
 ESTABLISHED_S_MAX = 60.0
+MEASURED = 3 * PER_GROUP
 ABOUT = f"""\
-On one server, CRDs of {FIELDS} fields accumulate, {PER_GROUP} in each API group. For each of
-the next {PER_GROUP}, kubectl applies it, waits until it is established, and applies an object of
-the new kind, for which it reads discovery and OpenAPI."""
+Each server has a number of CRDs of {FIELDS} fields, {PER_GROUP} in each API group. The servers
+take turns for the next {MEASURED}: kubectl applies one, waits until it is established, and applies
+an object of the new kind, for which it reads discovery and OpenAPI. The responses of discovery list
+all CRDs, so that part cannot be constant."""
 
 
 def measure(bench: Bench) -> Section:
     """Measure the CPU time for one more CRD, by the number that exist."""
     largest = max(bench.sized(bench.sizes.crds), COUNTS[0])
-    counts = [*(count for count in COUNTS if count + PER_GROUP < largest), largest]
-    cpu_ms, existing = {}, 0
-    with planes.decube(bench.directory / "crds") as plane:
-        for count in counts:
-            asyncio.run(_create(plane, range(existing, count - 1)))
+    counts = [*(count for count in COUNTS if count < largest), largest]
+    with ExitStack() as stack:
+        servers = {
+            count: stack.enter_context(planes.decube(bench.directory / "crds" / str(count)))
+            for count in counts
+        }
+        for count, plane in servers.items():
+            asyncio.run(_create(plane, range(count - 1)))
             # What the server builds at the first request is no cost of the next CRDs.
             _apply(plane, count - 1)
             planes.wait_until_idle(plane)
-            before_s, existing = plane.cpu_s(), count + PER_GROUP
-            for number in range(count, existing):
-                _apply(plane, number)
-            planes.wait_until_idle(plane)
-            cpu_ms[count] = 1000 * (plane.cpu_s() - before_s) / PER_GROUP
-            print(f"  with {count:,} CRDs: {cpu_ms[count]:.0f} ms", flush=True)
-    return section(cpu_ms)
+        before_s = {count: plane.cpu_s() for count, plane in servers.items()}
+        measured = bench.sized(MEASURED)
+        for offset in range(measured):
+            for count, plane in servers.items():
+                _apply(plane, count + offset)
+        planes.wait_until_idle(servers[largest])
+        used_s = {count: plane.cpu_s() - before_s[count] for count, plane in servers.items()}
+    return section({count: 1000 * seconds / measured for count, seconds in used_s.items()})
 
 
 def section(cpu_ms: Mapping[int, float]) -> Section:
