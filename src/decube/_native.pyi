@@ -79,6 +79,8 @@ __all__ = [
     "encode_txn_request",
     "import_etcd_file",
     "is_same_json",
+    "lz4_compress",
+    "lz4_decompress",
     "read_log",
     "with_sorted_keys",
 ]
@@ -553,6 +555,12 @@ class PartsDigest:
 
     def hexdigest(self) -> str:
         """Return the digest of the stream in hex."""
+
+def lz4_compress(data: bytes, dictionary: bytes) -> bytes:
+    """Compress data into a block. The more of it `dictionary` contains, the smaller the block."""
+
+def lz4_decompress(block: bytes, dictionary: bytes) -> bytes:
+    """Decompress a block of `lz4_compress`, with the same dictionary. Raises `ValueError`."""
 
 # wall time in seconds since the epoch, level, target, message, fields
 _LogEvent: TypeAlias = tuple[float, str, str, str, dict[str, str | int | float | bool]]

@@ -22,6 +22,7 @@ mod installer;
 mod kubernetes;
 mod listener;
 mod logs;
+mod lz4;
 mod notifier;
 mod offline;
 mod options;
@@ -78,6 +79,8 @@ mod _native {
     use crate::listener::PyEtcdListener;
     #[pymodule_export]
     use crate::logs::PyLogQueue;
+    #[pymodule_export]
+    use crate::lz4::{lz4_compress, lz4_decompress};
     #[pymodule_export]
     use crate::offline::{PyOfflineRestore, import_etcd_file};
     #[pymodule_export]

@@ -1,8 +1,8 @@
 """An in-memory cache of one kind of object, kept current by a single watch of the store.
 
 Controllers and API watches read the cache instead of watching the store themselves, so each change
-is received and decoded once. An entry holds the stored JSON and a small typed view that the cache's
-user defines: a decoded pod takes several times the memory of its JSON.
+is received and decoded once. An entry holds the stored JSON, compressed, and a small typed view
+that the cache's user defines: a decoded pod takes several times the memory of its JSON.
 
     cache = Cache(store, PODS.scope(), view=view_of_row, indexes={"node": lambda pod: (pod.node,)})
     tasks.create_task(cache.run())
@@ -27,6 +27,7 @@ from decube.kit.backoff import Backoff
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, Compacted, Corrupt, DecubeError, Internal, Unavailable
 from decube.kit.text import escape_bytes
+from decube.objects.cache_compression import EntryCompressor
 from decube.objects.cache_history import CacheHistory
 from decube.objects.cache_storage import CacheEvent, Entries, Entry, V
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
@@ -100,6 +101,7 @@ class Cache(Generic[V]):
         self._clock = clock
         self._entries: Entries[V] = Entries()
         self._history: CacheHistory[V] = CacheHistory()
+        self._compressor: EntryCompressor[V] = EntryCompressor()
         self._loaded = asyncio.Event()
         self._watch: Watch | None = None
 
@@ -176,18 +178,9 @@ class Cache(Generic[V]):
         """
         await self._history.run_handler(seen, handle)
 
-    def changes_between(
-        self,
-        seen: Revision,
-        until: Revision,
-        predicate: Callable[[CacheEvent[V]], bool] | None = None,
-    ) -> Iterator[CacheEvent[V]]:
-        """Return the cached changes after revision `seen` up to `until`. Raises `Compacted`.
-
-        `predicate` selects changes by keys and views. It must not read values, which are
-        decompressed only for the selected changes.
-        """
-        return self._history.between(seen, until, predicate)
+    def changes_between(self, seen: Revision, until: Revision) -> Iterator[CacheEvent[V]]:
+        """Return the cached changes after revision `seen` up to `until`. Raises `Compacted`."""
+        return self._history.between(seen, until)
 
     async def run(self) -> None:
         """List, then watch the store to fill the cache, until cancelled or the store is closed."""
@@ -227,10 +220,12 @@ class Cache(Generic[V]):
             row_count += len(page.kvs)
             for row in page.kvs:
                 entry = self._decode_entry(row, unreadable)
-                if entry is None and self.keeps_last_readable:
-                    entry = self._entries.get(row.key)
                 if entry is not None:
                     entries.add(entry)
+                    self._compressor.add(entry)
+                elif self.keeps_last_readable and (last := self._entries.get(row.key)):
+                    entries.add(last)
+            self._compressor.compress_full_batch()
             limit = next_page_key_limit(page.kvs, _PAGE_BYTES)
             if page.kvs:
                 rest = KeyRange(page.kvs[-1].key + b"\0", self.keys.end)
@@ -255,6 +250,8 @@ class Cache(Generic[V]):
                 self._watch = None
 
     def _apply_events(self, batch: WatchBatch) -> None:
+        # Before the new events, which handlers and watches are about to read.
+        self._compressor.compress_full_batch()
         changes = []
         for event in batch.events:
             row = event.kv
@@ -265,6 +262,7 @@ class Cache(Generic[V]):
             new = None if event.deleted else self._decode_entry(row, self.unreadable, old)
             if new is not None:
                 self._entries.add(new)
+                self._compressor.add(new)
                 if old is None and self._sorted_keys is not None:
                     insort(self._sorted_keys, row.key)
                 if self.reports_only_view_changes and old is not None and old.view is new.view:

@@ -1,96 +1,82 @@
-"""Compresses the replaced versions of objects in a cache's history.
+"""Compresses the values of a cache's entries in place, so that the history shares the saving.
 
-Only the history keeps these versions, and only a watch that catches up reads them. Objects of one
-kind are much alike, so their values are compressed together, in blocks. Keys, views and index
-values stay as they are: a watch can skip an event without decompressing it.
+Objects of one kind are much alike: a pod of 4 KB differs from its neighbour in a few names and
+times. So values are compressed in batches, with one of them as the dictionary. Each is still
+decompressed alone, which takes a fraction of the time of decoding it. A cache that has seen less
+than a batch stays uncompressed.
 """
 
 from __future__ import annotations
 
-import sys
-from bisect import bisect_left, bisect_right
-from functools import lru_cache
 from operator import attrgetter
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Generic, cast
 
-from msgspec.structs import replace
-
-from decube.objects.cache_storage import CacheEvent, Entry, V
-
-if sys.version_info >= (3, 14):
-    from compression import zstd
-else:
-    from backports import zstd
+from decube._native import lz4_compress, lz4_decompress
+from decube.objects.cache_storage import Entry, V
+from decube.store.types import KeyValue
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Callable
 
-_BLOCK_BYTES: Final = 64 * 1024
-"""Larger blocks compress better, but reading one value decompresses its whole block."""
-_LEVEL: Final = 1
-_REVISION: Final = attrgetter("revision")
+_BATCH_BYTES: Final = 256 * 1024
+_VALUE_BYTES_MIN: Final = 256
+_DICTIONARY_BYTES_MAX: Final = 16 * 1024
+"""A dictionary stays in memory as long as any value of its batch, and is indexed for each."""
+_COMPRESSED: Final = cast("bytes", None)
+_fields_of: Final = attrgetter(*KeyValue.__struct_fields__)
+_value_field: Final[Callable[[KeyValue], bytes]] = vars(KeyValue)["value"].__get__
 
-# Consecutive events mostly have their values in the same few blocks.
-_decompress_block: Final = lru_cache(4)(zstd.decompress)
 
-
-class _CompressedEntry(Entry[V], frozen=True, gc=False):
-    """An entry with an empty value. The real one is at `start:end` of the decompressed `block`."""
+class _CompressedRow(KeyValue, frozen=True, gc=False):
+    """A row that decompresses its value on each access, and otherwise behaves like a plain one."""
 
     block: bytes = b""
-    start: int = 0
-    end: int = 0
+    dictionary: bytes = b""
+
+    @property  # type: ignore[misc]
+    def value(self) -> bytes:
+        value = _value_field(self)  # `msgspec.structs.replace` can have set another one.
+        return lz4_decompress(self.block, self.dictionary) if value is _COMPRESSED else value
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, KeyValue) and _fields_of(self) == _fields_of(other)
+
+    def __ne__(self, other: object) -> bool:
+        return not self == other
+
+    def __hash__(self) -> int:
+        return hash(KeyValue(*_fields_of(self)))
 
 
-def compress_replaced_entries(events: list[CacheEvent[V]], first: int) -> None:
-    """Compress the entries that `events[first:]` replaced, in all events that refer to them."""
-    replaced = {
-        position: event.before
-        for position, event in enumerate(events[first:], first)
-        if event.before is not None
-    }
-    compressed_entries = _compress_entries(replaced.values())
-    for (position, entry), compressed in zip(replaced.items(), compressed_entries, strict=True):
-        events[position] = replace(events[position], before=compressed)
-        # The event that added the entry would keep its value in memory.
-        start = bisect_left(events, entry.row.mod_revision, key=_REVISION)
-        end = bisect_right(events, entry.row.mod_revision, start, key=_REVISION)
-        for earlier in range(start, end):
-            if events[earlier].after is entry:
-                events[earlier] = replace(events[earlier], after=compressed)
-                break
+class EntryCompressor(Generic[V]):
+    """Collects the new entries of a cache, and compresses them once they fill a batch."""
 
+    def __init__(self) -> None:
+        self._batch: list[Entry[V]] = []
+        self._batch_bytes = 0
 
-def _compress_entries(entries: Iterable[Entry[V]]) -> Iterator[Entry[V]]:
-    for batch in _split_into_blocks(entries):
-        block = zstd.compress(b"".join([entry.row.value for entry in batch]), _LEVEL)
-        end = 0
+    def add(self, entry: Entry[V]) -> None:
+        """Add an entry to the batch, unless its value is too small to gain anything."""
+        if (size := len(entry.row.value)) >= _VALUE_BYTES_MIN:
+            self._batch.append(entry)
+            self._batch_bytes += size
+
+    def compress_full_batch(self) -> None:
+        """Compress the collected entries, if there are enough."""
+        if self._batch_bytes < _BATCH_BYTES:
+            return
+        batch, self._batch, self._batch_bytes = self._batch, [], 0
+        # Objects grow as they get a status, so the largest has most of what the others have.
+        dictionary = max((entry.row.value for entry in batch), key=len)[:_DICTIONARY_BYTES_MAX]
         for entry in batch:
-            start, end = end, end + len(entry.row.value)
-            row = replace(entry.row, value=b"")
-            yield _CompressedEntry(row, entry.view, entry.indexed, block, start, end)
+            entry.row = _compress_row(entry.row, dictionary)
 
 
-def _split_into_blocks(entries: Iterable[Entry[V]]) -> Iterator[list[Entry[V]]]:
-    batch: list[Entry[V]] = []
-    size_bytes = 0
-    for entry in entries:
-        batch.append(entry)
-        size_bytes += len(entry.row.value)
-        if size_bytes >= _BLOCK_BYTES:
-            yield batch
-            batch, size_bytes = [], 0
-    if batch:
-        yield batch
-
-
-def decompress_event(event: CacheEvent[V]) -> CacheEvent[V]:
-    """Return an event as it was before any of its entries were compressed."""
-    return replace(event, before=_decompress(event.before), after=_decompress(event.after))
-
-
-def _decompress(entry: Entry[V] | None) -> Entry[V] | None:
-    if not isinstance(entry, _CompressedEntry):
-        return entry
-    value = _decompress_block(entry.block)[entry.start : entry.end]
-    return Entry(replace(entry.row, value=value), entry.view, entry.indexed)
+def _compress_row(row: KeyValue, dictionary: bytes) -> KeyValue:
+    block = lz4_compress(row.value, dictionary)
+    if 4 * len(block) > 3 * len(row.value):
+        return row
+    revisions = row.create_revision, row.mod_revision
+    return _CompressedRow(
+        row.key, _COMPRESSED, *revisions, row.version, row.lease, block, dictionary
+    )

@@ -16,8 +16,6 @@ if TYPE_CHECKING:
 
 EVENTS_MAX: Final = 10_000
 BYTES_MAX: Final = 64 * 1024 * 1024
-_UNCOMPRESSED_BYTES_MAX: Final = 256 * 1024
-"""Replaced values are compressed when there are this many bytes of them."""
 _REVISION: Final = attrgetter("revision")
 
 
@@ -36,8 +34,6 @@ class CacheHistory(Generic[V]):
         self._bytes_max = bytes_max
         self._start = Revision(0)
         self.revision = Revision(0)
-        self._compressed_until = Revision(0)
-        self._uncompressed_bytes = 0
         self._advanced = asyncio.Event()
         # Watches do not wake up for a revision that changed nothing here.
         self._changed = asyncio.Event()
@@ -47,9 +43,8 @@ class CacheHistory(Generic[V]):
     def restart(self, revision: Revision) -> None:
         """Clear the history after a relist; handlers, and watches from before `revision`, end."""
         self._events.clear()
-        self._bytes = self._uncompressed_bytes = 0
+        self._bytes = 0
         self._start = self.revision = revision
-        self._compressed_until = Revision(0)
         _wake_waiters(self._advanced)
         _wake_waiters(self._changed)
         for ended in self._handlers:
@@ -58,9 +53,6 @@ class CacheHistory(Generic[V]):
 
     def append(self, events: Sequence[CacheEvent[V]], revision: Revision) -> None:
         """Add the cache's events up to a revision, wake the watches, and call the handlers."""
-        # Only earlier events are compressed: most watches have read them.
-        if self._uncompressed_bytes > _UNCOMPRESSED_BYTES_MAX:
-            self._compress_replaced_entries()
         self.revision = revision
         _wake_waiters(self._advanced)
         if not events:
@@ -68,8 +60,6 @@ class CacheHistory(Generic[V]):
         self._events += events
         for event in events:
             self._bytes += event.size_bytes
-            if event.before is not None:
-                self._uncompressed_bytes += len(event.before.row.value)
         self._evict_oldest_events()
         _wake_waiters(self._changed)
         for ended, handle in self._handlers.items():
@@ -107,12 +97,7 @@ class CacheHistory(Generic[V]):
         finally:
             del self._handlers[ended]
 
-    def between(
-        self,
-        seen: Revision,
-        until: Revision,
-        predicate: Callable[[CacheEvent[V]], bool] | None = None,
-    ) -> Iterator[CacheEvent[V]]:
+    def between(self, seen: Revision, until: Revision) -> Iterator[CacheEvent[V]]:
         """Return the events after revision `seen` up to `until`. Raises `Compacted` at once."""
         if seen < self._start:
             raise Compacted(
@@ -121,19 +106,7 @@ class CacheHistory(Generic[V]):
             )
         first = bisect_right(self._events, seen, key=_REVISION)
         last = bisect_right(self._events, until, first, key=_REVISION)
-        events = filter(predicate, self._events[first:last])
-        if seen >= self._compressed_until:
-            return events
-        from decube.objects import cache_compression  # noqa: PLC0415 - as below
-
-        return map(cache_compression.decompress_event, events)
-
-    def _compress_replaced_entries(self) -> None:
-        from decube.objects import cache_compression  # noqa: PLC0415 - idle servers need no zstd
-
-        first = bisect_right(self._events, self._compressed_until, key=_REVISION)
-        cache_compression.compress_replaced_entries(self._events, first)
-        self._compressed_until, self._uncompressed_bytes = self.revision, 0
+        return iter(self._events[first:last])
 
     def _evict_oldest_events(self) -> None:
         """Drop the events of the oldest revisions until the history is within its limits."""

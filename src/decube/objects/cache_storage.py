@@ -15,10 +15,11 @@ if TYPE_CHECKING:
 V = TypeVar("V")
 
 
-class Entry(msgspec.Struct, Generic[V], frozen=True, gc=False):
+class Entry(msgspec.Struct, Generic[V], eq=False, gc=False):
     """A cached object: its stored key-value pair, its decoded form, and its index values.
 
-    Entries are numerous and have no cycles, so the garbage collector does not track them.
+    Entries are numerous and have no cycles, so the garbage collector does not track them. Only
+    `EntryCompressor` changes an entry: it replaces `row` with a compressed one.
     """
 
     row: KeyValue

@@ -9,12 +9,14 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import pytest
+from msgspec.structs import replace
 from tests.support.store.backends import embedded, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Compacted, Corrupt, Exhausted, Internal
 from decube.kit.tasks import cancel_and_wait
 from decube.objects.cache import Cache
+from decube.objects.cache_compression import EntryCompressor
 from decube.objects.cache_history import CacheHistory
 from decube.objects.cache_storage import CacheEvent, Entry
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
@@ -24,6 +26,7 @@ from decube.store.types import (
     Delete,
     KeyRange,
     KeyValue,
+    LeaseId,
     Put,
     RangeRequest,
     RangeResult,
@@ -289,6 +292,56 @@ async def test_a_history_has_all_replaced_values_in_a_fraction_of_their_size() -
     assert [event.after.row.value for event in events if event.after] == texts
     assert [event.before.row.value for event in events if event.before] == texts[:-3]
     assert sum(event.size_bytes for event in events) == sum(map(len, texts + texts[:-3]))
+
+
+@pytest.mark.parametrize("is_listed", [True, False])
+async def test_similar_objects_take_a_fraction_of_their_size(*, is_listed: bool) -> None:
+    """No value is compressible alone, as much of a pod is not."""
+    shared = random.Random(0).randbytes(2_000).hex()  # noqa: S311 - test data
+    values = {f"{number:03}": f"{number} {shared}" for number in range(1_000)}
+
+    async def write_all() -> Revision:
+        return max([await put(store, **{name: value}) for name, value in values.items()])
+
+    async with embedded() as store:
+        cache = Cache(store, KEYS, view=lambda _: None)
+        revision = await write_all() if is_listed else Revision(1)
+        tracemalloc.start()
+        try:
+            task = asyncio.create_task(cache.run())
+            await asyncio.wait_for(cache.wait_until(revision), WAIT_S_MAX)
+            if not is_listed:
+                await asyncio.wait_for(cache.wait_until(await write_all()), WAIT_S_MAX)
+            kept_bytes, _ = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+        await cancel_and_wait(task)
+        stored = (await store.range(RangeRequest(range=KEYS))).kvs
+    assert kept_bytes < sum(map(len, values.values())) / 2
+    assert sorted((entry.row for entry in cache.entries()), key=lambda row: row.key) == list(stored)
+
+
+def test_a_compressed_row_behaves_like_the_plain_one() -> None:
+    noise = random.Random(0).randbytes(1_000)  # noqa: S311 - test data
+    rows = [
+        KeyValue(b"/pods/a", value, Revision(2), Revision(3), 2, LeaseId(7))
+        for value in (b"large " * 100_000, b"small " * 100, noise, b"tiny")
+    ]
+    entries, compressor = [Entry(row, None) for row in rows], EntryCompressor[None]()
+    for entry in entries:
+        compressor.add(entry)
+    compressor.compress_full_batch()
+    assert [entry.row is row for entry, row in zip(entries, rows, strict=True)] == [
+        False,
+        False,
+        True,
+        True,
+    ]
+    for entry, row in zip(entries, rows, strict=True):
+        assert (entry.row, row, hash(entry.row)) == (row, entry.row, hash(row))
+        assert not entry.row != row  # noqa: SIM202 - the operator under test
+        for change in ({"value": b"other"}, {"value": b""}, {"mod_revision": 9}):
+            assert replace(entry.row, **change) == replace(row, **change) != entry.row
 
 
 async def test_a_handler_gets_missed_and_later_changes_until_it_fails() -> None:

@@ -6,8 +6,9 @@ Code that scans many objects uses `CachedObject`, whose key, labels and owner ne
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, Generic, Protocol
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, TypeAlias
 
 import msgspec
 from typing_extensions import TypeVar
@@ -29,7 +30,7 @@ from decube.parts.orchestrator.registry.storage.selection import IndexedObjectFi
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
     from datetime import datetime
 
     from decube.model.selector import Selector
@@ -38,6 +39,7 @@ if TYPE_CHECKING:
 
 _ObjectT_co = TypeVar("_ObjectT_co", covariant=True, default=Any)
 _PartialT = TypeVar("_PartialT")
+PartialDecoder: TypeAlias = Callable[[Entry[IndexedObjectFields]], _PartialT]
 _MEMOIZED_MAX: Final = 4096
 
 
@@ -107,20 +109,24 @@ class CachedObject(msgspec.Struct, Generic[_ObjectT_co], frozen=True, eq=False, 
         """Return whether the undecoded JSON contains `text`: a cheap filter before decoding."""
         return text in self.entry.row.value
 
-    def decode_selected_fields(self, decoder: Callable[[bytes], _PartialT]) -> _PartialT:
+    def decode_selected_fields(self, decoder: PartialDecoder[_PartialT]) -> _PartialT:
         """Decode only some fields, with a function from `new_partial_object_decoder`."""
-        return decoder(self.entry.row.value)
+        return decoder(self.entry)
 
 
 def new_partial_object_decoder(
     partial_type: type[_PartialT], *, memoize: bool = False
-) -> Callable[[bytes], _PartialT]:
+) -> PartialDecoder[_PartialT]:
     """Return a function that decodes the fields that a type declares, and skips all others.
 
     Set `memoize` for kinds that are scanned on every event. Callers must not mutate the results.
     """
-    decoder = msgspec.json.Decoder(partial_type).decode
-    return lru_cache(_MEMOIZED_MAX)(decoder) if memoize else decoder
+    decoder = msgspec.json.Decoder(partial_type)
+
+    def decode(entry: Entry[IndexedObjectFields]) -> _PartialT:
+        return decoder.decode(entry.row.value)
+
+    return lru_cache(_MEMOIZED_MAX)(decode) if memoize else decode
 
 
 class CacheSnapshot:
@@ -216,17 +222,13 @@ class CacheSnapshot:
     def object_keys_matching_predicate(
         self,
         kind: ResourceKind,
-        decoder: Callable[[bytes], _PartialT],
+        decoder: PartialDecoder[_PartialT],
         predicate: Callable[[_PartialT], object],
         namespace: str | None = None,
     ) -> list[ObjectKey]:
         """Return the keys of the objects whose partially decoded fields satisfy a predicate."""
         entries = self._list_cache_entries(kind, namespace)
-        return [
-            kind.parse_key(entry.row.key)
-            for entry in entries
-            if predicate(decoder(entry.row.value))
-        ]
+        return [kind.parse_key(entry.row.key) for entry in entries if predicate(decoder(entry))]
 
     def _list_cache_entries(
         self, kind: ResourceKind, namespace: str | None

@@ -87,12 +87,8 @@ class WatchCacheSnapshot:
         changed_at = self._first_changed_at.get(key)
         if changed_at is None:
             return self._cache.get(key)
-        changes = self._cache.changes_between(
-            Revision(changed_at - 1),
-            changed_at,
-            lambda change: _storage_key_of_event(change) == key,
-        )
-        return next(changes).before
+        changes = self._cache.changes_between(Revision(changed_at - 1), changed_at)
+        return next(change.before for change in changes if _storage_key_of_event(change) == key)
 
     def _key_values_in_range(self, keys: KeyRange) -> Iterator[KeyValue]:
         current, deleted = (

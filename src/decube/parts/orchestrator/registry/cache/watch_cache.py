@@ -275,11 +275,9 @@ class WatchCache:
         """
         events: list[WatchEvent] = []
         size = 0
-        for change in self.cache.changes_between(
-            Revision(revision),
-            self.revision,
-            lambda change: scope in _watcher_index_keys_of_event(change),
-        ):
+        for change in self.cache.changes_between(Revision(revision), self.revision):
+            if scope not in _watcher_index_keys_of_event(change):
+                continue
             is_full = len(events) >= _BUFFERED_MAX or size >= _BUFFERED_BYTES_MAX
             if is_full and change.revision > events[-1].revision:
                 return events, events[-1].revision

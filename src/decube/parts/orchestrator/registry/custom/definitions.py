@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from decube.objects.cache import Cache
+    from decube.objects.cache_storage import Entry
     from decube.store.types import KeyValue
 
 _VERBS: Final = (
@@ -112,7 +113,7 @@ class CustomKindProvider:
         self.cache = cache
         self._changes = -1
         self._loads, self._revision = -1, Revision(0)
-        self._parsed: dict[bytes, tuple[KeyValue, tuple[ResourceKind, ...]]] = {}
+        self._parsed: dict[bytes, tuple[Entry[Any], tuple[ResourceKind, ...]]] = {}
         self._kinds_by_group: Mapping[str, Sequence[ResourceKind]] = {}
 
     async def wait_for_revision(self, revision: Revision) -> None:
@@ -139,13 +140,13 @@ class CustomKindProvider:
         outdated: set[ResourceKind] = set()
         added: dict[str, list[ResourceKind]] = {}
         for key in self._crd_keys_to_reparse():
-            entry, (row, kinds) = self.cache.get(key), self._parsed.get(key, (None, ()))
-            if entry is not None and entry.row == row:
+            entry, (parsed, kinds) = self.cache.get(key), self._parsed.get(key, (None, ()))
+            if entry is not None and parsed is not None and entry.row == parsed.row:
                 continue
             outdated.update(kinds)
             self._parsed.pop(key, None)
             if entry is not None:
-                _, kinds = self._parsed[key] = entry.row, tuple(_served_kinds_of_crd(entry.row))
+                _, kinds = self._parsed[key] = entry, tuple(_served_kinds_of_crd(entry.row))
                 for kind in kinds:
                     added.setdefault(kind.group, []).append(kind)
         by_group = dict(self._kinds_by_group)

@@ -7,6 +7,7 @@ object's JSON to be decoded.
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final
 
@@ -77,6 +78,7 @@ _ZERO_VALUES: Final = {
     "status.succeeded": "0",
 }
 """What selectors see for fields that `omitempty` drops from built-in objects."""
+_SHARED_METADATA_MAX: Final = 512
 _REQUIREMENTS_MAX: Final = 256
 _REQUIREMENT: Final = re.compile(
     r"(?P<field>[^!=,]+)(?P<operator>!=|==|=)(?P<value>(?:\\.|[^,=\\])*)"
@@ -111,7 +113,7 @@ class IndexedObjectFields(msgspec.Struct, frozen=True, gc=False):
 
     @property
     def labels(self) -> dict[str, str]:
-        """The object's `metadata.labels`."""
+        """The object's `metadata.labels`. Other objects may share them."""
         return self.metadata.labels
 
     @property
@@ -142,15 +144,27 @@ def decode_indexed_fields(row: KeyValue) -> IndexedObjectFields:
     """Decode the fields of a stored object that selectors and indexes need. Raises `Corrupt`."""
     try:
         try:
-            return _DECODER.decode(row.value)
+            fields = _DECODER.decode(row.value)
         except msgspec.ValidationError:
             if row.key.startswith(_POD_KEY_PREFIX):
                 raise
-            return IndexedObjectFields(_CUSTOM_DECODER.decode(row.value).metadata)
+            fields = IndexedObjectFields(_CUSTOM_DECODER.decode(row.value).metadata)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(
             f"the stored object {escape_bytes(row.key)} cannot be read: {error}"
         ) from error
+    metadata = fields.metadata
+    labels = tuple(metadata.labels.items())
+    shared = _share_metadata(metadata.namespace, labels, metadata.owner_references)
+    return IndexedObjectFields(shared, fields.spec)
+
+
+@lru_cache(_SHARED_METADATA_MAX)
+def _share_metadata(
+    namespace: str, labels: tuple[tuple[str, str], ...], owners: tuple[PartialOwnerReference, ...]
+) -> _IndexedObjectMeta:
+    """Return the equal metadata of a recent object, if there is one: replicas have the same."""
+    return _IndexedObjectMeta(namespace, dict(labels), owners)
 
 
 def index_by_namespace(view: IndexedObjectFields) -> Sequence[str]:
