@@ -86,6 +86,9 @@ def load(
             values[path] = convert_raw_value(keys()[path], raw_value)
         except ValueError as error:
             problems.append(f"{path}: {error} ({raw_value.origin})")
+    if values.get("orchestrator.enabled"):
+        # Its watch caches hold the current objects, so a copy in the store would only cost memory.
+        values.setdefault("store.engine", "disk")
     settings = _build_section(Settings, "", values)
 
     def origin_of(path: str) -> str:

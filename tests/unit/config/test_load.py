@@ -179,6 +179,21 @@ def test_flags_override_the_environment_which_overrides_the_file(
 
 
 @pytest.mark.parametrize(
+    ("environment", "engine"),
+    [
+        ({}, "log"),
+        ({"DECUBE_ORCHESTRATOR_ENABLED": "false"}, "log"),
+        ({"DECUBE_ORCHESTRATOR_ENABLED": "true"}, "disk"),
+        ({"DECUBE_ORCHESTRATOR_ENABLED": "true", "DECUBE_STORE_ENGINE": "log"}, "log"),
+    ],
+)
+def test_the_default_engine_depends_on_the_orchestrator(
+    environment: dict[str, str], engine: str
+) -> None:
+    assert load(environment=environment).settings.store.engine == engine
+
+
+@pytest.mark.parametrize(
     ("text", "complaint"),
     [
         ("nod: {id: a}", r"nod: no such setting \(.*config.yaml:1\); did you mean node\?"),

@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 
 use crate::record::{Record, ValuePointer};
 
-/// Enough for the watchers and for transactions that read what was just written.
-const BYTES_MAX: usize = 16 << 20;
+/// Enough for watchers that keep up. Older values come from the system's cache of the files.
+const BYTES_MAX: usize = 1 << 20;
 
 /// A cache of recently written records, in the order of their pointers.
 #[derive(Debug, Default)]

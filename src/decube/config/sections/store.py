@@ -33,7 +33,8 @@ class StoreSettings(Section, frozen=True, kw_only=True):
         Literal["log", "disk", "memory"],
         Meta(
             description="Engine of the embedded store. `log` keeps all data in memory and on the "
-            "disk, `disk` keeps only the keys in memory, and `memory` loses all data when it stops."
+            "disk, `disk` keeps only the keys in memory, and `memory` loses all data when it "
+            "stops. With the orchestrator, the default is `disk`."
         ),
     ] = "log"
     log_retention: Annotated[
