@@ -128,7 +128,7 @@ class Exchange:
 
     def _complete(self) -> None:
         self.is_complete = True
-        self._flusher.flush_soon()
+        self._flusher.flush_in_small_batches()
         if self._changed is not None:
             self.notify(is_disconnected=False)
 
