@@ -63,7 +63,7 @@ def write_bundle(file: Path, target: Target, findings: Sequence[Finding]) -> Non
     with tarfile.open(fileobj=buffer, mode="w:gz") as archive:
         for name, content in contents:
             member = tarfile.TarInfo(f"decube-doctor/{name}")
-            member.size, member.mtime = len(content), int(SystemClock().now().timestamp())
+            member.size, member.mtime = len(content), int(SystemClock().unix_s())
             archive.addfile(member, io.BytesIO(content))
     try:
         create_file(file, buffer.getvalue())

@@ -75,7 +75,7 @@ def status(unit: str) -> UnitStatus:
         restarts=int(values["NRestarts"]),
         exit_code=int(values["ExecMainStatus"]),
         message=values["StatusText"],
-        started_at_s=clock.now().timestamp() - age_s,
+        started_at_s=clock.unix_s() - age_s,
     )
 
 

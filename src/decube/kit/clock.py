@@ -1,7 +1,7 @@
 """Time as a dependency: the machine's clocks, and a clock that tests control.
 
 Code that waits, measures or writes timestamps takes a `Clock`. Durations and deadlines use
-`monotonic_s`. `now` is for timestamps that people and other machines read, and can jump.
+`monotonic_s`. `now` and `unix_s` are for times that people and other machines read, and can jump.
 """
 
 from __future__ import annotations
@@ -28,6 +28,10 @@ class Clock(Protocol):
         """Return the wall time, in UTC."""
         ...
 
+    def unix_s(self) -> float:
+        """Return the wall time as seconds since 1970."""
+        ...
+
     async def sleep(self, duration_s: float) -> None:
         """Wait; zero or less only lets other tasks run."""
         ...
@@ -38,6 +42,7 @@ class SystemClock:
 
     monotonic_s = staticmethod(time.monotonic)
     now = staticmethod(partial(datetime.now, UTC))  # noqa: TID251 - the one place that reads it
+    unix_s = staticmethod(time.time)  # noqa: TID251 - as above
 
     async def sleep(self, duration_s: float) -> None:
         """Wait; zero or less only lets other tasks run."""
@@ -64,6 +69,10 @@ class ManualClock:
     def now(self) -> datetime:
         """Return the start time plus all advances."""
         return self._start + timedelta(seconds=self._elapsed_s)
+
+    def unix_s(self) -> float:
+        """Return `now` as seconds since 1970."""
+        return self.now().timestamp()
 
     @property
     def sleepers(self) -> int:

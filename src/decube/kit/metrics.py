@@ -36,7 +36,7 @@ class Series(dict[LabelValues, Value]):
         self._created_s: dict[LabelValues, float] = {}
 
     def __missing__(self, labels: LabelValues) -> Value:
-        self._created_s[labels] = _CLOCK.now().timestamp()
+        self._created_s[labels] = _CLOCK.unix_s()
         value = self[labels] = self._new_value()
         return value
 

@@ -20,6 +20,12 @@ async def test_every_clock_uses_utc_and_never_goes_back(clock: Clock) -> None:
     assert clock.monotonic_s() >= before_s
 
 
+@pytest.mark.parametrize("clock", [SystemClock(), ManualClock()])
+def test_unix_time_is_the_wall_time(clock: Clock) -> None:
+    before_s, unix_s, after_s = clock.now().timestamp(), clock.unix_s(), clock.now().timestamp()
+    assert before_s - 0.001 <= unix_s <= after_s + 0.001
+
+
 async def test_the_system_clock_sleeps_at_least_the_requested_time() -> None:
     clock = SystemClock()
     before_s = clock.monotonic_s()

@@ -172,7 +172,7 @@ class Authenticator:
         return verified.user
 
     def _accept_user(self, user: User) -> User:
-        if user.expires_at_s and user.expires_at_s <= self._clock.now().timestamp():
+        if user.expires_at_s and user.expires_at_s <= self._clock.unix_s():
             kind = "client certificate" if user.method == "certificate" else "token"
             raise Unauthenticated(f"the {kind} has expired: get a new one")
         if user.method == "token":

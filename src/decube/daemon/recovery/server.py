@@ -227,7 +227,7 @@ class ServerRecovery:
             await planning.apply_plan(plan, self._backend.write_anyway or self._store.txn)
             planning.log_plan(plan)
             consequences = plan.consequences
-            if (wait_s := plan.not_before_s - self._clock.now().timestamp()) > 0:
+            if (wait_s := plan.not_before_s - self._clock.unix_s()) > 0:
                 await self._clock.sleep(min(wait_s, 1.0))
         self._file.unlink(missing_ok=True)
         # If the file came back after a power loss, it would undo later changes.

@@ -83,7 +83,7 @@ class Tokens:
     async def user_of(self, secret: str) -> User:
         """Return the user of a token. Raises `Unauthenticated`."""
         user = await self._tokens.fetch_user(secret)
-        if user.expires_at_s and user.expires_at_s <= _CLOCK.now().timestamp():
+        if user.expires_at_s and user.expires_at_s <= _CLOCK.unix_s():
             raise Unauthenticated("the token has expired")
         return user
 

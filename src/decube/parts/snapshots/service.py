@@ -269,7 +269,7 @@ class Snapshots:
                 "a snapshot failed", id=activity.id, kind=activity.kind, error=activity.error
             )
             raise
-        self.metrics.completed(manifest, self._clock.now().timestamp(), activity.elapsed_s)
+        self.metrics.completed(manifest, self._clock.unix_s(), activity.elapsed_s)
         _log.info(
             "snapshot completed",
             id=manifest.id,

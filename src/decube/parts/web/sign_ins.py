@@ -131,7 +131,7 @@ class SignIns:
             )
             user = result if isinstance(result, User) else await result
         except Unauthenticated as error:
-            issued_s, now_s = jwt.claims.get("iat"), self._clock.now().timestamp()
+            issued_s, now_s = jwt.claims.get("iat"), self._clock.unix_s()
             leeway_s = provider.issuer.clock_leeway.seconds
             # The provider has just issued it.
             if isinstance(issued_s, int | float) and abs(issued_s - now_s) > max(
@@ -193,7 +193,7 @@ class _TokenRefresher:
         )
 
     def _remaining_s(self) -> float:
-        return self._verified.expires_at_s - self._clock.now().timestamp()
+        return self._verified.expires_at_s - self._clock.unix_s()
 
     async def _refresh(self) -> None:
         """Use the refresh token, at most every few seconds while the provider is unreachable."""

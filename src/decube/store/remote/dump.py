@@ -81,7 +81,7 @@ class RemoteDump:
         encoder = _native.DumpEncoder(
             self.revision, self.revision, status.cluster_id, status.member_id
         )
-        now_s = self._clock.now().timestamp()
+        now_s = self._clock.unix_s()
         for lease_id in sorted(leases):
             lease = leases[lease_id]
             encoder.lease(lease_id, lease.granted_ttl_s, now_s + lease.remaining_ttl_s)

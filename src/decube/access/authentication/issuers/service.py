@@ -76,7 +76,7 @@ class Issuers:
     def _verify_with_keys(self, token: Jwt, trusted: _TrustedIssuer, keys: KeySet) -> VerifiedToken:
         if not keys.has_signed(token):
             raise token_error("its signature is wrong, or its issuer has replaced the key")
-        user = _user_from_claims(token, trusted.config, self._clock.now().timestamp())
+        user = _user_from_claims(token, trusted.config, self._clock.unix_s())
         return VerifiedToken(user, trusted.keys, keys)
 
 

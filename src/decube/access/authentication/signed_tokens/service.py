@@ -76,7 +76,7 @@ class SignedTokens:
 
         Raises `Invalid`, and `Denied` or `Unauthenticated` for an origin that cannot be exchanged.
         """
-        now_s = int(self._clock.now().timestamp())
+        now_s = int(self._clock.unix_s())
         ttl_s, parent = request.ttl_s, ""
         if request.origin is not None:
             ttl_s = min(ttl_s, _max_ttl_s(request.origin, now_s))
@@ -139,7 +139,7 @@ class SignedTokens:
             groups=groups_of_user(token.string_list_claim("groups")),
             method="signed-token",
             credential=token.string_claim("jti"),
-            expires_at_s=token.end_s(self._clock.now().timestamp(), LEEWAY_S),
+            expires_at_s=token.end_s(self._clock.unix_s(), LEEWAY_S),
         )
         return VerifiedToken(user, self, _TokenOrigin(key, token.string_claim("parent")))
 

@@ -139,7 +139,7 @@ class TransitionMetrics(Collector):
         spec, status = run.spec, run.status
         kind, now_s = (
             kind_of(spec.parent, is_workflow=spec.is_workflow),
-            self._clock.now().timestamp(),
+            self._clock.unix_s(),
         )
         results = self._results_of(spec.job, now_s)
         results.counts[kind, status.state] += 1

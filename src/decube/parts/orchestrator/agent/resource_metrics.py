@@ -94,7 +94,7 @@ async def sample_container_usage(
         samples = {}
         for instance in running.values():
             if usage := _read_cgroup_usage(instance):
-                time_ns = int(clock.now().timestamp() * _NANO)
+                time_ns = int(clock.unix_s() * _NANO)
                 samples[instance.id] = ContainerUsageSample(instance.labels, time_ns, usage)
         return samples
 

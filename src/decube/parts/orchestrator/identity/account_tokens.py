@@ -160,7 +160,7 @@ class ServiceAccountAuthenticator:
             )
         if claims["iss"] == _LEGACY_ISSUER:
             return TokenUserAndAudiences(await self._user_of_legacy_token(claims, encoded), matched)
-        token.jwt.end_s(self._clock.now().timestamp(), _LEEWAY_S)  # raises unless it is valid now
+        token.jwt.end_s(self._clock.unix_s(), _LEEWAY_S)  # raises unless it is valid now
         for bound in token.bound_objects:
             await self._reject_if_object_gone_or_revoked(bound, claims["iat"])
         return TokenUserAndAudiences(token.user, matched)

@@ -27,7 +27,7 @@ class RegistryEventSink:
         self._registry = registry
         self._component = component
         # As in client-go, names end with hexadecimal nanoseconds. Counting up keeps them unique.
-        self._name_suffix = int(clock.now().timestamp() * 1e9)
+        self._name_suffix = int(clock.unix_s() * 1e9)
 
     async def create(self, events: Sequence[Event]) -> list[str]:
         """Create Events and return their names. Events in a missing namespace are dropped."""

@@ -96,7 +96,7 @@ class DelegatingAuthorizer:
 
     def _user_of_certificate(self, certificate: Mapping[str, Any] | None) -> UserInfo | None:
         """Return a client certificate's `UserInfo`; None if it is missing, expired or invalid."""
-        now_s = self._clock.now().timestamp()
+        now_s = self._clock.unix_s()
         if not certificate or ssl.cert_time_to_seconds(certificate["notAfter"]) <= now_s:
             return None
         subject = [attribute for names in certificate["subject"] for attribute in names]
