@@ -43,7 +43,7 @@ def test_the_summary_quotes_sections_of_different_runs() -> None:
     rounds = [aging.Point(3000 * number, 401 - number, 2, 200) for number in range(1, 101)]
     text = written(
         clients_section(4),
-        aging.section(BENCH, rounds),
+        aging.section(BENCH, rounds, aged=rounds[-5:], new=rounds[:5]),
         sizes.section(BENCH, steps(20, 1500)),
         small_machine.section({"server": 150, "agent": 60}),
         before=(ROOT / "docs" / "benchmarks.md").read_text(),

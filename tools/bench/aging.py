@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from contextlib import contextmanager
 from statistics import median
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -10,13 +11,14 @@ from tools.bench import kubesim, planes
 from tools.bench.figures import Bench, Section, amount, table, verdict
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
 TITLE = "Aging"
 ABOUT = """\
 One server with the embedded store and {nodes:,} kubesim nodes. Each round creates {pods:,} pods,
 waits until they run, and deletes them. A row has the medians of {window} consecutive rounds. Memory
-is resident memory at the end of a round; CPU time includes the deletion.
+is resident memory at the end of a round; CPU time includes the deletion. A machine's speed drifts
+during such a long run, so the comparison at the end alternates {compared} rounds with a new server.
 
 By default a server keeps Events and history for an hour. Their size depends on the rate of writes
 and not on the server's age, but a new server has none yet. So both are kept equal in all rounds:
@@ -24,7 +26,7 @@ each round ends with the deletion of its namespace, which removes its Events, an
 `etcd.auto_compaction_retention` is {retention}."""
 NODES, PODS_PER_ROUND = 1000, 3000
 RETENTION = "10s"
-WINDOW, POINTS = 5, 11
+WINDOW, POINTS, COMPARED_ROUNDS = 5, 11, 11
 RATE_RATIO_MIN, COST_RATIO_MAX = 0.9, 1.1
 
 
@@ -38,36 +40,50 @@ class Point(NamedTuple):
 
 
 def measure(bench: Bench) -> Section:
-    """Run all rounds on one new server."""
-    pods, rounds = bench.sized(PODS_PER_ROUND), []
+    """Age a server, then let it take turns with a new one."""
+    pods, aged, new = bench.sized(PODS_PER_ROUND), [], []
     count = max(math.ceil(bench.sized(bench.sizes.aging_pods) / pods), 2)
+    with _cluster(bench, "aged") as aged_cluster:
+        rounds = [_round(aged_cluster, pods, number) for number in range(1, count + 1)]
+        with _cluster(bench, "new") as new_cluster:
+            for number in range(1, max(bench.sized(COMPARED_ROUNDS), 1) + 1):
+                new.append(_round(new_cluster, pods, number))
+                aged.append(_round(aged_cluster, pods, count + number))
+    return section(bench, rounds, aged, new)
+
+
+@contextmanager
+def _cluster(bench: Bench, name: str) -> Iterator[kubesim.Cluster]:
+    directory = bench.directory / "aging" / name
     with (
-        planes.decube(
-            bench.directory / "aging", DECUBE_ETCD_AUTO_COMPACTION_RETENTION=RETENTION
-        ) as plane,
+        planes.decube(directory, DECUBE_ETCD_AUTO_COMPACTION_RETENTION=RETENTION) as plane,
         kubesim.cluster(plane, bench.sized(NODES)) as cluster,
     ):
-        for number in range(1, count + 1):
-            load = cluster.load("schedule", pods=pods)
-            rounds.append(Point(number * pods, load.rate, load.server_cpu_ms, plane.memory_mib()))
-            print(f"  round {number} of {count}: {' '.join(_cells(rounds[-1]))}", flush=True)
-    return section(bench, rounds)
+        yield cluster
 
 
-def section(bench: Bench, rounds: Sequence[Point]) -> Section:
-    """Format the results of at least two rounds."""
+def _round(cluster: kubesim.Cluster, pods: int, number: int) -> Point:
+    load = cluster.load("schedule", pods=pods)
+    point = Point(number * pods, load.rate, load.server_cpu_ms, cluster.plane.memory_mib())
+    print(f"  round {number}: {' '.join(_cells(point))}", flush=True)
+    return point
+
+
+def section(
+    bench: Bench, rounds: Sequence[Point], aged: Sequence[Point], new: Sequence[Point]
+) -> Section:
+    """Format at least two rounds of aging, and the rounds that alternated afterwards."""
     window = min(WINDOW, len(rounds) // 2)
-    points = _curve(rounds, window)
-    first, last = points[0], points[-1]
+    first, last = _medians(new), _medians(aged)
 
     def compared(what: str, new: float, old: float, target: float) -> tuple[str, ...]:
         met = verdict(target, old / new, at_least=target < 1)
         return what, amount(new), amount(old), f"**{old / new:.2f}x**", met
 
-    after = f"after {last.pods:,} pods"
+    after = f"after {rounds[-1].pods:,} pods"
     lines = [
         *table(
-            ("", "first rounds", "last rounds", "ratio", "target"),
+            ("", "new server", "aged server", "ratio", "target"),
             (
                 compared(f"pods per second {after}", first.rate, last.rate, RATE_RATIO_MIN),
                 compared(f"CPU per pod {after}, ms", first.cpu_ms, last.cpu_ms, COST_RATIO_MAX),
@@ -75,10 +91,17 @@ def section(bench: Bench, rounds: Sequence[Point]) -> Section:
             ),
         ),
         "",
-        *table(("pods so far", "pods/s", "CPU per pod, ms", "memory, MiB"), map(_cells, points)),
+        *table(
+            ("pods so far", "pods/s", "CPU per pod, ms", "memory, MiB"),
+            map(_cells, _curve(rounds, window)),
+        ),
     ]
     about = ABOUT.format(
-        nodes=bench.sized(NODES), pods=rounds[0].pods, window=window, retention=RETENTION
+        nodes=bench.sized(NODES),
+        pods=rounds[0].pods,
+        window=window,
+        compared=len(new),
+        retention=RETENTION,
     )
     return Section(TITLE, about, lines=lines)
 
@@ -86,12 +109,13 @@ def section(bench: Bench, rounds: Sequence[Point]) -> Section:
 def _curve(rounds: Sequence[Point], window: int) -> list[Point]:
     """Return the medians of evenly spaced windows, from the first rounds to the last."""
     count = min(POINTS, len(rounds) // window)
-    points = []
-    for index in range(count):
-        start = index * (len(rounds) - window) // (count - 1)
-        pods, *values = zip(*rounds[start : start + window], strict=True)
-        points.append(Point(pods[-1], *map(median, values)))
-    return points
+    starts = (index * (len(rounds) - window) // (count - 1) for index in range(count))
+    return [_medians(rounds[start : start + window]) for start in starts]
+
+
+def _medians(rounds: Sequence[Point]) -> Point:
+    pods, *values = zip(*rounds, strict=True)
+    return Point(pods[-1], *map(median, values))
 
 
 def _cells(point: Point) -> list[str]:
