@@ -30,7 +30,8 @@ kube-scheduler on etcd 3.7.1, without their limits on requests in a second. DeCu
 replication or of TLS between servers. CPU time and memory include etcd."""
 FLOOR = """\
 The floor: the clients share the {cores} cores with the server. The best ratio is that of a server
-that needs no CPU time at all. CPU time per pod ends when all pods run, and includes the nodes."""
+that needs no CPU time at all. CPU time per pod ends when all pods run, and includes the nodes.
+With `store.backend: cluster`, etcd's CPU time is part of the floor."""
 NODES, PODS, POD_ROUNDS = 1000, 3000, 2
 FEW_NODES = 100
 DEPLOYMENTS = 20
@@ -46,6 +47,7 @@ class Run:
     deployments: Load
     config_maps: Load
     memory_mib: float
+    etcd_memory_mib: float = 0.0
 
     @property
     def pod_rate(self) -> float:
@@ -84,7 +86,7 @@ def _run(bench: Bench, start: planes.Start) -> Run:
     ):
         cluster.load("schedule", pods=pods, keep=True)
         time.sleep(SETTLE_S)  # noqa: TID251 - until the controllers have finished
-        return Run(rounds, deployments, config_maps, plane.memory_mib())
+        return Run(rounds, deployments, config_maps, plane.memory_mib(), plane.etcd.memory_mib())
 
 
 def section(bench: Bench, peer: Run, embedded: Run, on_etcd: Run) -> Section:
@@ -108,6 +110,7 @@ def section(bench: Bench, peer: Run, embedded: Run, on_etcd: Run) -> Section:
     )
     names = (planes.KUBERNETES, "DeCube, embedded store", "DeCube, `store.backend: cluster`")
     runs = dict(zip(names, (peer, embedded, on_etcd), strict=True))
+    etcd_mib = on_etcd.etcd_memory_mib
     lines = [
         *table(
             ("", names[0], names[1], "ratio", "target", names[2], "ratio", "target"),
@@ -122,6 +125,7 @@ def section(bench: Bench, peer: Run, embedded: Run, on_etcd: Run) -> Section:
         ),
         "",
         *(_details(name, run) for name, run in runs.items()),
+        f"- etcd alone, below DeCube: {amount(etcd_mib)} MiB, {etcd_mib / peer.memory_mib:.2f}x",
     ]
     about = ABOUT.format(
         pods=pods, nodes=bench.sized(NODES), deployments=DEPLOYMENTS, python=python_version()
@@ -139,11 +143,11 @@ def _compared(metric: Metric, peer: Run, *own: Run) -> list[str]:
 
 
 def _floor(run: Run, peer: Run, cores: int) -> list[str]:
-    pod_ms = mean(load.clients_cpu_ms + load.nodes_cpu_ms for load in run.pods)
+    pod_ms = mean(load.clients_cpu_ms + load.nodes_cpu_ms + load.etcd_cpu_ms for load in run.pods)
     cells = []
     for cpu_ms, peer_rate in (
         (pod_ms, peer.pod_rate),
-        (run.config_maps.clients_cpu_ms, peer.config_maps.rate),
+        (run.config_maps.clients_cpu_ms + run.config_maps.etcd_cpu_ms, peer.config_maps.rate),
     ):
         cells += [amount(cpu_ms), f"**{1000 * cores / cpu_ms / peer_rate:.2f}x**"]
     return cells

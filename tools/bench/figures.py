@@ -40,12 +40,13 @@ class Bench:
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """Result of one load: operations per second, server CPU per operation, latencies."""
+    """Result of one load: operations per second, CPU per operation, latencies."""
 
     rate: float
     cpu_us: float
     p50_ms: float = math.nan
     p99_ms: float = math.nan
+    client_cpu_us: float = math.nan
 
     def __str__(self) -> str:
         """Format it for the terminal."""

@@ -2,17 +2,18 @@
 
 from __future__ import annotations
 
+import os
 from dataclasses import replace
 from subprocess import TimeoutExpired
 from typing import TYPE_CHECKING
 
 from tools.bench import processes
-from tools.bench.figures import Bench, Row, Sample, Section, median
+from tools.bench.figures import Bench, Row, Sample, Section, amount, median, table
 from tools.bench.programs import FailedError, kubeload, sample
 from tools.servers import NotReadyError
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
     from contextlib import AbstractContextManager
     from pathlib import Path
 
@@ -22,13 +23,16 @@ ABOUT = """\
 `tools/peers/kubeload transactions`: 300 clients over 50 connections, keys of 70 bytes and values of
 512, with the `kubernetes` package of etcd's client. One watcher of the whole prefix receives every
 event with the previous value; the server's CPU includes it."""
+FLOOR = """\
+The floor: the clients share the {cores} cores with the server. The best ratio is that of a server
+that needs no CPU time at all; the last column is what the clients leave at the target rate."""
 # Phase, its name on the page, and the target ratios of rate and CPU.
 PHASES = (
-    ("create", "create transaction", 2.5, 0.35),
+    ("create", "create transaction", 3.0, 0.15),
     ("get", "get", None, None),
-    ("update", "update transaction", 3.0, 0.35),
+    ("update", "update transaction", 3.0, 0.15),
     ("list", "list of 500", 2.5, 0.3),
-    ("delete", "delete transaction", 3.0, 0.35),
+    ("delete", "delete transaction", 3.0, 0.15),
 )
 # The page omits a peer that fails in one of these ways, and gives the reason.
 CANNOT_BE_MEASURED = (FailedError, FileNotFoundError, NotReadyError, TimeoutExpired)
@@ -65,10 +69,23 @@ def measure(bench: Bench) -> Section:
     for phase, name, rate_target, cpu_target in PHASES:
         peer = medians["etcd"][phase]
         section.rows.append(Row(name, processes.ETCD, peer, own[phase], rate_target, cpu_target))
+    section.lines += _floor(medians["etcd"], own)
     try:
         # Once, because one round of kine takes as long as all others together.
         kine = in_turn(replace(bench, rounds=1), {"kine": processes.kine})["kine"]
         section.rows += [Row(name, "kine, sqlite, once", kine[p], own[p]) for p, name, *_ in PHASES]
     except CANNOT_BE_MEASURED as error:
-        section.lines.append(f"- kine: skipped: {' '.join(str(error).split())[:200]}")
+        section.lines += ["", f"- kine: skipped: {' '.join(str(error).split())[:200]}"]
     return section
+
+
+def _floor(etcd: Mapping[str, Sample], own: Mapping[str, Sample]) -> list[str]:
+    cores, rows = len(os.sched_getaffinity(0)), []
+    for phase, name, rate_target, _ in PHASES:
+        if rate_target is not None:
+            client_us, available_us = own[phase].client_cpu_us, 1e6 * cores / etcd[phase].rate
+            best = f"**{available_us / client_us:.2f}x**" if client_us else "not known"
+            left_us = max(0, available_us / rate_target - client_us)
+            rows.append((name, amount(client_us), best, amount(left_us)))
+    head = ("load", "clients' CPU us", "best ratio", "left for the server, us")
+    return [FLOOR.format(cores=cores), "", *table(head, rows)]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import operator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from threading import Timer
@@ -24,7 +25,7 @@ class Load:
     """Result of a load. CPU times are for one operation.
 
     That of the server includes the deletion of the objects, which follows the timed part. Those of
-    the clients and of the nodes cover only the timed part, whose rate they limit.
+    the clients, the nodes and DeCube's etcd cover only the timed part, whose rate they limit.
     """
 
     count: int
@@ -35,6 +36,7 @@ class Load:
     server_cpu_ms: float
     clients_cpu_ms: float
     nodes_cpu_ms: float
+    etcd_cpu_ms: float = 0.0
 
     @property
     def rate(self) -> float:
@@ -54,9 +56,13 @@ class Cluster:
         before_s = self.plane.cpu_s()
         with _started(self.plane, command, flags) as clients, _limited(clients):
             clients.wait_for_output("ready")
-            clients_s, nodes_s = cpu_s(clients.pid), cpu_s(self.nodes.pid)
+
+            def used_s() -> tuple[float, float, float]:
+                return cpu_s(clients.pid), cpu_s(self.nodes.pid), self.plane.etcd.cpu_s()
+
+            started_s = used_s()
             result = clients.read_result()
-            clients_s, nodes_s = cpu_s(clients.pid) - clients_s, cpu_s(self.nodes.pid) - nodes_s
+            clients_s, nodes_s, etcd_s = map(operator.sub, used_s(), started_s)
             clients.end()
         if not result["count"]:
             raise FailedError(f"kubesim {command} completed no operation")
@@ -66,6 +72,7 @@ class Cluster:
             server_cpu_ms=(self.plane.cpu_s() - before_s) * each_ms,
             clients_cpu_ms=clients_s * each_ms,
             nodes_cpu_ms=nodes_s * each_ms,
+            etcd_cpu_ms=etcd_s * each_ms,
         )
 
     def writes_of_nodes(self) -> dict[str, Any]:

@@ -35,10 +35,16 @@ SHARED_SECRET = secrets.token_hex(32)
 
 @dataclass(frozen=True)
 class Plane:
-    """A running control plane."""
+    """A running control plane. `pids` include `etcd_pids`."""
 
     kubeconfig: Path
     pids: Sequence[int]
+    etcd_pids: Sequence[int] = ()
+
+    @property
+    def etcd(self) -> Plane:
+        """Only the etcd below DeCube, if it has one."""
+        return Plane(self.kubeconfig, self.etcd_pids)
 
     def memory_mib(self) -> float:
         """Return the resident memory of all its processes."""
@@ -98,7 +104,8 @@ def decube_on_etcd(directory: Path) -> Iterator[Plane]:
             DECUBE_NODE_PEER_ADDRESSES=f"127.0.0.1:{free_peer_port()}",
             DECUBE_CLUSTER_ETCD_BINARY=str(PEERS / "server"),
         ) as plane:
-            yield Plane(plane.kubeconfig, [*plane.pids, etcd_of_manager(manager)])
+            etcd = etcd_of_manager(manager)
+            yield Plane(plane.kubeconfig, [*plane.pids, etcd], [etcd])
     finally:
         # etcd outlives a server that is killed.
         with suppress(FileNotFoundError, ProcessLookupError):

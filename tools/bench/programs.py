@@ -94,7 +94,8 @@ def kubeload(server: Server, load: str, **flags: float | str) -> dict[str, dict[
 
 def sample(measured: dict[str, Any]) -> Sample:
     """Convert a result of `kubeload`."""
-    return Sample(*(measured[name] for name in ("rate", "server_cpu_us", "p50_ms", "p99_ms")))
+    names = ("rate", "server_cpu_us", "p50_ms", "p99_ms", "client_cpu_us")
+    return Sample(*(measured[name] for name in names))
 
 
 class Held:

@@ -25,6 +25,7 @@ type Measurement struct {
 	Seconds     float64 `json:"seconds"`
 	Rate        float64 `json:"rate"`
 	ServerCPUUs float64 `json:"server_cpu_us"`
+	ClientCPUUs float64 `json:"client_cpu_us"`
 	P50         float64 `json:"p50_ms"`
 	P99         float64 `json:"p99_ms"`
 	Max         float64 `json:"max_ms"`
@@ -53,8 +54,8 @@ func newMeasurement(load string, took time.Duration, latencies []time.Duration) 
 
 func milliseconds(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// serverCPU returns the processor time of all threads of a process.
-func serverCPU(pid int) (time.Duration, error) {
+// processCPU returns the CPU time of all threads of a process.
+func processCPU(pid int) (time.Duration, error) {
 	if pid == 0 {
 		return 0, nil
 	}
@@ -75,44 +76,19 @@ func serverCPU(pid int) (time.Duration, error) {
 	return time.Duration(ticks) * time.Second / clockTicks, nil
 }
 
-// measureCPU adds the server's processor time during a load, including work after the last
-// operation.
+// measureCPU adds the CPU time of the server and of this client during a load, including work after
+// the last operation.
 func measureCPU(pid int, load func() (Measurement, error)) (Measurement, error) {
-	before, err := serverCPU(pid)
-	if err != nil {
+	serverBefore, serverErr := processCPU(pid)
+	clientBefore, clientErr := processCPU(os.Getpid())
+	if err := errors.Join(serverErr, clientErr); err != nil {
 		return Measurement{}, err
 	}
 	m, failed := load()
-	after, err := serverCPU(pid)
-	m.ServerCPUUs = float64((after - before).Microseconds()) / float64(max(m.Operations, 1))
-	return m, errors.Join(failed, err)
-}
-
-// closedLoop runs operations 0 to total-1 with a fixed concurrency, and stops at the first error.
-func closedLoop(load string, clients, total int, operation func(ctx context.Context, worker, n int) error) (Measurement, error) {
-	ctx, stop := context.WithCancelCause(context.Background())
-	defer stop(nil)
-	var next atomic.Int64
-	latencies := make([][]time.Duration, clients)
-	var group sync.WaitGroup
-	begun := time.Now()
-	for worker := range clients {
-		group.Go(func() {
-			for {
-				n := int(next.Add(1)) - 1
-				if n >= total || ctx.Err() != nil {
-					return
-				}
-				sent := time.Now()
-				if err := operation(ctx, worker, n); err != nil {
-					stop(fmt.Errorf("%s %d: %w", load, n, err))
-					return
-				}
-				latencies[worker] = append(latencies[worker], time.Since(sent))
-			}
-		})
-	}
-	group.Wait()
-	took := time.Since(begun)
-	return newMeasurement(load, took, slices.Concat(latencies...)), context.Cause(ctx)
+	server, serverErr := processCPU(pid)
+	client, clientErr := processCPU(os.Getpid())
+	operations := float64(max(m.Operations, 1))
+	m.ServerCPUUs = float64((server - serverBefore).Microseconds()) / operations
+	m.ClientCPUUs = float64((client - clientBefore).Microseconds()) / operations
+	return m, errors.Join(failed, serverErr, clientErr)
 }
