@@ -85,6 +85,13 @@ impl Checkpointer {
         (inner.failures, inner.failure.clone())
     }
 
+    /// Adds to [`Checkpointer::failures`].
+    pub(crate) fn note_failure(&self, reason: Arc<str>) {
+        let mut inner = self.inner.lock();
+        inner.failures += 1;
+        inner.failure = Some(reason);
+    }
+
     /// Cancels the current checkpoint, because the state is being replaced.
     pub(crate) fn forget(&self) {
         let _inner = self.inner.lock();
@@ -102,6 +109,7 @@ impl Checkpointer {
 
     /// The main loop of the storage thread.
     pub(crate) fn run(&self, core: &Core, maintenance: &Maintenance, mut references: References) {
+        references.read_unknown(core, maintenance);
         let mut inner = self.inner.lock();
         while !inner.is_closed {
             let Some(request) = inner.waiting.take() else {
@@ -146,9 +154,7 @@ impl Checkpointer {
             Ok(Err(failure)) => failure.reason(),
             Err(panic) => describe_panic("storage thread", &*panic),
         };
-        let mut inner = self.inner.lock();
-        inner.failures += 1;
-        inner.failure = Some(reason);
+        self.note_failure(reason);
         false
     }
 

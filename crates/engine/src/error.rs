@@ -189,6 +189,10 @@ impl IoFailure {
     pub fn reason(&self) -> Arc<str> {
         format!("{self}: {}", self.source).into()
     }
+
+    pub(crate) fn is_disk_full(&self) -> bool {
+        matches!(self.source.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+    }
 }
 
 impl From<IoFailure> for OpenError {

@@ -157,6 +157,72 @@ fn the_engine_log_soon_needs_no_value_files() {
     check(&open(Storage::Log(location(&disk))), 50, 200);
 }
 
+/// Each start wrote the end of the log to a new file, and none was removed before two checkpoints.
+#[test]
+fn restarts_leave_no_files_behind() {
+    let disk = Faulty::new(1);
+    let engine = open(Storage::Disk(location(&disk)));
+    let mut writes = 0;
+    wait_until(|| {
+        put(&engine, &format!("key-{:04}", writes % 10), &value(writes));
+        writes += 1;
+        let names = disk.list(&PathBuf::from(DIR)).unwrap();
+        names.iter().filter(|name| name.ends_with(".checkpoint")).count() > 1
+    });
+    engine.close();
+    let reopen = || Engine::open(Options::new(Storage::Disk(location(&disk)))).unwrap();
+    let engine = reopen();
+    put(&engine, "only-in-the-log", &value(0));
+    engine.close();
+    let count = files(&disk).0.len();
+    for _ in 0..5 {
+        let engine = reopen();
+        wait_until(|| files(&disk).0.len() <= count);
+        check(&engine, 10, writes);
+        engine.close();
+    }
+}
+
+/// The log had reserved its space, but the first value stopped the store and prevented its start.
+#[test]
+fn values_stay_in_memory_while_the_disk_is_full() {
+    let disk = Faulty::new(1);
+    let open_on = |disk: &Faulty| {
+        let mut options = Options::new(Storage::Disk(location(disk)));
+        options.segment_bytes = 4 << 20;
+        Engine::open(options).unwrap()
+    };
+    let used_bytes = |disk: &Faulty| disk.files().iter().map(|(_, bytes)| bytes).sum::<u64>();
+    let write = |engine: &Engine, writes: std::ops::Range<usize>| {
+        for write in writes {
+            put(engine, &format!("key-{:04}", write % 50), &value(write));
+        }
+    };
+    let engine = open_on(&disk);
+    write(&engine, 0..100);
+    disk.set_capacity(used_bytes(&disk) + 1_000);
+    write(&engine, 100..200);
+    check(&engine, 50, 200);
+    assert!(engine.status().storage_failures > 0);
+    let hash = engine.hash_kv(Revision(201)).unwrap();
+
+    let disk = disk.crash(Crash::Process);
+    engine.close();
+    // A start removes the file, which no checkpoint needs.
+    disk.set_capacity(used_bytes(&disk) - files(&disk).1);
+    let engine = open_on(&disk);
+    check(&engine, 50, 200);
+    assert_eq!(engine.hash_kv(Revision(201)).unwrap(), hash);
+    assert_eq!(get(&engine, "key-0000", 2).unwrap().value(), value(0).as_bytes());
+
+    disk.set_capacity(u64::MAX);
+    write(&engine, 200..6_000);
+    assert!(files(&disk).1 > 0);
+    check(&engine, 50, 6_000);
+    engine.close();
+    check(&open_on(&disk), 50, 6_000);
+}
+
 struct NoopNotifier;
 
 impl Notify for NoopNotifier {

@@ -3,13 +3,16 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
+use super::checkpoint;
+use super::directories::read_header;
 use super::follow::{FollowError, LogFollower};
 use super::shared::Shared;
 use super::side_file::{self, SavedTail};
 use super::swap::Installation;
 use super::throttle::Throttle;
-use crate::entry::DumpHead;
-use crate::error::IoFailure;
+use crate::entry::{DumpHead, DumpItem};
+use crate::error::{IoFailure, OpenError};
+use crate::format::{FileKind, VERSION_WITH_POINTERS};
 
 /// Gives followers and installations access to the log. Does not keep the log open.
 #[derive(Clone, Debug)]
@@ -58,6 +61,21 @@ impl Maintenance {
     /// The sequence numbers of the kept checkpoints, in order.
     pub(crate) fn checkpoints(&self) -> Vec<u64> {
         self.0.files().checkpoints.clone()
+    }
+
+    /// Passes on the items of a kept checkpoint, unless it cannot refer to value files.
+    pub(crate) fn read_if_it_has_pointers(
+        &self,
+        sequence: u64,
+        take: &mut dyn FnMut(DumpItem) -> Result<(), String>,
+    ) -> Result<(), OpenError> {
+        let path = self.0.dirs.checkpoint_path(sequence);
+        let file = self.0.dirs.open(&path)?;
+        let header = read_header(&*file, &path, FileKind::Checkpoint)?;
+        if header.version >= VERSION_WITH_POINTERS {
+            checkpoint::read(&*file, &path, &header, take)?;
+        }
+        Ok(())
     }
 
     /// Whether removed files remain on the disk because the time was up.

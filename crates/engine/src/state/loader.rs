@@ -23,6 +23,7 @@ pub(crate) struct Loader {
     /// the end. It is stored next to them, because reading it from each record would wait for
     /// memory.
     changes: Vec<(Order, Change)>,
+    is_dump_finished: bool,
     /// Whether the log after the dump contains a compaction, whose versions have yet to be dropped.
     compacted: bool,
     /// The used part of the value files, as of the dump.
@@ -36,6 +37,7 @@ impl Loader {
         Self {
             state: State::with(values),
             changes: Vec::new(),
+            is_dump_finished: false,
             compacted: false,
             usage: Usage::default(),
             failure: None,
@@ -45,11 +47,11 @@ impl Loader {
     /// Returns the recovered state, completely published.
     pub(crate) fn finish(mut self) -> Result<State, IoFailure> {
         self.finish_dump();
+        self.write_values()?;
         if self.compacted {
             self.state.retire_all();
         }
         self.state.publish();
-        self.write_values()?;
         self.state.values.end_loading();
         self.failure.map_or(Ok(self.state), Err)
     }
@@ -85,11 +87,17 @@ impl Loader {
     }
 
     fn write_values(&mut self) -> Result<(), IoFailure> {
-        let values = &mut self.state.values;
-        if let Some(unwritten) = values.take_unwritten() {
-            values.add(unwritten.write()?);
-            values.trim();
+        let Some(unwritten) = self.state.values.take_unwritten() else { return Ok(()) };
+        let start = unwritten.start();
+        match unwritten.write() {
+            Ok(created) => self.state.values.add(created),
+            // The log after a dump is short, but a dump may not fit into memory.
+            Err(failure) if failure.is_disk_full() && self.is_dump_finished => {
+                self.state.keep_in_memory(start);
+            }
+            Err(failure) => return Err(failure),
         }
+        self.state.values.trim();
         Ok(())
     }
 
@@ -103,6 +111,7 @@ impl Loader {
     }
 
     fn finish_dump(&mut self) {
+        self.is_dump_finished = true;
         self.changes.sort_unstable_by_key(|(order, _)| *order);
         self.changes.drain(..).for_each(|(_, change)| self.state.history.push(change));
     }
@@ -122,7 +131,7 @@ impl Replay for Loader {
     fn restart(&mut self) {
         self.state = State::with(self.state.values.for_next_state());
         self.changes.clear();
-        self.compacted = false;
+        (self.is_dump_finished, self.compacted) = (false, false);
         self.usage = Usage::default();
         self.failure = None;
     }

@@ -152,11 +152,23 @@ impl State {
         from: ValuePointer,
         to: ValuePointer,
     ) {
-        let Some(history) = self.index.get_mut(key) else { return };
-        let Some(kept) = history.find_mut(order).filter(|kept| kept.pointer() == Some(from)) else {
-            return;
-        };
-        let moved = kept.moved(to);
+        if let Some(kept) = self.version(key, order).filter(|kept| kept.pointer() == Some(from)) {
+            self.replace_version(&kept.moved(to));
+        }
+    }
+
+    /// Takes back into memory the values of an `Unwritten` for which the disk had no room.
+    pub(crate) fn keep_in_memory(&mut self, unwritten_start: (u32, u32)) {
+        for record in self.values.abandon(unwritten_start) {
+            self.replace_version(&record.into());
+        }
+    }
+
+    /// Replaces all references to a version with the same one, whose value is elsewhere.
+    fn replace_version(&mut self, moved: &IndexRecord) {
+        let order = moved.order();
+        let Some(history) = self.index.get_mut(moved.key()) else { return };
+        let Some(kept) = history.find_mut(order) else { return };
         *kept = moved.clone();
         if let Some(change) = self.history.find_mut(order) {
             change.record = moved.clone();

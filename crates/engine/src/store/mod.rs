@@ -131,10 +131,15 @@ impl Core {
 
     /// Writes values to their files, before the changes with them are published.
     pub(crate) fn write_values(&self, unwritten: Unwritten) -> Result<(), Error> {
-        let created = unwritten.write();
-        let created = created.map_err(|failure| Error::Latched { reason: failure.reason() })?;
-        if !created.is_empty() {
-            self.state.write().values.add(created);
+        let start = unwritten.start();
+        match unwritten.write() {
+            Ok(created) if created.is_empty() => {}
+            Ok(created) => self.state.write().values.add(created),
+            Err(failure) if failure.is_disk_full() => {
+                self.state.write().change(|state| state.keep_in_memory(start));
+                self.checkpointer.note_failure(failure.reason());
+            }
+            Err(failure) => return Err(Error::Latched { reason: failure.reason() }),
         }
         Ok(())
     }

@@ -10,6 +10,9 @@
 //! Only transactions read values with the lock. The operating system caches the files. The last values are also in [`recent::Recent`], for the
 //! watchers that are about to receive them.
 //!
+//! The log reserves its space, and the files do not. While the disk is full, new values stay in
+//! memory, so that the store works as long as with [`crate::Storage::Log`].
+//!
 //! Compactions leave unused messages in the files. [`reclaim`] copies the rest of such a file to a
 //! new one. `docs/internals/store-format.md`, section 10, describes the files.
 
@@ -33,6 +36,9 @@ use crate::error::{Error, IoFailure};
 use crate::options::{Options, Storage};
 use crate::record::{IndexRecord, Record};
 use crate::state::Change;
+
+/// After a write to a full disk, this many bytes of values stay in memory before the next attempt.
+const BACKOFF_BYTES: usize = 1 << 20;
 
 /// The bytes in use in each value file, by file number.
 #[derive(Debug, Default)]
@@ -67,6 +73,8 @@ pub(crate) struct Values {
     /// The number of files that were dropped. Reads in several slices begin again after a change.
     pub(crate) forgotten: u64,
     recent: Recent,
+    /// What is left of [`BACKOFF_BYTES`].
+    backoff_bytes: usize,
 }
 
 impl Values {
@@ -106,6 +114,10 @@ impl Values {
         let Some(output) = self.output.as_mut().filter(|output| output.takes(&record)) else {
             return record.into();
         };
+        if self.backoff_bytes > 0 {
+            self.backoff_bytes = self.backoff_bytes.saturating_sub(record.size_bytes());
+            return record.into();
+        }
         let pointer = output.append(record.order().1, record.message());
         let indexed = IndexRecord::stored(&record, pointer);
         self.recent.push(pointer, record);
@@ -165,12 +177,18 @@ impl Values {
         Some(output.take(self.files.clone()))
     }
 
+    /// Ends the current file, and returns the versions of the [`Unwritten`] that begins at `start`.
+    pub(crate) fn abandon(&mut self, start: (u32, u32)) -> impl Iterator<Item = Record> + use<> {
+        (self.output, self.backoff_bytes) = (self.other_output(), BACKOFF_BYTES);
+        self.recent.take_from(start)
+    }
+
     /// The lowest number of a value file that may be incomplete.
     pub(crate) fn unfinished(&self) -> u32 {
         self.output.as_ref().map_or(0, Output::unfinished)
     }
 
-    /// A second writer, for copied values. `None` if new values stay in memory.
+    /// A writer that begins a new file. `None` if new values stay in memory.
     fn other_output(&self) -> Option<Output> {
         let directory = self.directory.as_ref().filter(|_| self.output.is_some())?;
         Some(Output::new(Arc::clone(directory)))

@@ -103,6 +103,11 @@ impl Piece {
 }
 
 impl Unwritten {
+    /// The file and the offset at which it begins.
+    pub(crate) fn start(&self) -> (u32, u32) {
+        self.pieces.first().map_or((u32::MAX, 0), |piece| (piece.file, piece.offset))
+    }
+
     /// Writes the messages, without making them durable. Returns the files that it created.
     pub(crate) fn write(self) -> Result<Vec<Arc<ValueFile>>, IoFailure> {
         let Self { directory, files, pieces } = self;

@@ -30,6 +30,14 @@ impl Recent {
         self.records.get(at).map(|(_, record)| record.clone())
     }
 
+    /// Removes and returns the records from a file and an offset on.
+    pub(super) fn take_from(&mut self, start: (u32, u32)) -> impl Iterator<Item = Record> + use<> {
+        let at = self.records.partition_point(|(location, _)| *location < start);
+        let taken = self.records.split_off(at);
+        self.bytes -= taken.iter().map(|(_, record)| record.size_bytes()).sum::<usize>();
+        taken.into_iter().map(|(_, record)| record)
+    }
+
     pub(super) fn trim(&mut self) {
         while self.bytes > BYTES_MAX
             && let Some((_, oldest)) = self.records.pop_front()

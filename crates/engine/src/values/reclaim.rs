@@ -9,8 +9,9 @@ use std::sync::Arc;
 use super::Usage;
 use super::directory::ValueFile;
 use super::output::{HEAD_BYTES, Output};
+use crate::entry::DumpItem;
 use crate::error::{Error, IoFailure, Named};
-use crate::log::{Throttle, Window};
+use crate::log::{Maintenance, Throttle, Window};
 use crate::record::{IndexRecord, ValuePointer};
 use crate::store::Core;
 use crate::types::Revision;
@@ -29,6 +30,26 @@ pub(crate) struct References(BTreeMap<u64, Usage>);
 impl References {
     pub(crate) fn insert(&mut self, checkpoint: u64, usage: Usage) {
         self.0.insert(checkpoint, usage);
+    }
+
+    /// Reads the kept checkpoints that recovery has not loaded. Otherwise no file could be removed
+    /// until they expire, although each start replays the log into a new one.
+    pub(crate) fn read_unknown(&mut self, core: &Core, maintenance: &Maintenance) {
+        for checkpoint in maintenance.checkpoints() {
+            if self.0.contains_key(&checkpoint) {
+                continue;
+            }
+            let mut usage = Usage::default();
+            let read = maintenance.read_if_it_has_pointers(checkpoint, &mut |item| {
+                if let DumpItem::Record(record) = &item {
+                    usage.add(record);
+                }
+                core.check_open().map_err(|closed| closed.to_string())
+            });
+            if read.is_ok() {
+                self.insert(checkpoint, usage);
+            }
+        }
     }
 
     /// Copies what is used in mostly unused files, and removes unused ones. `checkpoints` are the
@@ -64,7 +85,7 @@ impl References {
     ) -> Result<(), IoFailure> {
         let directory = core.state.read().values.directory.clone();
         self.0.retain(|checkpoint, _| checkpoints.contains(checkpoint));
-        // The files that a checkpoint of an earlier process needs are unknown.
+        // An unreadable checkpoint may need any file.
         let are_known = checkpoints.iter().all(|checkpoint| self.0.contains_key(checkpoint));
         let Some(directory) = directory.filter(|_| are_known) else { return Ok(()) };
         directory.remove_unused(|number| self.0.values().any(|usage| usage.0.contains_key(&number)))
