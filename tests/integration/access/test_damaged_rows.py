@@ -51,6 +51,7 @@ def test_a_server_starts_closed_on_damaged_rows(tmp_path: Path) -> None:
         assert decube("store", "repair", "--data-dir", str(data)).returncode != 0, "it is in use"
         node.stop()
         assert decube("store", "repair", "--data-dir", str(data)).stdout == "no damaged rows\n"
+        assert any(data.glob("etcd/*.values")), "it must keep the server's engine"
         asyncio.run(damage_everything(data))
 
         node.ensure_started()

@@ -143,7 +143,12 @@ async def _repair_directory(
 ) -> dict[str, Any]:
     from decube.cli.server.start import load_settings
     from decube.daemon import data_directory
-    from decube.daemon.backends.stores import find_log_directory, log_directories, open_embedded
+    from decube.daemon.backends.stores import (
+        find_log_directory,
+        log_directories,
+        open_embedded,
+        with_engine_of_data,
+    )
     from decube.installation.server_list import effective_backend
     from decube.kit.ownership import creating_files_for_owner
 
@@ -157,7 +162,7 @@ async def _repair_directory(
         )
     find_log_directory(log_directories(settings, directory)[0])  # opening would create a store
     with creating_files_for_owner(directory):
-        store = await open_embedded(settings, directory)
+        store = await open_embedded(with_engine_of_data(settings, directory), directory)
         try:
             write = partial(store.txn, beyond_quota=True)
             return await _repair_store(store, write, directory, options)

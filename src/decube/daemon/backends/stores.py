@@ -51,6 +51,18 @@ def find_log_directory(directory: Path) -> Path:
     )
 
 
+def with_engine_of_data(settings: Settings, data_directory: Path) -> Settings:
+    """Return the settings with the engine `disk` if the store has value files.
+
+    An offline command may lack the server's settings, and must not convert its data.
+    """
+    _, checkpoints = log_directories(settings, data_directory)
+    if not any(checkpoints.glob("*.values")):
+        return settings
+    store = msgspec.structs.replace(settings.store, engine="disk")
+    return msgspec.structs.replace(settings, store=store)
+
+
 def embedded_options(settings: Settings, data_directory: Path) -> EmbeddedOptions:
     """Return the options of the embedded store."""
     from decube.store.embedded import EmbeddedOptions  # noqa: PLC0415 - not on the etcd backend
