@@ -557,7 +557,7 @@ class PartsDigest:
         """Return the digest of the stream in hex."""
 
 def lz4_compress(data: bytes, dictionary: bytes) -> bytes:
-    """Compress data into a block. The more of it `dictionary` contains, the smaller the block."""
+    """Compress data into a block, which begins with the data's length: 32 bits, little-endian."""
 
 def lz4_decompress(block: bytes, dictionary: bytes) -> bytes:
     """Decompress a block of `lz4_compress`, with the same dictionary. Raises `ValueError`."""

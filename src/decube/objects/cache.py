@@ -273,7 +273,7 @@ class Cache(Generic[V]):
                     del self._sorted_keys[bisect_left(self._sorted_keys, row.key)]
             else:
                 continue
-            size_bytes = (len(old.row.value) if old else 0) + (len(new.row.value) if new else 0)
+            size_bytes = (old.row.value_size if old else 0) + (new.row.value_size if new else 0)
             changes.append(CacheEvent(row.mod_revision, old, new, size_bytes))
         self.loaded_revision = batch.revision
         if changes:

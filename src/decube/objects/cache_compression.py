@@ -8,6 +8,7 @@ than a batch stays uncompressed.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from operator import attrgetter
 from typing import TYPE_CHECKING, Final, Generic, cast
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 _BATCH_BYTES: Final = 256 * 1024
 _VALUE_BYTES_MIN: Final = 256
 _DICTIONARY_BYTES_MAX: Final = 16 * 1024
+_DICTIONARY_TO_MEDIAN_MAX: Final = 4
 """A dictionary stays in memory as long as any value of its batch, and is indexed for each."""
 _COMPRESSED: Final = cast("bytes", None)
 _fields_of: Final = attrgetter(*KeyValue.__struct_fields__)
@@ -37,6 +39,14 @@ class _CompressedRow(KeyValue, frozen=True, gc=False):
     def value(self) -> bytes:
         value = _value_field(self)  # `msgspec.structs.replace` can have set another one.
         return lz4_decompress(self.block, self.dictionary) if value is _COMPRESSED else value
+
+    @property
+    def value_size(self) -> int:
+        value = _value_field(self)
+        return int.from_bytes(self.block[:4], "little") if value is _COMPRESSED else len(value)
+
+    def __repr__(self) -> str:
+        return repr(KeyValue(*_fields_of(self)))  # The dictionary is another object.
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, KeyValue) and _fields_of(self) == _fields_of(other)
@@ -66,10 +76,16 @@ class EntryCompressor(Generic[V]):
         if self._batch_bytes < _BATCH_BYTES:
             return
         batch, self._batch, self._batch_bytes = self._batch, [], 0
-        # Objects grow as they get a status, so the largest has most of what the others have.
-        dictionary = max((entry.row.value for entry in batch), key=len)[:_DICTIONARY_BYTES_MAX]
+        dictionary = _choose_dictionary(sorted((entry.row.value for entry in batch), key=len))
         for entry in batch:
             entry.row = _compress_row(entry.row, dictionary)
+
+
+def _choose_dictionary(values_by_size: list[bytes]) -> bytes:
+    """Return the largest value that is no outlier: with its status, it has what the others have."""
+    size_max = _DICTIONARY_TO_MEDIAN_MAX * len(values_by_size[len(values_by_size) // 2])
+    largest = values_by_size[bisect_right(values_by_size, size_max, key=len) - 1]
+    return largest[:_DICTIONARY_BYTES_MAX]
 
 
 def _compress_row(row: KeyValue, dictionary: bytes) -> KeyValue:

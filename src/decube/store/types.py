@@ -80,6 +80,11 @@ class KeyValue(msgspec.Struct, frozen=True, gc=False):
     version: int
     lease: LeaseId = NO_LEASE
 
+    @property
+    def value_size(self) -> int:
+        """The length of the value. For a cached row, that is cheaper than reading the value."""
+        return len(self.value)
+
 
 class RangeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Reads keys at one revision (`LATEST`: the current one). `limit` 0 means no limit.

@@ -339,6 +339,7 @@ def test_a_compressed_row_behaves_like_the_plain_one() -> None:
     ]
     for entry, row in zip(entries, rows, strict=True):
         assert (entry.row, row, hash(entry.row)) == (row, entry.row, hash(row))
+        assert (entry.row.value_size, repr(entry.row)) == (len(row.value), repr(row))
         assert not entry.row != row  # noqa: SIM202 - the operator under test
         for change in ({"value": b"other"}, {"value": b""}, {"mod_revision": 9}):
             assert replace(entry.row, **change) == replace(row, **change) != entry.row

@@ -41,7 +41,8 @@ class EtcdSettings(Section, frozen=True, kw_only=True):
         integer_setting("Backend `cluster`: time without a heartbeat before an election, in ms."),
     ] = 1000
     max_snapshots: Annotated[
-        int, integer_setting("Number of checkpoints to keep. Each contains the whole store.")
+        int,
+        integer_setting("Number of checkpoints to keep. With the engine `log`, each has all data."),
     ] = 2
     max_wals: Annotated[
         int,

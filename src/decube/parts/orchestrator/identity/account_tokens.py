@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ServiceAccount
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
+    from decube.store.types import KeyValue
 
 BINDABLE_KINDS: Final[Mapping[str, ResourceKind]] = {
     "pod": PODS,
@@ -74,8 +75,8 @@ class _TokenBoundObject:
         self.namespace = namespace if kind.is_namespaced else ""
         self.name: str = reference["name"]
         self.uid: str = reference["uid"]
-        self.checked_hash: int | None = None
-        """The hash of the last stored value that had the uid. It need not be decoded again."""
+        self.checked_row: KeyValue | None = None
+        """The last stored version that had the uid. It need not be decoded again."""
 
 
 class _VerifiedToken:
@@ -212,11 +213,10 @@ class ServiceAccountAuthenticator:
         kind = bound.kind
         row = await self._listers.get_raw_from_cache_or_store(kind, bound.namespace, bound.name)
         if row is None or (
-            hash(row.value) != bound.checked_hash
-            and _DECODER.decode(row.value).metadata.uid != bound.uid
+            row is not bound.checked_row and _DECODER.decode(row.value).metadata.uid != bound.uid
         ):
             raise token_error(f"its {kind.singular} {bound.name} does not exist any more")
-        bound.checked_hash = hash(row.value)
+        bound.checked_row = row
         if issued_s < await self._revocations.revocation_cutoff_time_s(row):
             raise token_error(f"it was revoked before a restore brought its {kind.singular} back")
 

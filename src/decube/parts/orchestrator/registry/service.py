@@ -337,7 +337,7 @@ class Registry:
     ) -> int | KeyValue | None:
         """Store an update and its ResourceQuota usage by compare-and-swap. Raises `StatusError`."""
         kind = attributes.kind
-        growth_bytes = len(write.value) - len(row.value) if isinstance(write, Put) else 0
+        growth_bytes = len(write.value) - row.value_size if isinstance(write, Put) else 0
         frees_space = isinstance(write, Delete) or update_unblocks_deletion(
             attributes, growth_bytes
         )

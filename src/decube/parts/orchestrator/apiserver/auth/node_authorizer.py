@@ -214,8 +214,9 @@ class NodeAuthorizer:
         if resource == "secrets":  # The volume of a claim can name them.
             words += (b'"persistentVolumeClaim"', b'"ephemeral"')
         for entry in self._watch_caches.for_kind(PODS).cache.select("node", node):
-            if any(word in entry.row.value for word in words):
-                yield msgspec.json.decode(entry.row.value)
+            value = entry.row.value
+            if any(word in value for word in words):
+                yield msgspec.json.decode(value)
 
 
 def _is_node_scoped_list_or_watch(

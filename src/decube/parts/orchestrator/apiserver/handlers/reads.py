@@ -461,9 +461,8 @@ class _ListEncoder:
         weight = 0
         if self._kind.custom is not None and rows:
             # The defaults of a custom kind are applied at each read.
-            weight = await estimate_validation_cpu_cost(
-                self._kind, max((row.value for row in rows), key=len)
-            )
+            largest = max(rows, key=lambda row: row.value_size)
+            weight = await estimate_validation_cpu_cost(self._kind, largest.value)
         return await offload(weight, self._encode_items_blocking, rows)
 
     def _encode_items_blocking(self, rows: list[KeyValue]) -> bytes:

@@ -53,7 +53,7 @@ class WatchCacheSnapshot:
         size = 0
         for row in self._key_values_in_range(request.range):
             page.append(row)
-            size += len(row.value)
+            size += row.value_size
             if len(page) == request.limit or 0 < request.bytes_max <= size:
                 break
         count = self._count_keys_in_range(request.range)

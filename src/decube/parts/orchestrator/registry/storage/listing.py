@@ -111,7 +111,7 @@ class ListIterator:
             result = await self._read_unfiltered_chunk()
             selected = self._filter_and_advance_cursor(result)
             rows += selected
-            size += sum(len(row.value) for row in selected)
+            size += sum(row.value_size for row in selected)
         return rows
 
     def _filter_and_advance_cursor(self, result: RangeResult) -> list[KeyValue]:
