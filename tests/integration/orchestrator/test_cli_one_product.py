@@ -85,7 +85,7 @@ def test_status_shows_the_state_of_each_part(cli: InnerCli) -> None:
     done = cli("status")
     assert done.returncode == 0
     rows = {line[:16].strip(): line[16:] for line in done.stdout.splitlines()}
-    assert rows["store"] == "embedded, engine log"
+    assert rows["store"] == "embedded, engine disk"
     assert rows["nodes"] == "0 of 1 ready; not ready: silent"
     assert (rows["executors"], rows["TLS"]) == ("none", "off")
     assert rows["access control"] == "off, guarded mode"
@@ -110,7 +110,7 @@ def test_status_works_for_a_user_who_may_not_see_all_parts(cli: InnerCli) -> Non
     assert done.returncode == 0
     parts = json.loads(done.stdout)["parts"]
     assert "no permission" in parts["nodes"]["error"]
-    assert parts["store"]["engine"] == "log"
+    assert parts["store"]["engine"] == "disk"
 
 
 @pytest.mark.parametrize(
