@@ -92,3 +92,32 @@ func measureCPU(pid int, load func() (Measurement, error)) (Measurement, error) 
 	m.ClientCPUUs = float64((client - clientBefore).Microseconds()) / operations
 	return m, errors.Join(failed, serverErr, clientErr)
 }
+
+// closedLoop runs operations 0 to total-1 with a fixed concurrency, and stops at the first error.
+func closedLoop(load string, clients, total int, operation func(ctx context.Context, worker, n int) error) (Measurement, error) {
+	ctx, stop := context.WithCancelCause(context.Background())
+	defer stop(nil)
+	var next atomic.Int64
+	latencies := make([][]time.Duration, clients)
+	var group sync.WaitGroup
+	begun := time.Now()
+	for worker := range clients {
+		group.Go(func() {
+			for {
+				n := int(next.Add(1)) - 1
+				if n >= total || ctx.Err() != nil {
+					return
+				}
+				sent := time.Now()
+				if err := operation(ctx, worker, n); err != nil {
+					stop(fmt.Errorf("%s %d: %w", load, n, err))
+					return
+				}
+				latencies[worker] = append(latencies[worker], time.Since(sent))
+			}
+		})
+	}
+	group.Wait()
+	took := time.Since(begun)
+	return newMeasurement(load, took, slices.Concat(latencies...)), context.Cause(ctx)
+}
