@@ -223,6 +223,29 @@ fn values_stay_in_memory_while_the_disk_is_full() {
     check(&open_on(&disk), 50, 6_000);
 }
 
+/// A start freed the prepared segment first, and the replayed values took its space.
+#[test]
+fn a_start_on_a_full_disk_keeps_the_space_of_the_next_segment() {
+    let disk = Faulty::new(1);
+    let open_on = |disk: &Faulty| {
+        let mut options = Options::new(Storage::Disk(location(disk)));
+        options.segment_bytes = 4 << 20;
+        Engine::open(options).unwrap()
+    };
+    let engine = open_on(&disk);
+    wait_until(|| disk.files().iter().filter(|(_, bytes)| *bytes == 4 << 20).count() == 2);
+    let used_bytes = disk.files().iter().map(|(_, bytes)| bytes).sum();
+    disk.set_capacity(used_bytes);
+    let large = "x".repeat(600_000);
+    for key in ["a", "b", "c"] {
+        put(&engine, key, &large);
+    }
+    engine.close();
+    let engine = open_on(&disk);
+    put(&engine, "d", &large);
+    assert_eq!(get(&engine, "a", 0).unwrap().value(), large.as_bytes());
+}
+
 struct NoopNotifier;
 
 impl Notify for NoopNotifier {

@@ -22,6 +22,9 @@ const SWAP_SUFFIXES: [(&str, LogBefore); 2] =
 /// A file that is being written. Opening the store removes such files.
 pub(crate) const UNFINISHED_SUFFIX: &str = ".unfinished";
 
+/// A prepared segment, which reserves space.
+pub(crate) const SPARE_PREFIX: &str = "spare-";
+
 /// A file that is being removed.
 const REMOVED_SUFFIX: &str = ".removed";
 
@@ -61,12 +64,14 @@ impl Directories {
         Ok(Self { vfs, log_dir, checkpoint_dir, locks })
     }
 
-    /// Lists the files, and removes those that an earlier process left unfinished or was removing.
+    /// Lists the files, and removes those that an earlier process left unfinished or was removing,
+    /// except for [`Directories::remove_spares`].
     pub(crate) fn list(&self) -> Result<Listing, IoFailure> {
         let mut listing = Listing::default();
         for dir in self.dirs() {
             for name in self.vfs.list(dir).named("list", dir)? {
-                if [UNFINISHED_SUFFIX, REMOVED_SUFFIX].iter().any(|left| name.ends_with(left)) {
+                let is_left = [UNFINISHED_SUFFIX, REMOVED_SUFFIX].iter().any(|s| name.ends_with(s));
+                if is_left && !is_spare(&name) {
                     self.remove(&dir.join(&name))?;
                 }
                 if dir == self.log_dir {
@@ -90,10 +95,21 @@ impl Directories {
 
     /// Removes all value files.
     pub(crate) fn remove_values(&self) -> Result<(), IoFailure> {
-        let dir = &self.checkpoint_dir;
+        self.remove_all(&self.checkpoint_dir, |name| name.ends_with(values::SUFFIX))
+    }
+
+    /// Removes the segments that an earlier process prepared. Recovery does so only when it needs
+    /// their space: on a full disk, replayed values would take it.
+    pub(crate) fn remove_spares(&self) -> Result<(), IoFailure> {
+        self.remove_all(&self.log_dir, is_spare)
+    }
+
+    fn remove_all(&self, dir: &Path, predicate: fn(&str) -> bool) -> Result<(), IoFailure> {
         let names = self.vfs.list(dir).named("list", dir)?;
-        let mut values = names.iter().filter(|name| name.ends_with(values::SUFFIX));
-        values.try_for_each(|name| self.remove(&dir.join(name)))
+        names
+            .iter()
+            .filter(|name| predicate(name))
+            .try_for_each(|name| self.remove(&dir.join(name)))
     }
 
     /// Makes all earlier changes of the directories durable.
@@ -231,4 +247,8 @@ fn read_pid(vfs: &dyn Vfs, path: &Path) -> Option<u32> {
 pub(crate) fn sequence_of(name: &str, suffix: &str) -> Option<u64> {
     let number = name.strip_suffix(suffix)?;
     (number.len() == 20).then(|| number.parse().ok()).flatten()
+}
+
+fn is_spare(name: &str) -> bool {
+    name.starts_with(SPARE_PREFIX) && name.ends_with(UNFINISHED_SUFFIX)
 }

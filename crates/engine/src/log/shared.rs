@@ -9,7 +9,7 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::checkpoint_due::CheckpointPolicy;
-use super::directories::Directories;
+use super::directories::{Directories, SPARE_PREFIX};
 use super::recent::Recent;
 use super::retention::RetentionPolicy;
 use super::segment::Spare;
@@ -156,7 +156,8 @@ impl Shared {
             files.spares_made += 1;
             files.spares_made
         };
-        let spare = Spare::create(&self.dirs, &format!("spare-{number}"), self.segment_bytes)?;
+        let spare =
+            Spare::create(&self.dirs, &format!("{SPARE_PREFIX}{number}"), self.segment_bytes)?;
         self.files().spare = Some(spare);
         Ok(())
     }

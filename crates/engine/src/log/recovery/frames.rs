@@ -87,6 +87,7 @@ impl Recovery<'_> {
             Tail::Unfinished(bytes) => self.recovered.tail_bytes_cut = *bytes,
             Tail::Clean => {}
         }
+        self.dirs.remove_spares()?;
         if end == FIRST_FRAME && tail == Tail::Clean {
             let file = self.dirs.open(&segment.path)?;
             return Ok(ActiveSegment::reuse(segment.path.clone(), segment.header, file));

@@ -76,6 +76,9 @@ fn recover(
     let listing = dirs.list()?;
     // An earlier process may have failed to sync the names that were just listed.
     dirs.sync_dirs()?;
+    if listing.pending_swap.is_some() || listing.segments.is_empty() || !listing.has_ids_file {
+        dirs.remove_spares()?;
+    }
     let listing = swap::finish_pending(options, dirs, listing)?;
     let segments = open_segments(dirs, &listing)?;
     let ids = find_ids(dirs, &listing, &segments)?;
