@@ -11,7 +11,9 @@ from structlog.testing import capture_logs
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Closed
 from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.maintenance.tasks.store_alarms import (
+    FAILURE_REPORTED_S,
     POLL_INTERVAL_S,
     STOPPED_GRACE_S,
     monitor_store,
@@ -53,6 +55,20 @@ async def test_each_problem_is_logged_once() -> None:
         ("error", "the disk failed"),
         ("warning", "another reason"),
     ]
+
+
+async def test_a_failed_maintenance_is_a_problem_for_a_while() -> None:
+    """With a full disk, the server was healthy until the store stopped writing."""
+    clock, problems = ManualClock(), list[str]()
+    task = asyncio.create_task(
+        monitor_store(lambda: (None, "no room"), str, clock, problems.append)
+    )
+    await asyncio.sleep(0)
+    await clock.advance(FAILURE_REPORTED_S - POLL_INTERVAL_S)
+    assert all(problem.endswith("failed: no room") for problem in problems)
+    await clock.advance(2 * POLL_INTERVAL_S)
+    assert problems[0] != problems[-1] == ""
+    await cancel_and_wait(task)
 
 
 async def test_an_alarm_and_its_end_are_logged_once() -> None:

@@ -24,23 +24,29 @@ if TYPE_CHECKING:
 
 POLL_INTERVAL_S = 1.0
 STOPPED_GRACE_S = 60.0
+FAILURE_REPORTED_S = 60.0
+_MAINTENANCE_FAILED = "a checkpoint or the maintenance of the log failed"
 _SYSTEM_CLOCK = SystemClock()
 
 _log = structlog.get_logger("decube.store")
 
 
 async def monitor_store(
-    store_errors: StoreErrors, alarm: Callable[[], str], clock: Clock = _SYSTEM_CLOCK
+    store_errors: StoreErrors,
+    alarm: Callable[[], str],
+    clock: Clock = _SYSTEM_CLOCK,
+    report_problem: Callable[[str], None] = lambda _: None,
 ) -> None:
     """Log the store's errors and alarms until it is closed.
 
     `store_errors` is `EmbeddedStore.storage_errors`.
     `alarm` returns the name of the raised alarm, or "".
+    `report_problem` gets a failure of the maintenance for a minute, and otherwise "".
     Raises `StartFailure` a minute after the store stopped writing.
     """
     logged: tuple[str | None, str | None] = (None, None)
     raised_alarm = ""
-    exit_at_s = math.inf
+    exit_at_s, failed_at_s = math.inf, -math.inf
     while True:
         try:
             write_error, maintenance_error = store_errors()
@@ -53,9 +59,10 @@ async def monitor_store(
             )
             exit_at_s = clock.monotonic_s() + STOPPED_GRACE_S
         if maintenance_error and maintenance_error != logged[1]:
-            _log.warning(
-                "a checkpoint or the maintenance of the log failed", reason=maintenance_error
-            )
+            _log.warning(_MAINTENANCE_FAILED, reason=maintenance_error)
+            failed_at_s = clock.monotonic_s()
+        is_recent = clock.monotonic_s() - failed_at_s < FAILURE_REPORTED_S
+        report_problem(f"{_MAINTENANCE_FAILED}: {maintenance_error}" if is_recent else "")
         logged = (write_error, maintenance_error)
         raised_alarm = _log_alarm(raised_alarm, alarm())
         if write_error and clock.monotonic_s() >= exit_at_s:
