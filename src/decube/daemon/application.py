@@ -231,8 +231,7 @@ def _create_core_parts(
     resources = {kind.resource: kind.scope() for kind in (PODS, LEASES)}
     maintenance = MaintenancePart(store, resources, metrics)
     if backend.store_errors is not None:
-        maintenance.add_monitor(backend.store_errors, node.alarm)
-        node.part_problems.append(maintenance.problem)
+        maintenance.add_monitor(backend.store_errors, node.alarm, node.report_storage_problem)
     if settings.store.backend in ("embedded", "tikv"):
         retention_s = settings.etcd.auto_compaction_retention.seconds
         maintenance.add_compaction(backend.own, retention_s)

@@ -116,6 +116,8 @@ class NodeState:
         # None on the backend `etcd` without the orchestrator: its endpoints report their health.
         self.health: HealthSource | None = None
         # Each returns what is wrong with a part that continues to work, or "".
+        self.storage_problem = ""
+        """Why the store's files could not be maintained lately. It still works, and is healthy."""
         self.part_problems: list[Callable[[], str]] = []
         # The etcd cluster of the backend `cluster`.
         self.cluster: ClusterService | None = None
@@ -172,6 +174,10 @@ class NodeState:
     def alarm(self) -> str:
         """Return the name of the store's active alarm, such as `NOSPACE`, or ""."""
         return self.health.alarm() if self.health is not None else ""
+
+    def report_storage_problem(self, problem: str) -> None:
+        """Set `storage_problem`."""
+        self.storage_problem = problem
 
     def degraded(self) -> str:
         """Describe problems that need an administrator while the server still works, or ""."""

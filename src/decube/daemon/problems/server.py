@@ -31,7 +31,7 @@ def server_problem_sources(
     """Return the sources `server` and `certificates`. Only an embedded store has `statistics`."""
 
     async def find_own() -> list[Problem]:
-        problems = [*find_server_problems(node)]
+        problems = [*find_server_problems(node), *find_storage_problems(node.storage_problem)]
         if statistics is not None and not node.stopped() and not node.alarm():
             quota_bytes = node.settings.etcd.quota_backend_bytes
             problems += find_quota_problems(statistics()["db_size_bytes"], quota_bytes)
@@ -65,6 +65,20 @@ def find_server_problems(server: NodeInfoSource) -> Iterator[Problem]:
             reason="NoLeader",
             message="this server knows no leader, which runs controllers, schedules and snapshots",
             next_step="an election takes seconds; if this stays, check the store's quorum",
+        )
+
+
+def find_storage_problems(failure: str) -> Iterator[Problem]:
+    """Yield a warning if the store cannot write checkpoints or reserve space."""
+    if failure:
+        yield Problem(
+            kind="Store",
+            resource="keys",
+            name="files",
+            severity="warning",
+            reason="MaintenanceFailed",
+            message=failure,
+            next_step="check the disk: if it is full, free space before the store stops writing",
         )
 
 

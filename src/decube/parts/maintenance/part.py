@@ -32,20 +32,16 @@ class MaintenancePart(Part):
         self._metrics = metrics
         counts = ObjectCounts(store, resources, metrics=metrics)
         self._tasks = [Task("object-counts", counts.run)]
-        self._storage_problem = ""
 
-    def add_monitor(self, store_errors: StoreErrors, alarm: Callable[[], str]) -> None:
-        """Log the errors and alarms of an embedded store."""
-
-        def report(problem: str) -> None:
-            self._storage_problem = problem
-
-        monitor = partial(monitor_store, store_errors, alarm, report_problem=report)
+    def add_monitor(
+        self,
+        store_errors: StoreErrors,
+        alarm: Callable[[], str],
+        report_problem: Callable[[str], None],
+    ) -> None:
+        """Log the errors and alarms of an embedded store; see `monitor_store`."""
+        monitor = partial(monitor_store, store_errors, alarm, report_problem=report_problem)
         self._tasks.append(Task("store-alarms", monitor))
-
-    def problem(self) -> str:
-        """Describe why the store's files could not be maintained lately, or return ""."""
-        return self._storage_problem
 
     def add_compaction(self, local_store: Store, retention_s: float) -> None:
         """Compact the store by time; 0 keeps all history.

@@ -58,7 +58,7 @@ async def test_each_problem_is_logged_once() -> None:
 
 
 async def test_a_failed_maintenance_is_a_problem_for_a_while() -> None:
-    """With a full disk, the server was healthy until the store stopped writing."""
+    """A full disk was only in the log until the store stopped writing."""
     clock, problems = ManualClock(), list[str]()
     task = asyncio.create_task(
         monitor_store(lambda: (None, "no room"), str, clock, problems.append)
