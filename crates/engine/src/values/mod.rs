@@ -11,7 +11,7 @@
 //! watchers that are about to receive them.
 //!
 //! The log reserves its space, and the files do not. While the disk is full, new values stay in
-//! memory, so that the store works as long as with [`crate::Storage::Log`].
+//! memory, so that the store works until the log has no room either.
 //!
 //! Compactions leave unused messages in the files. [`reclaim`] copies the rest of such a file to a
 //! new one. `docs/internals/store-format.md`, section 10, describes the files.

@@ -76,6 +76,7 @@ fn recover(
     let listing = dirs.list()?;
     // An earlier process may have failed to sync the names that were just listed.
     dirs.sync_dirs()?;
+    // In these cases a segment may be created before any replay.
     if listing.pending_swap.is_some() || listing.segments.is_empty() || !listing.has_ids_file {
         dirs.remove_spares()?;
     }
