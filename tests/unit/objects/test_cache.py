@@ -325,7 +325,7 @@ def test_a_compressed_row_behaves_like_the_plain_one() -> None:
     noise = random.Random(0).randbytes(1_000)  # noqa: S311 - test data
     rows = [
         KeyValue(b"/pods/a", value, Revision(2), Revision(3), 2, LeaseId(7))
-        for value in (b"large " * 100_000, b"small " * 100, noise, b"tiny")
+        for value in (b"large " * 100_000, b"small " * 200, noise, b"tiny")
     ]
     entries, compressor = [Entry(row, None) for row in rows], EntryCompressor[None]()
     for entry in entries:
