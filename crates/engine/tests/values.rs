@@ -183,22 +183,29 @@ fn restarts_leave_no_files_behind() {
     }
 }
 
+/// Reserves enough for all writes of a test.
+const LARGE_SEGMENT_BYTES: u64 = 4 << 20;
+
+fn open_with_large_segments(disk: &Faulty) -> Engine {
+    let mut options = Options::new(Storage::Disk(location(disk)));
+    options.segment_bytes = LARGE_SEGMENT_BYTES;
+    Engine::open(options).unwrap()
+}
+
+fn used_bytes(disk: &Faulty) -> u64 {
+    disk.files().iter().map(|(_, bytes)| bytes).sum()
+}
+
 /// The log had reserved its space, but the first value stopped the store and prevented its start.
 #[test]
 fn values_stay_in_memory_while_the_disk_is_full() {
     let disk = Faulty::new(1);
-    let open_on = |disk: &Faulty| {
-        let mut options = Options::new(Storage::Disk(location(disk)));
-        options.segment_bytes = 4 << 20;
-        Engine::open(options).unwrap()
-    };
-    let used_bytes = |disk: &Faulty| disk.files().iter().map(|(_, bytes)| bytes).sum::<u64>();
     let write = |engine: &Engine, writes: std::ops::Range<usize>| {
         for write in writes {
             put(engine, &format!("key-{:04}", write % 50), &value(write));
         }
     };
-    let engine = open_on(&disk);
+    let engine = open_with_large_segments(&disk);
     write(&engine, 0..100);
     disk.set_capacity(used_bytes(&disk) + 1_000);
     write(&engine, 100..200);
@@ -210,7 +217,7 @@ fn values_stay_in_memory_while_the_disk_is_full() {
     engine.close();
     // A start removes the file, which no checkpoint needs.
     disk.set_capacity(used_bytes(&disk) - files(&disk).1);
-    let engine = open_on(&disk);
+    let engine = open_with_large_segments(&disk);
     check(&engine, 50, 200);
     assert_eq!(engine.hash_kv(Revision(201)).unwrap(), hash);
     assert_eq!(get(&engine, "key-0000", 2).unwrap().value(), value(0).as_bytes());
@@ -220,28 +227,24 @@ fn values_stay_in_memory_while_the_disk_is_full() {
     assert!(files(&disk).1 > 0);
     check(&engine, 50, 6_000);
     engine.close();
-    check(&open_on(&disk), 50, 6_000);
+    check(&open_with_large_segments(&disk), 50, 6_000);
 }
 
 /// A start freed the prepared segment first, and the replayed values took its space.
 #[test]
 fn a_start_on_a_full_disk_keeps_the_space_of_the_next_segment() {
     let disk = Faulty::new(1);
-    let open_on = |disk: &Faulty| {
-        let mut options = Options::new(Storage::Disk(location(disk)));
-        options.segment_bytes = 4 << 20;
-        Engine::open(options).unwrap()
-    };
-    let engine = open_on(&disk);
-    wait_until(|| disk.files().iter().filter(|(_, bytes)| *bytes == 4 << 20).count() == 2);
-    let used_bytes = disk.files().iter().map(|(_, bytes)| bytes).sum();
-    disk.set_capacity(used_bytes);
+    let engine = open_with_large_segments(&disk);
+    wait_until(|| {
+        disk.files().iter().filter(|(_, bytes)| *bytes == LARGE_SEGMENT_BYTES).count() == 2
+    });
+    disk.set_capacity(used_bytes(&disk));
     let large = "x".repeat(600_000);
     for key in ["a", "b", "c"] {
         put(&engine, key, &large);
     }
     engine.close();
-    let engine = open_on(&disk);
+    let engine = open_with_large_segments(&disk);
     put(&engine, "d", &large);
     assert_eq!(get(&engine, "a", 0).unwrap().value(), large.as_bytes());
 }
