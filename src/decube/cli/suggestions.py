@@ -45,9 +45,11 @@ def suggest_command(group: Sequence[str], word: str, commands: Collection[str]) 
         return f'use kubectl {word}, after eval "$(decube kubeconfig)"'
     synonyms = [_SYNONYMS[word]] if not group and word in _SYNONYMS else []
     verbs = [verb for verbs in _VERB_SYNONYMS if word in verbs for verb in verbs]
-    known = synonyms or [verb for verb in verbs if verb in commands]
     completions = (command for command in commands if len(word) > 1 and command.startswith(word))
-    command = (known[0] if known else closest_match(word, commands, _SIMILARITY_MIN)) or next(
-        completions, ""
+    command = (
+        next(iter(synonyms), "")
+        or next((verb for verb in verbs if verb in commands), "")
+        or closest_match(word, commands, _SIMILARITY_MIN)
+        or next(completions, "")
     )
     return f"did you mean `{' '.join(['decube', *group, command])}`?" if command else ""

@@ -115,9 +115,9 @@ class NodeState:
         self.replication: ReplicationSource | None = None
         # None on the backend `etcd` without the orchestrator: its endpoints report their health.
         self.health: HealthSource | None = None
-        # Each returns what is wrong with a part that continues to work, or "".
+        # Why the store's files could not be maintained lately. It still works, and is healthy.
         self.storage_problem = ""
-        """Why the store's files could not be maintained lately. It still works, and is healthy."""
+        # Each returns what is wrong with a part that continues to work, or "".
         self.part_problems: list[Callable[[], str]] = []
         # The etcd cluster of the backend `cluster`.
         self.cluster: ClusterService | None = None

@@ -52,7 +52,7 @@ class WorkQueue(Generic[K]):
             self._push_to_heap(key)
 
     async def take(self) -> K:
-        """Wait for the next due key. The caller must call `done` afterwards."""
+        """Wait for the next due key. One task takes all keys, and each needs a call of `done`."""
         while (wait_s := self._next_key_due_in_s()) is None or wait_s > 0:
             await self._wait_for_queue_change(wait_s)
         _, _, key = heapq.heappop(self._heap)
