@@ -149,7 +149,8 @@ async def test_damage_that_the_hash_does_not_show_is_found(tmp_path: Path, start
     """The disk of the etcd that sent the backup can be damaged."""
     tool = RestoreTool.find(Path(etcd_of("3.7")))
     content = bytearray(saved(start("before"))[:-32])
-    content[8192:20000] = hashlib.shake_128(b"").digest(20000 - 8192)
+    # Everything after the two meta pages: which pages are free depends on the timing of commits.
+    content[8192:] = hashlib.shake_128(b"").digest(len(content) - 8192)
     backups = backups_in(tmp_path / "data")
     created = await create(backups, content + hashlib.sha256(content).digest())
     with pytest.raises(Damaged, match=r"etcdutl 3\.7\.1 cannot restore the backup: panic: "):
