@@ -6,17 +6,17 @@ use std::pin::Pin;
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
-use std::task::Poll;
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use h2::client::{Builder, Connection, ResponseFuture, SendRequest};
+use h2::client::{Builder, ResponseFuture, SendRequest};
 use h2::{Ping, PingPong, Reason, SendStream};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, Method, Uri};
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 
 use crate::keep_alive::{Activity, KeepAlive};
+use crate::socket::{Socket, Stream};
 use crate::status::Status;
 
 /// What the server may send on a stream that nobody reads.
@@ -24,10 +24,6 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 
 /// The largest window of HTTP/2, so that unread streams do not block the others.
 const CONNECTION_WINDOW_BYTES: u32 = (1 << 31) - 1;
-
-pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
-
-impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Socket for S {}
 
 /// A connection to a gRPC server. Clones share it.
 #[derive(Clone)]
@@ -59,20 +55,22 @@ impl Channel {
     }
 
     pub(crate) async fn handshake(
-        socket: impl Socket,
+        stream: impl Stream,
         scheme: Scheme,
         authority: Authority,
         keep_alive: Option<KeepAlive>,
     ) -> io::Result<Self> {
-        let (requests, mut connection) = Builder::new()
+        let socket = Socket::new(stream);
+        let (requests, protocol) = Builder::new()
             .initial_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .enable_push(false)
             // Late responses to cancelled calls count as errors, for the connection's whole life.
             .max_local_error_reset_streams(None)
-            .handshake(socket)
+            .handshake(socket.clone())
             .await
             .map_err(io::Error::other)?;
+        let mut connection = Connection { protocol, socket };
         let pings = wait_for_server(&mut connection).await?;
         let state = Arc::new(State::default());
         let mut driver = JoinSet::new();
@@ -121,10 +119,27 @@ impl Channel {
     }
 }
 
+/// h2's side of a connection. It completes when the connection ends.
+struct Connection {
+    protocol: h2::client::Connection<Socket>,
+    socket: Socket,
+}
+
+impl Future for Connection {
+    type Output = Result<(), h2::Error>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let ended = Pin::new(&mut self.protocol).poll(context);
+        // After an error the next read fails too, and may have the better reason: a TLS alert.
+        let _ = self.socket.poll_send(context);
+        ended
+    }
+}
+
 /// Waits for the acknowledgement of a ping. The kernel also accepts connections for a frozen
 /// server, and with TLS 1.3 a server rejects a client's certificate after the handshake.
-async fn wait_for_server(connection: &mut Connection<impl Socket>) -> io::Result<PingPong> {
-    let mut pings = connection.ping_pong().ok_or(io::ErrorKind::Unsupported)?;
+async fn wait_for_server(connection: &mut Connection) -> io::Result<PingPong> {
+    let mut pings = connection.protocol.ping_pong().ok_or(io::ErrorKind::Unsupported)?;
     let ended = tokio::select! {
         biased;
         Ok(_) = pings.ping(Ping::opaque()) => return Ok(pings),
@@ -139,7 +154,7 @@ async fn wait_for_server(connection: &mut Connection<impl Socket>) -> io::Result
 
 /// Reads and writes the socket until the connection ends. Dropping it then fails all open calls.
 async fn drive(
-    mut connection: Connection<impl Socket>,
+    mut connection: Connection,
     mut requests: SendRequest<Bytes>,
     (keep_alive, pings): (Option<KeepAlive>, PingPong),
     state: Arc<State>,

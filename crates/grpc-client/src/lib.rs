@@ -11,6 +11,7 @@ mod call;
 mod channel;
 mod connect;
 mod keep_alive;
+mod socket;
 mod status;
 
 pub use call::{Call, Metadata, Request, RequestStream, with_timeout};

@@ -8,15 +8,12 @@ use std::rc::Rc;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Buf, Bytes, BytesMut};
-use decube_http2_frames::Headers;
+use bytes::Bytes;
+use decube_http2_frames::{Headers, SendBuffer};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, ReadBuf, copy, sink};
 use tokio::time::{Instant, timeout};
 
 use crate::timer::Timer;
-
-/// Above this, writes wait for the client.
-const UNSENT_BYTES_MAX: usize = 64 << 10;
 
 /// How long a client may still send after an error.
 pub(crate) const LINGER_TIME: Duration = Duration::from_secs(1);
@@ -25,16 +22,15 @@ pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + 'static {}
 
 impl<S: AsyncRead + AsyncWrite + Unpin + 'static> Stream for S {}
 
-/// A socket that combines writes into one TLS record and one system call. Clones share it.
+/// A socket with a [`SendBuffer`]. Clones share it.
 ///
-/// A write only appends to a buffer, and a flush does nothing, because h2 flushes after most frames.
 /// The connection's task calls [`Socket::poll_send`] after it has polled the protocol.
 #[derive(Clone)]
 pub(crate) struct Socket(Rc<RefCell<Buffered>>);
 
 struct Buffered {
     stream: Box<dyn Stream>,
-    unsent: BytesMut,
+    unsent: SendBuffer,
     unread: Bytes,
     headers: Option<Box<Headers>>,
 }
@@ -58,21 +54,13 @@ impl Socket {
 
     /// Appends to the buffer, whatever its size.
     pub(crate) fn queue(&self, bytes: &[u8]) {
-        self.0.borrow_mut().unsent.extend_from_slice(bytes);
+        self.0.borrow_mut().unsent.push(bytes);
     }
 
     /// Sends the buffer; ready when it is empty.
     pub(crate) fn poll_send(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Buffered { stream, unsent, .. } = &mut *self.0.borrow_mut();
-        while !unsent.is_empty() {
-            match ready!(Pin::new(&mut *stream).poll_write(context, unsent))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                written => unsent.advance(written),
-            }
-        }
-        // An idle connection has no buffer.
-        *unsent = BytesMut::new();
-        Pin::new(stream).poll_flush(context)
+        unsent.poll_send(stream, context)
     }
 
     /// Sends the buffer and closes. Until the client closes too, and at most for `linger`, its bytes
@@ -120,16 +108,8 @@ impl AsyncWrite for Socket {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        if self.0.borrow().unsent.len() >= UNSENT_BYTES_MAX {
-            ready!(self.poll_send(context))?;
-        }
-        let unsent = &mut self.0.borrow_mut().unsent;
-        let before = unsent.len();
-        for slice in slices {
-            let room = UNSENT_BYTES_MAX - unsent.len();
-            unsent.extend_from_slice(slice.get(..room).unwrap_or(slice));
-        }
-        Poll::Ready(Ok(unsent.len() - before))
+        let Buffered { stream, unsent, .. } = &mut *self.0.borrow_mut();
+        unsent.poll_write(stream, context, slices).map_ok(<[u8]>::len)
     }
 
     fn is_write_vectored(&self) -> bool {

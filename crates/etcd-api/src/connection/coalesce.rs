@@ -1,30 +1,20 @@
 //! A connection's socket that combines the writes of one poll into one system call.
 //!
-//! h2 flushes before each frame it does not copy, that is once for every response above 256 bytes;
-//! these `writev` calls took nearly half of the CPU time of a read. Here a write only appends
-//! to a buffer, and a flush does nothing. The task that polls the connection calls
-//! [`Coalesced::poll_drain`] after each poll, which writes all responses that are ready. All bytes
-//! pass through here, so pings are counted here too, and headers are changed that h2 would reject
-//! without need.
+//! The task that polls the connection calls [`Coalesced::poll_drain`] after each poll, which sends
+//! the [`SendBuffer`]. All bytes pass through here, so pings are counted here too, and headers are
+//! changed that h2 would reject without need.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::{Buf, BytesMut};
-use decube_http2_frames::{HeaderRoom, Headers, PREFACE};
+use decube_http2_frames::{HeaderRoom, Headers, PREFACE, SendBuffer};
 use decube_tls::Socket;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::pings::PingWatch;
-
-/// Buffer limit; above it, the connection waits for the socket.
-const PENDING_BYTES_MAX: usize = 64 << 10;
-
-/// An empty buffer larger than this is freed.
-const IDLE_BYTES_MAX: usize = 8 << 10;
 
 /// The socket, shared by the HTTP connection and the task that polls it. Both run on one thread, so
 /// the lock is never contended.
@@ -33,7 +23,7 @@ pub(super) struct Coalesced(Arc<Mutex<Inner>>);
 
 struct Inner {
     stream: Socket,
-    pending: BytesMut,
+    unsent: SendBuffer,
     pings: PingWatch,
     headers: Headers,
 }
@@ -41,12 +31,13 @@ struct Inner {
 impl Coalesced {
     pub(super) fn new(stream: Socket, pings: PingWatch, room: Arc<HeaderRoom>) -> Self {
         let headers = Headers::new(PREFACE.len(), room);
-        Self(Arc::new(Mutex::new(Inner { stream, pending: BytesMut::new(), pings, headers })))
+        Self(Arc::new(Mutex::new(Inner { stream, unsent: SendBuffer::default(), pings, headers })))
     }
 
     /// Writes the buffer; ready when it is empty.
     pub(super) fn poll_drain(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.0.lock().poll_drain(context)
+        let Inner { stream, unsent, .. } = &mut *self.0.lock();
+        unsent.poll_send_with_delayed_ack(stream, context)
     }
 
     /// Whether the client's protocol is known.
@@ -58,7 +49,7 @@ impl Coalesced {
     pub(super) fn queue_goaway(&self) -> bool {
         let mut inner = self.0.lock();
         let goaway = inner.pings.goaway();
-        inner.pending.extend_from_slice(goaway.as_deref().unwrap_or_default());
+        inner.unsent.push(goaway.as_deref().unwrap_or_default());
         goaway.is_some()
     }
 
@@ -72,36 +63,6 @@ impl Coalesced {
                 return Poll::Ready(());
             }
         }
-    }
-}
-
-impl Inner {
-    fn poll_drain(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while !self.pending.is_empty() {
-            let written = ready!(Pin::new(&mut self.stream).poll_write(context, &self.pending))?;
-            if written == 0 {
-                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
-            }
-            self.pending.advance(written);
-        }
-        if self.pending.capacity() > IDLE_BYTES_MAX {
-            self.pending = BytesMut::new();
-        }
-        // TLS may still hold a part of the written data.
-        Pin::new(&mut self.stream).poll_flush(context)
-    }
-
-    fn gather(&mut self, bytes: &[u8]) {
-        self.pings.send(bytes);
-        self.pending.extend_from_slice(bytes);
-    }
-
-    /// Ready when the buffer takes more data; otherwise waits for the socket.
-    fn poll_room(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.pending.len() < PENDING_BYTES_MAX {
-            return Poll::Ready(Ok(()));
-        }
-        self.poll_drain(context)
     }
 }
 
@@ -131,10 +92,7 @@ impl AsyncWrite for Coalesced {
         context: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
-        let mut inner = self.0.lock();
-        ready!(inner.poll_room(context))?;
-        inner.gather(bytes);
-        Poll::Ready(Ok(bytes.len()))
+        self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -142,12 +100,10 @@ impl AsyncWrite for Coalesced {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut inner = self.0.lock();
-        ready!(inner.poll_room(context))?;
-        for slice in slices {
-            inner.gather(slice);
-        }
-        Poll::Ready(Ok(slices.iter().map(|slice| slice.len()).sum()))
+        let Inner { stream, unsent, pings, .. } = &mut *self.0.lock();
+        let taken = ready!(unsent.poll_write(stream, context, slices))?;
+        pings.send(taken);
+        Poll::Ready(Ok(taken.len()))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -159,8 +115,8 @@ impl AsyncWrite for Coalesced {
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        let mut inner = self.0.lock();
-        ready!(inner.poll_drain(context))?;
-        Pin::new(&mut inner.stream).poll_shutdown(context)
+        let Inner { stream, unsent, .. } = &mut *self.0.lock();
+        ready!(unsent.poll_send(stream, context))?;
+        Pin::new(stream).poll_shutdown(context)
     }
 }

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use pyo3::types::PyBytes;
+use tokio::sync::Notify;
 
 use super::PyGrpcChannel;
 use crate::notifier::Notifier;
@@ -51,16 +52,30 @@ impl Outcome {
 
 pub(super) struct Inbox {
     waiting: Mutex<Vec<(u64, Outcome)>>,
+    has_outcomes: Notify,
     notifier: Notifier,
 }
 
 impl Inbox {
     pub(super) fn new() -> io::Result<Self> {
-        Ok(Self { waiting: Mutex::default(), notifier: Notifier::new()? })
+        Ok(Self {
+            waiting: Mutex::default(),
+            has_outcomes: Notify::new(),
+            notifier: Notifier::new()?,
+        })
     }
 
     pub(super) fn descriptor(&self) -> RawFd {
         self.notifier.descriptor()
+    }
+
+    /// Wakes the event loop. As a task, it runs after the others that are ready, so that their
+    /// outcomes join the batch.
+    pub(super) async fn announce_outcomes(self: Arc<Self>) {
+        loop {
+            self.has_outcomes.notified().await;
+            self.notifier.notify();
+        }
     }
 
     /// Takes everything. Later entries wake the loop again.
@@ -87,7 +102,7 @@ impl Reply {
         waiting.push((self.ticket, outcome));
         drop(waiting);
         if is_first {
-            self.inbox.notifier.notify();
+            self.inbox.has_outcomes.notify_one();
         }
     }
 

@@ -184,6 +184,7 @@ impl Client {
         const NAME: &str = "grpc-client";
         let inbox = Arc::new(Inbox::new()?);
         let runtime = Builder::new_current_thread().enable_all().thread_name(NAME).build()?;
+        runtime.spawn(Arc::clone(&inbox).announce_outcomes());
         let handle = runtime.handle().clone();
         let (stop, stopped) = oneshot::channel();
         let thread = thread::Builder::new().name(NAME.to_owned()).spawn(move || {

@@ -1,0 +1,140 @@
+//! Combines the writes of a connection into one TLS record and one system call.
+//!
+//! h2 flushes after each frame that it does not copy, that is once for every message above 256
+//! bytes. So a socket's write only appends to this buffer, and its flush does nothing. The task of
+//! the connection sends the buffer after it has polled the protocol.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use bytes::{Buf, BytesMut};
+use tokio::io::AsyncWrite;
+use tokio::time::{Sleep, sleep};
+
+/// Above this, writes wait for the peer.
+const UNSENT_BYTES_MAX: usize = 64 << 10;
+
+/// Enough for a few small messages, so that the buffer rarely grows.
+const INITIAL_BYTES: usize = 4 << 10;
+
+/// Acknowledges the ping with which gRPC for Go estimates the bandwidth-delay product (BDP). It sends
+/// one whenever it receives data, so these would be half of the writes of a connection.
+const BDP_PING_ACK: &[u8] = b"\0\0\x08\x06\x01\0\0\0\0\x02\x04\x10\x10\x09\x0e\x07\x07";
+
+/// How long that acknowledgement waits for other frames. No call depends on it.
+const BDP_PING_ACK_DELAY: Duration = Duration::from_millis(20);
+
+/// The unsent bytes of a connection.
+#[derive(Default)]
+pub struct SendBuffer {
+    unsent: BytesMut,
+    ack_timer: Option<Pin<Box<Sleep>>>,
+}
+
+impl SendBuffer {
+    /// Appends bytes, whatever the size of the buffer.
+    pub fn push(&mut self, bytes: &[u8]) {
+        self.unsent.extend_from_slice(bytes);
+    }
+
+    /// Appends as many bytes as fit, and returns them. A full buffer is sent first.
+    pub fn poll_write(
+        &mut self,
+        socket: &mut (impl AsyncWrite + Unpin),
+        context: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<&[u8]>> {
+        if self.unsent.len() >= UNSENT_BYTES_MAX {
+            ready!(self.poll_send(socket, context))?;
+        }
+        let before = self.unsent.len();
+        if before == 0 {
+            self.unsent.reserve(INITIAL_BYTES);
+        }
+        for slice in slices {
+            let room = UNSENT_BYTES_MAX - self.unsent.len();
+            self.push(slice.get(..room).unwrap_or(slice));
+        }
+        Poll::Ready(Ok(self.unsent.split_at(before).1))
+    }
+
+    /// Sends the buffer; ready when it is empty.
+    pub fn poll_send(
+        &mut self,
+        socket: &mut (impl AsyncWrite + Unpin),
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        while !self.unsent.is_empty() {
+            match ready!(Pin::new(&mut *socket).poll_write(context, &self.unsent))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                written => self.unsent.advance(written),
+            }
+        }
+        // An idle connection has no buffer.
+        *self = Self::default();
+        // TLS may still hold a part of the written bytes.
+        Pin::new(socket).poll_flush(context)
+    }
+
+    /// Like [`Self::poll_send`], but the acknowledgement of a BDP ping waits for other frames.
+    pub fn poll_send_with_delayed_ack(
+        &mut self,
+        socket: &mut (impl AsyncWrite + Unpin),
+        context: &mut Context<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.unsent == BDP_PING_ACK {
+            ready!(Pin::new(&mut *socket).poll_flush(context))?;
+            let timer = self.ack_timer.get_or_insert_with(|| Box::pin(sleep(BDP_PING_ACK_DELAY)));
+            ready!(timer.as_mut().poll(context));
+        }
+        self.poll_send(socket, context)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::poll_fn;
+    use std::task::Waker;
+
+    use tokio::time::Instant;
+
+    use super::*;
+
+    const KEEPALIVE_PING_ACK: &[u8] = b"\0\0\x08\x06\x01\0\0\0\0\0\0\0\0\0\0\0\0";
+    const DATA: &[u8] = b"\0\0\x01\0\x01\0\0\0\x01x";
+
+    /// Polls after each frame, and returns how long it takes until all are sent.
+    async fn delay_of(frames: &[&[u8]]) -> Duration {
+        let (mut buffer, mut socket, begun) = (SendBuffer::default(), Vec::new(), Instant::now());
+        for frame in frames {
+            buffer.push(frame);
+            let context = &mut Context::from_waker(Waker::noop());
+            let _ = buffer.poll_send_with_delayed_ack(&mut socket, context);
+        }
+        poll_fn(|context| buffer.poll_send_with_delayed_ack(&mut socket, context)).await.unwrap();
+        assert_eq!(socket, frames.concat());
+        begun.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_lone_bdp_ping_ack_is_delayed() {
+        assert_eq!(delay_of(&[DATA, BDP_PING_ACK]).await, BDP_PING_ACK_DELAY);
+        assert_eq!(delay_of(&[BDP_PING_ACK, DATA]).await, Duration::ZERO);
+        assert_eq!(delay_of(&[KEEPALIVE_PING_ACK]).await, Duration::ZERO);
+    }
+
+    #[test]
+    fn writes_reach_the_socket_only_when_the_buffer_is_full() {
+        let (mut buffer, mut socket) = (SendBuffer::default(), Vec::new());
+        let mut write = |bytes: &[u8]| {
+            let context = &mut Context::from_waker(Waker::noop());
+            let taken = buffer.poll_write(&mut socket, context, &[IoSlice::new(bytes)]);
+            taken.map(|taken| (taken.unwrap().len(), socket.len()))
+        };
+        assert_eq!(write(b"abc"), Poll::Ready((3, 0)));
+        assert_eq!(write(&vec![0; UNSENT_BYTES_MAX]), Poll::Ready((UNSENT_BYTES_MAX - 3, 0)));
+        assert_eq!(write(b"abc"), Poll::Ready((3, UNSENT_BYTES_MAX)));
+    }
+}
