@@ -34,6 +34,7 @@ from tools.bench import (
     leases,
     migration,
     nodes,
+    operators,
     orchestrator,
     processes,
     reads,
@@ -59,6 +60,7 @@ if TYPE_CHECKING:
 ROUNDS = 3
 SECTIONS: dict[str, Callable[[Bench], Section]] = {
     "clients": clients.measure,
+    "operators": operators.measure,
     "store": store.measure,
     "kubernetes": kubernetes.measure,
     "tikv": tikv.measure,

@@ -12,7 +12,7 @@ from tools.bench.processes import cpu_s
 from tools.bench.programs import CLIENT_SECONDS_MAX, FailedError, Held, held
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Callable, Iterator, Mapping
     from contextlib import AbstractContextManager
 
     from tools.bench.planes import Plane
@@ -101,6 +101,29 @@ def cpu_of_load(
         used_s = [cpu_s(pid) - start_s for pid, start_s in zip(plane.pids, before_s, strict=True)]
         clients.end()
     return result, used_s
+
+
+@contextmanager
+def request_loads(plane: Plane, objects: int) -> Iterator[Callable[[str], Load]]:
+    """Create the fixtures of `kubesim requests`; return a function that runs one of its loads."""
+
+    def run(name: str) -> Load:
+        server_s, clients_s = plane.cpu_s(), cpu_s(clients.pid)
+        with _limited(clients):
+            clients.request_result(name)
+            result = clients.read_result()
+        each_ms = 1000 / result["count"]
+        return Load(
+            **result,
+            server_cpu_ms=(plane.cpu_s() - server_s) * each_ms,
+            clients_cpu_ms=(cpu_s(clients.pid) - clients_s) * each_ms,
+            nodes_cpu_ms=0,
+        )
+
+    with _started(plane, "requests", {"objects": objects}) as clients:
+        with _limited(clients):
+            clients.wait_for_output("ready")
+        yield run
 
 
 def _started(

@@ -111,9 +111,9 @@ class Held:
         if line.strip() != word:
             raise FailedError(f"a client printed {line!r} instead of {word!r}")
 
-    def request_result(self) -> None:
-        """Send it an empty line."""
-        print(file=self._process.stdin, flush=True)
+    def request_result(self, line: str = "") -> None:
+        """Send it a line."""
+        print(line, file=self._process.stdin, flush=True)
 
     def read_result(self) -> dict[str, Any]:
         """Wait for a line of JSON."""

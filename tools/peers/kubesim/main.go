@@ -6,6 +6,7 @@
 //	kubesim create -for 10s          ConfigMaps from many clients
 //	kubesim deploy -times 10         Deployments of one replica, each until its pod runs
 //	kubesim read -verb list          GETs or LISTs of ConfigMaps from many clients
+//	kubesim requests                 the requests of operators and kubectl that its input names
 //
 // A load prints "ready" when its timed part begins, and its result as JSON when that part ends, so
 // that the caller can read the CPU time of all processes at both moments. Then it deletes its
@@ -35,11 +36,12 @@ var commands = map[string]func(ctx context.Context, arguments []string) error{
 	"create":   createCommand,
 	"deploy":   deployCommand,
 	"read":     readCommand,
+	"requests": requestsCommand,
 }
 
 func main() {
 	if len(os.Args) < 2 || commands[os.Args[1]] == nil {
-		fmt.Fprintln(os.Stderr, "usage: kubesim nodes|schedule|create|deploy|read [flags]; -h lists the flags of each")
+		fmt.Fprintln(os.Stderr, "usage: kubesim nodes|schedule|create|deploy|read|requests [flags]; -h lists the flags of each")
 		os.Exit(2)
 	}
 	if err := commands[os.Args[1]](context.Background(), os.Args[2:]); err != nil {
