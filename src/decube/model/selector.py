@@ -153,9 +153,28 @@ class Selector(msgspec.Struct, frozen=True, dict=True):
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether labels meet every requirement."""
+        if self._only_required_labels is not None:
+            return labels.items() >= self._only_required_labels
         if self._index is not None:
             return self._index.matches(labels)
         return all(requirement.matches(labels) for requirement in self.requirements)
+
+    @cached_property
+    def required_labels(self) -> tuple[tuple[str, str], ...]:
+        """The sorted labels that every matching object has, by which an index can find them."""
+        return tuple(
+            sorted(
+                (requirement.key, requirement.values[0])
+                for requirement in self.requirements
+                if requirement.operator is Operator.IN and len(requirement.values) == 1
+            )
+        )
+
+    @cached_property
+    def _only_required_labels(self) -> frozenset[tuple[str, str]] | None:
+        """Most selectors have no other requirements, and then match as a subset of the labels."""
+        has_others = len(self.required_labels) < len(self.requirements)
+        return None if has_others else frozenset(self.required_labels)
 
     @cached_property
     def _index(self) -> _SelectorIndex | None:

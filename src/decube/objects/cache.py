@@ -29,7 +29,7 @@ from decube.kit.errors import Closed, Compacted, Corrupt, DecubeError, Internal,
 from decube.kit.text import escape_bytes
 from decube.objects.cache_compression import EntryCompressor
 from decube.objects.cache_history import CacheHistory
-from decube.objects.cache_storage import CacheEvent, Entries, Entry, V
+from decube.objects.cache_storage import CacheEvent, Entries, Entry, IndexFunction, IndexScope, V
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_key_limit
 from decube.store.types import LATEST, KeyRange, RangeRequest, Revision, WatchRequest
 
@@ -45,6 +45,7 @@ if TYPE_CHECKING:
     )
 
     from decube.kit.clock import Clock
+    from decube.objects.lazy_index import LazyIndex
     from decube.store.protocol import Store, Watch
     from decube.store.types import KeyValue, WatchBatch
 
@@ -138,6 +139,10 @@ class Cache(Generic[V]):
         if index not in self._indexes:
             raise _unknown_index_error(index)
         return self._entries.values(index)
+
+    def lazy_index(self, values_of: IndexFunction[V], scope: IndexScope) -> LazyIndex[Entry[V]]:
+        """Return the index of a function, creating it if necessary. Get it again after an await."""
+        return self._entries.lazy_index(values_of, scope)
 
     def has(self, revision: Revision) -> bool:
         """Return whether the cache has synced and has all changes up to a revision."""

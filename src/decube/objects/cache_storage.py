@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, Generic, TypeVar
+from collections.abc import Callable, Collection, Hashable
+from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
 
 import msgspec
 
+from decube.objects.lazy_index import LazyIndex
 from decube.store.types import KeyValue, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, KeysView
 
 V = TypeVar("V")
+LAZY_INDEXES_MAX: Final = 12
+"""For each scope, because clients' requests create them. The least recently used one is dropped."""
 
 
 class Entry(msgspec.Struct, Generic[V], eq=False, gc=False):
@@ -27,6 +31,11 @@ class Entry(msgspec.Struct, Generic[V], eq=False, gc=False):
     indexed: tuple[tuple[str, str], ...] = ()
 
 
+IndexFunction: TypeAlias = Callable[[Entry[V]], Collection[Hashable]]
+IndexScope: TypeAlias = tuple[str, str] | None
+"""The entries with a value in a permanent index, like `("namespace", "default")`; None for all."""
+
+
 class Entries(Generic[V]):
     """The entries of a cache, by key and by secondary index."""
 
@@ -35,6 +44,7 @@ class Entries(Generic[V]):
         self._by_index: defaultdict[str, defaultdict[str, dict[bytes, Entry[V]]]] = defaultdict(
             lambda: defaultdict(dict)
         )
+        self._lazy_indexes: dict[IndexScope, dict[IndexFunction[V], LazyIndex[Entry[V]]]] = {}
 
     def __len__(self) -> int:
         return len(self.by_key)
@@ -55,6 +65,18 @@ class Entries(Generic[V]):
         """Return the distinct values of an index."""
         return self._by_index[index].keys()
 
+    def lazy_index(self, values_of: IndexFunction[V], scope: IndexScope) -> LazyIndex[Entry[V]]:
+        """Return the index of a function, creating it if necessary. Get it again after an await."""
+        entries = self.by_key if scope is None else self._by_index[scope[0]].get(scope[1])
+        if not entries:
+            return LazyIndex({}, values_of)
+        indexes = self._lazy_indexes.setdefault(scope, {})
+        index = indexes.pop(values_of) if values_of in indexes else LazyIndex(entries, values_of)
+        indexes[values_of] = index
+        if len(indexes) > LAZY_INDEXES_MAX:
+            del indexes[next(iter(indexes))]
+        return index
+
     def add(self, entry: Entry[V]) -> None:
         """Add and index a cache entry. It replaces an entry with the same key."""
         key = entry.row.key
@@ -64,16 +86,29 @@ class Entries(Generic[V]):
         self.by_key[key] = entry
         for index, value in entry.indexed:
             self._by_index[index][value][key] = entry
+        if self._lazy_indexes:
+            for lazy_index in self._lazy_indexes_of(entry):
+                lazy_index.mark_stale(key)
 
     def remove(self, key: bytes) -> Entry[V] | None:
         """Remove a key's entry from the cache and its indexes, and return it."""
         entry = self.by_key.pop(key, None)
-        for index, value in () if entry is None else entry.indexed:
+        if entry is None:
+            return None
+        for lazy_index in self._lazy_indexes_of(entry):
+            lazy_index.remove(key)
+        for index, value in entry.indexed:
             buckets = self._by_index[index]
             buckets[value].pop(key, None)
             if not buckets[value]:
                 del buckets[value]
+                self._lazy_indexes.pop((index, value), None)
         return entry
+
+    def _lazy_indexes_of(self, entry: Entry[V]) -> Iterator[LazyIndex[Entry[V]]]:
+        for scope in (None, *entry.indexed):
+            if scope in self._lazy_indexes:
+                yield from self._lazy_indexes[scope].values()
 
 
 class CacheEvent(msgspec.Struct, Generic[V], frozen=True, gc=False):

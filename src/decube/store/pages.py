@@ -27,7 +27,7 @@ def next_page_key_limit(page: Sequence[KeyValue], target_bytes: int) -> int:
     """Return the key limit for a next page of about `target_bytes`, growing at most fourfold."""
     if not page:
         return FIRST_PAGE_KEYS
-    bytes_each = sum(len(kv.key) + len(kv.value) for kv in page) // len(page) + 1
+    bytes_each = sum(len(kv.key) + kv.value_size for kv in page) // len(page) + 1
     return max(1, min(target_bytes // bytes_each, 4 * len(page), PAGE_KEYS_MAX))
 
 

@@ -82,6 +82,11 @@ class ResourceKind(TypedResource[ObjectT_co]):
             or _SHARED_KEY_PREFIXES.get((self.group, self.resource), default_prefix),
         )
 
+    @property
+    def has_conversion_webhook(self) -> bool:
+        """Whether a served object can differ from the stored one in any label or field."""
+        return self.custom is not None and self.custom.conversion is not None
+
     def key(self, namespace: str, name: str) -> bytes:
         """Return the storage key of an object."""
         scope = f"{namespace}/" if self.is_namespaced else ""

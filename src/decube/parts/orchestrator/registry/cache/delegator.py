@@ -10,7 +10,7 @@ shared by all servers, so objects come from this server's cache where possible:
     `continue`, or `Exact`               whether it has compacted the revision
 
 Whatever the cache cannot serve exactly as the store would, the store serves, also from the middle
-of a list on.
+of a list on. With every store, selectors use the cache's indexes (`indexed_listing.py`).
 """
 
 from __future__ import annotations
@@ -23,9 +23,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.parts.orchestrator.registry.cache.freshness import CacheFreshnessChecker
-from decube.parts.orchestrator.registry.cache.node_listing import (
-    NodeScopedPodListIterator,
-    is_node_scoped_pod_list,
+from decube.parts.orchestrator.registry.cache.indexed_listing import (
+    IndexedListIterator,
+    can_list_from_index,
+    selected_node_name,
 )
 from decube.parts.orchestrator.registry.cache.snapshot import WatchCacheSnapshot
 from decube.parts.orchestrator.registry.storage.current_revision import CurrentRevisionReader
@@ -103,12 +104,18 @@ class CacheDelegator:
         self, watch_cache: WatchCache, query: ListParameters, revision_min: int | None
     ) -> ListIterator:
         """Return an iterator for a LIST. Raises `StatusError` for a bad `continue` token."""
-        if is_node_scoped_pod_list(query):
-            is_fresh = self.can_serve_without_store_read(watch_cache, revision_min)
-            freshness = self._freshness_checker_for(watch_cache)
-            return NodeScopedPodListIterator(self._store, query, freshness, is_fresh=is_fresh)
         store = self._store_for_request(watch_cache, revision_min)
-        return ListIterator(store, watch_cache.kind, query, watch_cache.cache)
+        if not can_list_from_index(query):
+            return ListIterator(store, watch_cache.kind, query, watch_cache.cache)
+
+        async def wait_until_fresh() -> bool:
+            if self.can_serve_without_store_read(watch_cache, revision_min):
+                return True
+            if selected_node_name(query.selection):
+                return await self._freshness_checker_for(watch_cache).wait_until_loaded_and_fresh()
+            return await self._wait_for_cache(watch_cache, LATEST)
+
+        return IndexedListIterator(store, query, watch_cache.cache, wait_until_fresh)
 
     def _store_for_request(self, watch_cache: WatchCache, revision_min: int | None) -> Store:
         store: Store = self._store
@@ -121,23 +128,27 @@ class CacheDelegator:
         self, watch_cache: WatchCache, revision_min: int | None, revision: Revision
     ) -> WatchCacheSnapshot | None:
         """Return a snapshot for a read at `revision`, or None if the cache lags."""
-        cache, freshness = watch_cache.cache, self._freshness_checker_for(watch_cache)
-        if revision == LATEST and self.can_serve_without_store_read(watch_cache, revision_min):
-            return WatchCacheSnapshot(cache, cache.revision)
+        is_fresh = (
+            revision == LATEST and self.can_serve_without_store_read(watch_cache, revision_min)
+        ) or await self._wait_for_cache(watch_cache, revision)
+        cache = watch_cache.cache
+        return WatchCacheSnapshot(cache, revision or cache.revision) if is_fresh else None
+
+    async def _wait_for_cache(self, watch_cache: WatchCache, revision: Revision) -> bool:
+        """Wait briefly for the cache to reach a revision or the latest; return whether it has."""
+        freshness = self._freshness_checker_for(watch_cache)
         if (
             not freshness.is_cache_likely_to_catch_up
             or not await self._store_supports_progress_notify()
         ):
-            return None
+            return False
         if revision == LATEST:
             needed = await freshness.read_store_revision()
         else:
             # Raises `Compacted`: a token expires at the same time on every server.
             await self._store.range(msgspec.structs.replace(EMPTY_READ, revision=revision))
             needed = revision
-        if not await freshness.wait_until_fresh(needed):
-            return None
-        return WatchCacheSnapshot(cache, revision or cache.revision)
+        return await freshness.wait_until_fresh(needed)
 
     async def _store_supports_progress_notify(self) -> bool:
         if self._reports_progress is None:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -18,6 +20,7 @@ if TYPE_CHECKING:
 
 _PROGRESS_WAITS_S: Final = (0.005, 0.025, 0.22)
 """Each wait requests progress again: at the first request, a standby's copy can still be behind."""
+_LOAD_WAIT_S_MAX: Final = 1.0
 _log = structlog.get_logger("decube.cache")
 
 
@@ -77,4 +80,13 @@ class CacheFreshnessChecker:
                 await wait_at_most(self.cache.wait_until(revision), wait_s)
         if self.cache.revision < revision:
             self._missed_revision = revision
+        return self.is_fresh_at_revision(revision)
+
+    async def wait_until_loaded_and_fresh(self) -> bool:
+        """Wait longer, for a node's pods: the store would have to send those of all nodes."""
+        revision = await self.read_store_revision()
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_LOAD_WAIT_S_MAX):
+                await self.cache.wait_until_loaded()
+                await self.cache.wait_until(revision)
         return self.is_fresh_at_revision(revision)

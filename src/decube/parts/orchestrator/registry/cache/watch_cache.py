@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Compacted
+from decube.model.selector import EVERYTHING, Selector
 from decube.objects.cache import Cache
 from decube.objects.cache_storage import Entry
 from decube.parts.orchestrator.model.errors import StatusError
@@ -105,9 +106,13 @@ class CacheWatcher:
     cache's history. The watch may start at a revision that the cache has not reached yet.
     """
 
-    def __init__(self, watch_cache: WatchCache, scope: Scope, start_revision: int) -> None:
+    def __init__(
+        self, watch_cache: WatchCache, scope: Scope, labels: Selector, start_revision: int
+    ) -> None:
         self._watch_cache = watch_cache
         self._scope = scope
+        self.labels = labels
+        """Events of objects that do not match it do not wake the watch."""
         self._start_revision = start_revision
         self._buffer: list[WatchEvent] = []
         self.buffered_bytes = 0
@@ -238,9 +243,11 @@ class WatchCache:
         for change in changes:
             if scopes := self._subscriptions.keys() & _watcher_index_keys_of_event(change):
                 event = self._new_watch_event(change)
+                labels = [entry.view.labels for entry in (change.before, change.after) if entry]
                 for scope in scopes:
                     for subscription in self._subscriptions[scope]:
-                        subscription.add(event)
+                        if any(map(subscription.labels.matches, labels)):
+                            subscription.add(event)
 
     def _new_watch_event(self, change: CacheEvent[IndexedObjectFields]) -> WatchEvent:
         return WatchEvent(
@@ -256,7 +263,8 @@ class WatchCache:
         """
         await self._synced.wait()
         scope = _index_key_for_watcher(namespace, selection)
-        subscription = CacheWatcher(self, scope, revision)
+        labels = EVERYTHING if selection.kind.has_conversion_webhook else selection.labels
+        subscription = CacheWatcher(self, scope, labels, revision)
         try:
             if any(self.cache.changes_between(Revision(revision), self.revision)):
                 subscription.replay_events_after_revision(revision)

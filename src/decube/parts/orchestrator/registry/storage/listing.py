@@ -47,6 +47,13 @@ class ListParameters(msgspec.Struct, frozen=True, kw_only=True):
     token: str = ""
     revision: int = LATEST
 
+    @property
+    def single_object_key(self) -> bytes:
+        """The object's storage key if the LIST selects just one by `metadata.name`, else b""."""
+        kind, name = self.selection.kind, self.selection.exact_match_value_of_field("metadata.name")
+        is_one_object = name and (self.namespace or not kind.is_namespaced)
+        return kind.key(self.namespace, name) if is_one_object else b""
+
 
 class ListResult(NamedTuple):
     """The result of a LIST: the stored objects, the revision, and the undecodable ones skipped."""
@@ -100,7 +107,7 @@ class ListIterator:
                 raise bad_request("continue key is not valid: it belongs to another list")
             last = self._continue_from.last_key.encode(errors="surrogateescape")
             self._keys = KeyRange(last + b"\0", self._keys.end)
-        elif key := _storage_key_from_name_selector(kind, query):
+        elif key := query.single_object_key:
             self._keys = KeyRange(key, key + b"\0")
 
     async def next_chunk(self) -> list[KeyValue]:
@@ -117,12 +124,12 @@ class ListIterator:
     def _filter_and_advance_cursor(self, result: RangeResult) -> list[KeyValue]:
         """Return the stored objects that match the selectors, and advance the list's position."""
         selection, limit = self._query.selection, self._query.limit
-        rows = []
+        rows, matches_everything = [], selection.matches_everything
         for index, row in enumerate(result.kvs):
             view = self._cached_indexed_fields(row)
             if view is None and not self._check_readable_or_record_skip(row):
                 continue
-            if selection.matches_everything or self._matches_selectors(row, view):
+            if matches_everything or self._matches_selectors(row, view):
                 rows.append(row)
                 self._selected += 1
             if limit and self._selected >= limit:
@@ -131,7 +138,7 @@ class ListIterator:
                     last = row.key.decode(errors="surrogateescape")
                     position = ListCursor(ResourceVersion(self.revision), last)
                     self.token = encode_cursor(position, self._digest)
-                    if selection.matches_everything:
+                    if matches_everything:
                         self.remaining = result.count - index - 1
                 return rows
         self.is_complete = not result.more
@@ -152,7 +159,7 @@ class ListIterator:
 
     def _matches_selectors(self, row: KeyValue, view: IndexedObjectFields | None) -> bool:
         # A conversion webhook can have changed the labels of a custom resource.
-        if view is None or self._kind.custom is not None:
+        if view is None or self._kind.has_conversion_webhook:
             view = decode_indexed_fields(row)
         return self._query.selection.matches(row, view)
 
@@ -199,13 +206,6 @@ async def read_list_page(store: Store, kind: ResourceKind, query: ListParameters
     while not listing.is_complete:
         rows += await listing.next_chunk()
     return ListResult(rows, listing.revision, listing.unreadable)
-
-
-def _storage_key_from_name_selector(kind: ResourceKind, query: ListParameters) -> bytes:
-    """Return the object's storage key if a LIST selects just one by `metadata.name`, else b""."""
-    name = query.selection.exact_match_value_of_field("metadata.name")
-    is_one_object = name and (query.namespace or not kind.is_namespaced)
-    return kind.key(query.namespace, name) if is_one_object else b""
 
 
 def _parse_continue_token(token: str, digest: str) -> ListCursor:

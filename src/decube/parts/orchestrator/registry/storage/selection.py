@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import re
 from functools import lru_cache
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Final
 
 import msgspec
 
 from decube.kit.errors import Corrupt, Invalid
 from decube.kit.text import escape_bytes
-from decube.model.selector import EVERYTHING, Selector, parse_selector
+from decube.model.selector import EVERYTHING, LabelSelector, Selector, parse_selector
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.storage import containerless_pods, versions
@@ -78,6 +78,7 @@ _ZERO_VALUES: Final = {
     "status.succeeded": "0",
 }
 """What selectors see for fields that `omitempty` drops from built-in objects."""
+_FIELD_PATH: Final = itemgetter(0)
 _SHARED_METADATA_MAX: Final = 512
 _REQUIREMENTS_MAX: Final = 256
 _REQUIREMENT: Final = re.compile(
@@ -136,8 +137,22 @@ class _PartialObjectMetadata(msgspec.Struct):
     metadata: _IndexedObjectMeta = _IndexedObjectMeta()
 
 
+class _SpecWithLabelSelector(msgspec.Struct, frozen=True):
+    selector: LabelSelector | None = None
+
+
+class _ObjectWithLabelSelector(msgspec.Struct):
+    spec: _SpecWithLabelSelector = _SpecWithLabelSelector()
+
+
+_SELECTOR_DECODER: Final = msgspec.json.Decoder(_ObjectWithLabelSelector)
 _DECODER: Final = msgspec.json.Decoder(IndexedObjectFields)
 _CUSTOM_DECODER: Final = msgspec.json.Decoder(_PartialObjectMetadata)
+
+
+def decode_label_selector(value: bytes) -> LabelSelector | None:
+    """Decode only `spec.selector` of a stored workload or PodDisruptionBudget."""
+    return _SELECTOR_DECODER.decode(value).spec.selector
 
 
 def decode_indexed_fields(row: KeyValue) -> IndexedObjectFields:
@@ -215,35 +230,40 @@ class SelectionPredicate(msgspec.Struct, frozen=True):
         """Return whether an object matches the label selector and the field selector."""
         if self.labels.requirements and not self.labels.matches(view.metadata.labels):
             return False
-        item = None
-        for field, value, equal in self.fields:
-            if (
-                field == "spec.nodeName"
-                and self.kind.key_prefix == containerless_pods.POD_KEY_PREFIX
-            ):
-                actual = view.spec.node_name
-            elif field in _KEY_FIELDS:
-                actual = self.kind.parse_key(row.key)[_KEY_FIELDS[field]]
-            else:
-                item = self._decode_stored_object(row) if item is None else item
-                actual = self._selectable_field_value(item, field)
+        if not self.fields:
+            return True
+        values = selectable_field_values(self.kind, row, view, map(_FIELD_PATH, self.fields))
+        for actual, (_, value, equal) in zip(values, self.fields, strict=True):
             if (actual == value) is not equal:
                 return False
         return True
 
-    def _selectable_field_value(self, item: JsonValue, field: str) -> str:
-        if self.kind.custom is not None:
-            return _string_at_field_path(item, field)
-        if field == "source":
-            return _event_source_component(item)
-        field = _FIELD_ALIASES.get(field, field)
-        return _string_at_field_path(item, field) or _ZERO_VALUES.get(field, "")
 
-    def _decode_stored_object(self, row: KeyValue) -> JsonValue:
-        item = msgspec.json.decode(row.value)
-        if self.kind.key_prefix == containerless_pods.POD_KEY_PREFIX:
-            containerless_pods.fill_containerless_pod_defaults(item)
-        return item
+def selectable_field_values(
+    kind: ResourceKind, row: KeyValue, view: IndexedObjectFields, fields: Iterable[str]
+) -> Iterator[str]:
+    """Yield what a field selector sees of an object, which is decoded only if a field needs it."""
+    is_pod, item = kind.key_prefix == containerless_pods.POD_KEY_PREFIX, None
+    for field in fields:
+        if is_pod and field == "spec.nodeName":
+            yield view.spec.node_name
+        elif field in _KEY_FIELDS:
+            yield kind.parse_key(row.key)[_KEY_FIELDS[field]]
+        else:
+            if item is None:
+                item = msgspec.json.decode(row.value)
+                if is_pod:
+                    containerless_pods.fill_containerless_pod_defaults(item)
+            yield _selectable_field_value(kind, item, field)
+
+
+def _selectable_field_value(kind: ResourceKind, item: JsonValue, field: str) -> str:
+    if kind.custom is not None:
+        return _string_at_field_path(item, field)
+    if field == "source":
+        return _event_source_component(item)
+    field = _FIELD_ALIASES.get(field, field)
+    return _string_at_field_path(item, field) or _ZERO_VALUES.get(field, "")
 
 
 def parse_selection_predicate(kind: ResourceKind, labels: str, fields: str) -> SelectionPredicate:

@@ -211,7 +211,7 @@ async def test_a_read_in_flight_is_not_shared(link: Link) -> None:
     assert link.revision_reads == 2
 
 
-@pytest.mark.parametrize("query", ["", "?resourceVersion=0"])
+@pytest.mark.parametrize("query", ["", "?resourceVersion=0", "?labelSelector=!absent"])
 async def test_unreadable_objects_keep_their_errors(api: OwnApi, link: Link, query: str) -> None:
     damaged = await link.txn(Txn(success=(Put(CONFIG_MAPS.key("default", "map-00"), b"?"),)))
     await api.watch_caches.for_kind(CONFIG_MAPS).cache.wait_until(damaged.revision)
@@ -255,3 +255,23 @@ async def test_a_restore_that_one_kind_notices_applies_to_all(api: OwnApi, link:
         for _ in range(secrets.revision - 1):
             await restored.txn(Txn(success=(Put(b"key", b""),)))
         assert names(await read(api, MAPS)) == []
+
+
+async def test_a_primary_selects_without_reading_objects(
+    link: Link, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each list with a selector read and matched all objects of its namespace."""
+    monkeypatch.setattr(freshness, "_PROGRESS_WAITS_S", (WAIT_S_MAX,))
+    primary = OwnApi(link)
+    await primary.start()
+    for name in NAMES:
+        metadata = {"name": name, "labels": {"digit": name[-1]}}
+        await primary.send(Request("POST", MAPS, {"metadata": metadata}))
+    link.object_reads = 0
+    first = await read(primary, f"{MAPS}?labelSelector=digit=1&limit=1")
+    assert link.object_reads == 0
+    await primary.send(Request("DELETE", f"{MAPS}/map-11"))
+    rest = await read(
+        primary, f"{MAPS}?labelSelector=digit=1&continue={first['metadata']['continue']}"
+    )
+    assert names(first) + names(rest) == ["map-01", "map-11"]

@@ -1,8 +1,9 @@
-"""The pods of a node are found without reading all others."""
+"""Selected objects, such as the pods of a node, are found without reading all others."""
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 from typing import TYPE_CHECKING
 
 import pytest
@@ -10,6 +11,7 @@ from tests.support.store.backends import embedded
 
 from decube.kit.clock import SystemClock
 from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.registry.cache import indexed_listing
 from decube.parts.orchestrator.registry.cache.delegator import CacheDelegator
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
@@ -17,11 +19,12 @@ from decube.parts.orchestrator.registry.storage.listing import (
     CHUNK_BYTES,
     ListIterator,
     ListParameters,
+    read_list_page,
 )
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.registry.storage.rows import encode_for_storage
 from decube.parts.orchestrator.registry.storage.selection import parse_selection_predicate
-from decube.store.types import Put, Txn
+from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -107,4 +110,46 @@ async def test_large_pods_of_a_node_are_listed_in_chunks(store: Store) -> None:
         (row,) = await listing.next_chunk()
         result.append(PODS.parse_key(row.key)[1])
     assert result == [f"pod-{index}" for index in range(5)]
+    running.cancel()
+
+
+async def write_varied_pods(store: Store, version: int) -> None:
+    """Create, change or delete each pod, depending on the version."""
+    for number in range(40):
+        namespace, name, mix = "ab"[number % 2], f"pod-{number}", number * version
+        labels = {"app": str(mix % 3), **({"tier": str(mix % 4)} if mix % 5 else {})}
+        pod = {
+            "metadata": {"namespace": namespace, "name": name, "uid": name, "labels": labels},
+            "spec": {"containers": [{"name": "a"}], "nodeName": "one" if mix % 4 else ""},
+            "status": {"phase": "Running" if mix % 7 > 2 else "Failed"},
+        }
+        put = Put(PODS.key(namespace, name), encode_for_storage(PODS, pod))
+        await store.txn(Txn(success=(Delete(KeyRange(put.key)) if mix % 11 == 1 else put,)))
+
+
+@pytest.mark.parametrize(
+    "limit", ["", "_INDEXED_PER_ITERATION", "_TESTED_VALUES_MAX", "_MATCHES_MAX"]
+)
+async def test_an_index_selects_what_a_scan_does(
+    store: Store, limit: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    if limit:
+        monkeypatch.setattr(indexed_listing, limit, 2)
+    selectors = itertools.product(
+        ("", "app=1", "tier=2,app=1", "app in (0,2),!tier", "app=1,app=2", "tier!=1", "tier="),
+        ("", "status.phase=Failed", "status.phase!=Failed", "status.phase=Failed,spec.nodeName="),
+    )
+    queries = [
+        ListParameters(namespace=namespace, selection=parse_selection_predicate(PODS, *pair))
+        for pair in selectors
+        for namespace in ("", "a")
+    ]
+    watch_cache = WatchCache(store, PODS)
+    running = asyncio.create_task(watch_cache.run())
+    for version in (1, 2, 13):
+        await write_varied_pods(store, version)
+        queries.reverse()  # so that the first ones still have their index
+        for query in queries:
+            rows = await open_list_iterator(store, watch_cache, query).next_chunk()
+            assert rows == (await read_list_page(store, PODS, query)).rows, query
     running.cancel()
