@@ -32,6 +32,7 @@ from decube.parts.orchestrator.registry.storage.listing import ListIterator, Lis
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     stored_object_to_list_item_json,
+    stored_object_to_metadata_json,
     stored_object_to_response_json,
 )
 from decube.parts.orchestrator.registry.storage.selection import (
@@ -220,8 +221,7 @@ class _WatchEncoder:
         self._is_protobuf = request.responds_in_protobuf and self._representation == "object"
         self._sends_columns = True
         self.selection = _parse_selection_predicate(target, request.query)
-        custom = target.kind.custom
-        self._is_converted = custom is not None and custom.conversion is not None
+        self._is_converted = target.kind.has_conversion_webhook
         self.has_failed = False
         """Whether the watch has to end, because an object cannot be converted."""
 
@@ -305,7 +305,8 @@ class _WatchEncoder:
                 stored_object_to_response_json(kind, row.value, row.mod_revision)
             )
         elif self._representation == "PartialObjectMetadata":
-            obj = partial_object_metadata(decode_stored_object(kind, row.value, row.mod_revision))
+            metadata_json = stored_object_to_metadata_json(kind, row.value, row.mod_revision)
+            obj = partial_object_metadata({"metadata": msgspec.Raw(metadata_json)})
         else:
             metadata = {"resourceVersion": str(row.mod_revision)}
             obj = self._reads.convert_to_table(self._target, self._query, [row], metadata)
@@ -471,13 +472,13 @@ class _ListEncoder:
             table = stored_objects_to_table(kind, rows, self._include, self._now)
             return msgspec.json.encode(table["rows"])[1:-1]
         if self._representation == "PartialObjectMetadata":
-            items = [
-                partial_object_metadata(decode_stored_object(kind, row.value, row.mod_revision))
-                for row in rows
-            ]
-            if self._prefers_protobuf:
-                # Items have no kind in protobuf, so they equal what client-go gets and watches.
-                items = [{"metadata": item["metadata"]} for item in items]
+            encoded = (
+                stored_object_to_metadata_json(kind, row.value, row.mod_revision) for row in rows
+            )
+            items = [{"metadata": msgspec.Raw(metadata)} for metadata in encoded]
+            # Items have no kind in protobuf, so they equal what client-go gets and watches.
+            if not self._prefers_protobuf:
+                items = list(map(partial_object_metadata, items))
             return msgspec.json.encode(items)[1:-1]
         return b",".join([self._encode_item(kind, row.value, row.mod_revision) for row in rows])
 

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
+from decube._native import is_same_json
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import EVENTS, HORIZONTAL_POD_AUTOSCALERS
 from decube.parts.orchestrator.model.pods import has_no_containers
@@ -25,6 +26,7 @@ from decube.store.types import KeyRange, KeyValue, RangeRequest
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
     from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
     from decube.parts.orchestrator.model.metadata import AnyObject, Object
     from decube.store.protocol import Store
@@ -33,6 +35,16 @@ _KINDS_MAX: Final = 1024
 _BYTES_MAX: Final = 1536 * 1024
 _ENCODER: Final = msgspec.json.Encoder()
 _DECODER: Final = msgspec.json.Decoder()
+_DEFAULTED_OBJECTS_MAX: Final = 32_000
+_defaulted_objects: Final[set[int]] = set()
+"""Hashes of a schema and a stored custom resource that its defaults do not change."""
+
+
+class _ObjectWithRawMetadata(msgspec.Struct, gc=False):
+    metadata: msgspec.Raw
+
+
+_METADATA_DECODER: Final = msgspec.json.Decoder(_ObjectWithRawMetadata)
 
 
 @lru_cache(_KINDS_MAX)
@@ -90,7 +102,7 @@ def is_encoded_in_api_version(kind: ResourceKind, value: bytes) -> bool:
 def stored_object_to_response_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
     """Return a stored object as JSON with its `resourceVersion`, usually without decoding it."""
     prefix = _type_meta_json_prefix(kind)
-    if value.startswith(prefix) and not _has_schema_defaults(kind):
+    if value.startswith(prefix) and (kind.custom is None or _has_all_defaults(kind.custom, value)):
         return b'%b"resourceVersion":"%d",%b' % (prefix, revision, value[len(prefix) :])
     return _ENCODER.encode(decode_stored_object(kind, value, revision))
 
@@ -105,6 +117,14 @@ def stored_object_to_list_item_json(kind: ResourceKind, value: bytes, revision: 
     return _ENCODER.encode(item)
 
 
+def stored_object_to_metadata_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
+    """Return the `metadata` of a stored object as JSON, usually without decoding it."""
+    if value.startswith(_type_meta_json_prefix(kind)):
+        metadata = _METADATA_DECODER.decode(value).metadata
+        return b'{"resourceVersion":"%d",%b' % (revision, memoryview(metadata)[1:])
+    return _ENCODER.encode(decode_stored_object(kind, value, revision)["metadata"])
+
+
 def decode_stored_object(
     kind: ResourceKind[ObjectT],
     value: bytes,
@@ -117,7 +137,7 @@ def decode_stored_object(
         item = versions.core_event_to_events_v1(item)
     if versions.is_autoscaling_v1_hpa(kind):
         item = versions.autoscaler_v2_to_v1(item)
-    if kind.custom is not None and _has_schema_defaults(kind):
+    if kind.custom is not None and get_compiled_schema(kind.custom).structural_schema.has_defaults:
         item = get_compiled_schema(kind.custom).prune_and_default(item, UnknownFieldCollector())
     item["kind"], item["apiVersion"] = kind.kind, kind.api_version
     item["metadata"]["resourceVersion"] = str(revision)
@@ -136,11 +156,19 @@ def with_crd_status_defaults(kind: ResourceKind, item: Object) -> Object:
     return schema.prune_and_default(item, UnknownFieldCollector())
 
 
-def _has_schema_defaults(kind: ResourceKind) -> bool:
-    """Return whether a kind's schema has defaults, which must be applied on each read."""
-    return (
-        kind.custom is not None and get_compiled_schema(kind.custom).structural_schema.has_defaults
-    )
+def _has_all_defaults(custom: CustomResourceVersion, value: bytes) -> bool:
+    """Return whether a custom resource can be served as stored: its CRD may have changed since."""
+    schema = get_compiled_schema(custom)
+    if not schema.structural_schema.has_defaults:
+        return True
+    if (digest := hash((schema.digest, value))) not in _defaulted_objects:
+        item = _DECODER.decode(value)
+        if not is_same_json(item, schema.prune_and_default(item, UnknownFieldCollector())):
+            return False
+        if len(_defaulted_objects) >= _DEFAULTED_OBJECTS_MAX:
+            _defaulted_objects.clear()
+        _defaulted_objects.add(digest)
+    return True
 
 
 async def read_stored_object(
