@@ -36,6 +36,8 @@ class NodeSelectorTermMatcher:
         self._labels = _parse_node_selector_requirements(term.get("matchExpressions") or ())
         self._fields = _parse_node_selector_requirements(term.get("matchFields") or ())
         self._is_empty = self._labels.is_everything and self._fields.is_everything
+        self.node_name = dict(self._fields.required_labels).get("metadata.name", "")
+        """The only node that can match, or ""."""
 
     def matches(self, node_name: str, labels: Mapping[str, str]) -> bool:
         """Return whether a node satisfies all `matchExpressions` and `matchFields`."""
@@ -53,6 +55,9 @@ class NodeSelectorMatcher:
         self._terms = [
             NodeSelectorTermMatcher(term) for term in selector.get("nodeSelectorTerms") or ()
         ]
+        names = [term.node_name for term in self._terms]
+        self.node_names = names if all(names) else None
+        """The only nodes that can match, as for a daemon pod; None if a term names no node."""
 
     def matches(self, node_name: str, labels: Mapping[str, str]) -> bool:
         """Return whether a node satisfies at least one of the `nodeSelectorTerms`."""
@@ -67,6 +72,7 @@ class RequiredNodeAffinityMatcher:
         required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution")
         self._labels = Selector.equal_to(spec.get("nodeSelector", {}))
         self._required = None if required is None else NodeSelectorMatcher(required)
+        self.node_names = None if self._required is None else self._required.node_names
 
     @property
     def matches_all_nodes(self) -> bool:

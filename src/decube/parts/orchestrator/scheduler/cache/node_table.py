@@ -133,10 +133,17 @@ class NodeTable:
         """Return a boolean array with one element per node, all set to `value`."""
         return (np.ones if value else np.zeros)(self.node_array_length, np.bool_)
 
-    def mask_of_matching_nodes(self, predicate: Callable[[Node], bool]) -> NodeMask:
-        """Return a boolean array that selects the existing nodes that satisfy a predicate."""
-        mask = np.zeros(self.node_array_length, np.bool_)
-        for row in np.flatnonzero(self.exists):
+    def mask_of_matching_nodes(
+        self, predicate: Callable[[Node], bool], names: list[str] | None = None
+    ) -> NodeMask:
+        """Return a boolean array that selects the existing nodes that satisfy a predicate.
+
+        With `names`, only these nodes are tested, like upstream's `PreFilterResult.NodeNames`.
+        """
+        mask = self.new_node_mask(value=names is None)
+        mask[[self.rows[name] for name in names or () if name in self.rows]] = True
+        mask &= self.exists
+        for row in np.flatnonzero(mask):
             mask[row] = predicate(self.nodes[row])
         return mask
 

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     )
 
 _SELECTORS_MAX: Final = 1000
+_Label = tuple[str, str]
 
 
 class MatchingPodCounter:
@@ -32,7 +33,10 @@ class MatchingPodCounter:
         self._size = nodes.node_array_length
         self.namespace_labels: dict[str, Mapping[str, str]] = {}
         self._rows_by_pod: defaultdict[PodInfo, dict[int, int]] = defaultdict(dict)
+        self._pods_by_label: defaultdict[_Label, set[PodInfo]] = defaultdict(set)
         self._by_selectors: dict[tuple[PodSelector, ...], NodeValues] = {}
+        # Each under the rarest label that it requires, or under None.
+        self._selectors_by_label: dict[_Label | None, list[tuple[PodSelector, ...]]] = {}
         self._by_term: dict[ExistingPodAffinityTerm, NodeValues] = {}
         # Memos of the entries above that concern a pod. Cleared when those entries change.
         self._selector_counts_of: dict[PodInfo, list[NodeValues]] = {}
@@ -52,6 +56,9 @@ class MatchingPodCounter:
         """Count a pod that was added to a node (`delta` 1) or removed from it (-1)."""
         self._grow_per_node_count_arrays()
         rows = self._rows_by_pod[pod]
+        if not rows:
+            for label in pod.labels.items():
+                self._pods_by_label[label].add(pod)
         rows[row] = rows.get(row, 0) + delta
         if not rows[row]:
             del rows[row]
@@ -71,12 +78,15 @@ class MatchingPodCounter:
         counts = self._by_selectors.get(selectors)
         if counts is None:
             if len(self._by_selectors) >= _SELECTORS_MAX:
-                self._by_selectors.clear()
+                self._clear_selector_caches()
             counts = np.zeros(self._size, np.int64)
-            for pod, rows in self._rows_by_pod.items():
+            label = self._rarest_required_label(selectors)
+            for pod in self._rows_by_pod if label is None else self._pods_by_label.get(label, ()):
                 if self.pod_matches_selectors(pod, *selectors):
+                    rows = self._rows_by_pod[pod]
                     counts[list(rows)] += list(rows.values())
             self._by_selectors[selectors] = counts
+            self._selectors_by_label.setdefault(label, []).append(selectors)
             self._selector_counts_of.clear()
         return counts
 
@@ -100,13 +110,18 @@ class MatchingPodCounter:
         """Return whether a pod matches all the selectors."""
         return all(selector.matches(pod, self.namespace_labels) for selector in selectors)
 
+    def _rarest_required_label(self, selectors: tuple[PodSelector, ...]) -> _Label | None:
+        labels = (label for selector in selectors for label in selector.labels.required_labels)
+        return min(labels, key=lambda label: len(self._pods_by_label.get(label, ())), default=None)
+
     def _count_arrays_matching_pod(self, pod: PodInfo) -> list[NodeValues]:
         """Return the per-node pod counts of each cached label selector that matches a pod."""
         arrays = self._selector_counts_of.get(pod)
         if arrays is None:
             arrays = self._selector_counts_of[pod] = [
-                counts
-                for selectors, counts in self._by_selectors.items()
+                self._by_selectors[selectors]
+                for label in (None, *pod.labels.items())
+                for selectors in self._selectors_by_label.get(label, ())
                 if self.pod_matches_selectors(pod, *selectors)
             ]
         return arrays
@@ -114,6 +129,10 @@ class MatchingPodCounter:
     def _drop_cached_selector_matches(self, pod: PodInfo) -> None:
         """Forget which selectors match a pod, once no pod with the same `PodInfo` is on a node."""
         del self._rows_by_pod[pod]
+        for label in pod.labels.items():
+            self._pods_by_label[label].discard(pod)
+            if not self._pods_by_label[label]:
+                del self._pods_by_label[label]
         self._selector_counts_of.pop(pod, None)
         self._terms_selecting.pop(pod, None)
         for term in pod.affinity_terms:
@@ -124,6 +143,7 @@ class MatchingPodCounter:
     def _clear_selector_caches(self) -> None:
         """Drop the cached pod counts of all label selectors. They are rebuilt on next use."""
         self._by_selectors.clear()
+        self._selectors_by_label.clear()
         self._selector_counts_of.clear()
         self._terms_selecting.clear()
 

@@ -55,7 +55,7 @@ class NodeAffinityPlugin:
         )
         if required.matches_all_nodes:
             return self._nodes.new_node_mask(value=True)
-        return self._nodes_matching_selector(required)
+        return self._nodes_matching_selector(required, required.node_names)
 
     def _sum_preferred_affinity_weights(self, pod: PodInfo) -> NodeValues:
         weights = np.zeros(self._nodes.node_array_length, np.int64)
@@ -65,10 +65,12 @@ class NodeAffinityPlugin:
         return weights
 
     def _nodes_matching_selector(
-        self, matcher: RequiredNodeAffinityMatcher | NodeSelectorTermMatcher
+        self,
+        matcher: RequiredNodeAffinityMatcher | NodeSelectorTermMatcher,
+        names: list[str] | None = None,
     ) -> NodeMask:
         return self._nodes.mask_of_matching_nodes(
-            lambda node: matcher.matches(node.metadata.name, node.metadata.labels)
+            lambda node: matcher.matches(node.metadata.name, node.metadata.labels), names
         )
 
 
